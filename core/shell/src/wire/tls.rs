@@ -44,6 +44,8 @@ enum Side {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
+    /// Nothing has come from the other.
+    Fresh,
     Handshake,
     Open,
     Over(Distrust),
@@ -98,7 +100,7 @@ impl Tls {
     fn new(side: Side) -> Self {
         Self {
             side,
-            stage: Stage::Handshake,
+            stage: Stage::Fresh,
             or_plain: false,
             ended: false,
             finished: false,
@@ -174,7 +176,7 @@ impl Session for Tls {
     fn cut(&mut self) -> Option<Distrust> {
         match self.stage {
             Stage::Over(why) => Some(why),
-            Stage::Handshake | Stage::Open => None,
+            Stage::Fresh | Stage::Handshake | Stage::Open => None,
         }
     }
 }
@@ -191,7 +193,9 @@ impl Tls {
                 break Sealed::default();
             }
             // Only the first byte of all decides that.
-            self.or_plain &= self.inbox.bytes.is_empty();
+            if self.stage == Stage::Fresh && !self.inbox.bytes.is_empty() {
+                self.stage = Stage::Handshake;
+            }
             let step = self.step(say, &mut bytes);
             if self.stage == Stage::Handshake && !self.is_handshaking() {
                 self.stage = Stage::Open;
@@ -236,7 +240,7 @@ impl Tls {
         // Some clients begin with an empty line.
         let speaks =
             |byte: &u8| byte.is_ascii_alphabetic() || self.or_plain && b"\r\n".contains(byte);
-        self.stage == Stage::Handshake && self.inbox.bytes.first().is_some_and(speaks)
+        self.stage == Stage::Fresh && self.inbox.bytes.first().is_some_and(speaks)
     }
 
     fn answer_clear(&mut self) {
