@@ -102,7 +102,9 @@ impl Agent {
         let now = self.clock.now();
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
         let idle = local.idle_since;
-        if (local.call.is_none() || local.reused)
+        // One that we have given up, or whose end was announced, has no call and was not in the pool.
+        let unannounced = if local.call.is_some() { local.reused } else { local.due.is_some() };
+        if unannounced
             && idle <= now
             && let Some(listener) = self.listeners.get_mut(local.listener)
         {

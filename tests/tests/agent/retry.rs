@@ -4,8 +4,10 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
+use pico_core::Reason;
 use pico_core::host::{Fault, Input};
 use pico_core::note::Note;
+use pico_core::rpc::{Reset, Word};
 use std::time::Duration;
 
 #[test]
@@ -73,6 +75,32 @@ fn a_service_that_moved_is_found_within_the_call() {
     rig.input(Input::Resolved { ask, result });
     node.pump(&mut rig);
     assert_eq!(node.heard(call), ["ServiceUnreachable false"], "the same address again");
+}
+
+#[test]
+fn only_an_end_that_was_not_announced_keeps_posts_from_the_pool() {
+    for end in ["canceled", "announced", "unannounced"] {
+        let (mut rig, mut node, first) = pooled();
+        rig.wait(Duration::from_millis(600));
+        let call = node.call(&mut rig, "GET", &[], true);
+        answered(&mut rig, &mut node, first, call);
+        let call = node.call(&mut rig, "GET", &[], true);
+        let cancel = Word::Reset(Reset { reason: Reason::Canceled, started: true });
+        match end {
+            "canceled" => node.say(&mut rig, call, cancel),
+            "announced" => rig.receive(first, b"HTTP/1.1 204 Fine\r\nConnection: close\r\n\r\n"),
+            _ => {
+                answered(&mut rig, &mut node, first, call);
+                rig.input(Input::Eof { conn: first });
+            }
+        }
+        let call = node.call(&mut rig, "GET", &[], true);
+        let second = rig.dialed(SERVICE);
+        rig.connect(second);
+        answered(&mut rig, &mut node, second, call);
+        node.call(&mut rig, "POST", &[], true);
+        assert_eq!(rig.dials.len(), usize::from(end == "unannounced"), "{end}");
+    }
 }
 
 /// What a reused connection has seen of a request when it breaks.
