@@ -26,6 +26,27 @@ pub struct Outbox {
 /// Payloads up to this size are copied: a short slice must not pin the buffer it was read into.
 pub const COPY_MAX: usize = 1024;
 
+/// Copies what is left of a read if that is little, or nothing: even an empty slice holds the whole
+/// buffer that it was read into.
+pub(crate) fn unpin(input: &mut BytesMut) {
+    if input.is_empty() {
+        *input = BytesMut::new();
+    } else if input.len() <= COPY_MAX {
+        *input = BytesMut::from(&input[..]);
+    }
+}
+
+/// Puts a piece of a body behind others. Where many wait, their reader may have stalled, and each might
+/// hold a whole buffer of its own: a short one is copied then.
+pub(crate) fn enqueue(queue: &mut VecDeque<BytesMut>, piece: BytesMut) {
+    let copied = queue.len() >= SLICES_MAX && piece.len() < SLICE_MIN;
+    queue.push_back(if copied { BytesMut::from(&piece[..]) } else { piece });
+}
+
+/// Pieces of a queue that stay slices however short they are, and bytes of those behind them that do.
+const SLICES_MAX: usize = 8;
+const SLICE_MIN: usize = 8 * 1024;
+
 /// A tail of this size is closed and a new one begun, so that growing it never copies much.
 const TAIL_MAX: usize = 16 * 1024;
 
@@ -79,7 +100,7 @@ impl Outbox {
         }
         self.close_tail();
         self.len = self.len.saturating_add(bytes.len());
-        self.segments.push_back(bytes);
+        enqueue(&mut self.segments, bytes);
     }
 
     /// A driver has sealed the first `count` bytes, and reports them once the socket has taken what

@@ -2,7 +2,7 @@
 //! second try while that is allowed.
 
 use crate::head::Fields;
-use crate::outbox::COPY_MAX;
+use crate::outbox::{COPY_MAX, enqueue};
 use crate::rpc::Word;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -83,7 +83,7 @@ impl Body {
             Some(last) if last.len() + bytes.len() <= JOINED_MAX => {
                 last.extend_from_slice(&bytes);
             }
-            Some(_) | None => self.queue.push_back(bytes),
+            Some(_) | None => enqueue(&mut self.queue, bytes),
         }
     }
 

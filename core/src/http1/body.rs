@@ -218,16 +218,11 @@ fn payload(input: &mut BytesMut, left: &mut u64, credit: usize) -> Found {
 
 /// Takes `count` bytes off `input`: few as a copy, so that they do not pin a whole read.
 pub(crate) fn take(input: &mut BytesMut, count: usize) -> BytesMut {
-    let bytes = if count <= COPY_MAX {
-        let bytes = BytesMut::from(input.get(..count).unwrap_or(&[]));
-        input.advance(count);
-        bytes
-    } else {
-        input.split_to(count)
-    };
-    if input.is_empty() {
-        *input = BytesMut::new();
+    if count > COPY_MAX {
+        return input.split_to(count);
     }
+    let bytes = BytesMut::from(input.get(..count).unwrap_or(&[]));
+    input.advance(count);
     bytes
 }
 

@@ -258,13 +258,6 @@ impl<A: Common> Connection<A> {
         false
     }
 
-    /// Copies what stays of the input if it is little: it must not pin the buffer of a whole read.
-    pub(super) fn unpin_input(&mut self) {
-        if !self.input.is_empty() && self.input.len() <= COPY_MAX {
-            self.input = BytesMut::from(&self.input[..]);
-        }
-    }
-
     /// The socket took so many bytes.
     pub(super) fn sent(&mut self, count: usize) -> Moved {
         let count = count.min(self.outbox.len());

@@ -285,7 +285,7 @@ pub(crate) fn put_section(
             text.extend_from_slice(value);
             text.extend_from_slice(b"\r\n");
         }
-        for line in extra {
+        for line in extra.iter().filter(|line| !line.is_empty()) {
             text.extend_from_slice(line);
         }
         text.extend_from_slice(b"\r\n");

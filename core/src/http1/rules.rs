@@ -56,8 +56,7 @@ pub(crate) fn keeps_trailers(fields: &Fields) -> bool {
 /// Whether a request signs in the connection that it is sent on, and not only itself: with NTLM and
 /// Negotiate (RFC 4559, section 6) a server may answer whatever comes there next as the same user.
 pub(crate) fn signs_in_connection(fields: &Fields) -> bool {
-    let credentials = |name| is(name, b"authorization") || is(name, b"proxy-authorization");
-    let values = fields.iter().filter(|(name, _)| credentials(name)).map(|(_, value)| value);
+    let values = fields.all("authorization").chain(fields.all("proxy-authorization"));
     values.flat_map(elements).any(|value| {
         let scheme = value.split(u8::is_ascii_whitespace).next().unwrap_or_default();
         is(scheme, b"ntlm") || is(scheme, b"negotiate")
@@ -98,7 +97,9 @@ impl Named {
 
 /// Whether `Connection` has no more options than a head may have fields: more cannot be meant.
 pub(crate) fn has_few_options(fields: &Fields) -> bool {
-    fields.all("connection").flat_map(elements).nth(OPTIONS_MAX).is_none()
+    let lists = || fields.all("connection");
+    lists().map(<[u8]>::len).sum::<usize>() <= OPTIONS_MAX
+        || lists().flat_map(elements).nth(OPTIONS_MAX).is_none()
 }
 
 /// Removes from a trailer section what must not come after the body (RFC 9110, section 6.5.1):

@@ -279,7 +279,7 @@ impl<A: Common> Connection<A> {
         let open = !matches!(self.life, Life::Closing(_));
         // How long a client keeps a connection that it does not use is for its parent to say.
         let serves = self.side == Side::Server;
-        let idle = open && serves && self.streams.is_empty() && !self.is_amid_frame();
+        let idle = open && serves && self.streams.is_empty();
         self.time(Timer::Idle, idle, false, limits.idle_timeout);
         let half = open && serves && self.eof;
         let any = matches!(moved, Moved::Out | Moved::Said);

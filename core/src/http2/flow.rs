@@ -2,7 +2,7 @@
 
 use super::frame::{Code, MAX_31, PAYLOAD_MAX};
 use crate::head::Fields;
-use crate::outbox::COPY_MAX;
+use crate::outbox::{COPY_MAX, enqueue};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
@@ -261,7 +261,7 @@ impl Outgoing {
         self.queued = self.queued.saturating_add(bytes.len());
         match self.queue.back_mut() {
             Some(last) if last.len() + bytes.len() <= COPY_MAX => last.extend_from_slice(&bytes),
-            _ => self.queue.push_back(bytes),
+            _ => enqueue(&mut self.queue, bytes),
         }
         Ok(())
     }

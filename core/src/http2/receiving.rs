@@ -3,14 +3,14 @@
 use super::StreamId;
 use super::actions::Common;
 use super::connection::{Connection, Side, WINDOW};
-use super::ending::Life;
+use super::ending::{Life, Timer};
 use super::frame::{
     self, ACK, Code, END_HEADERS, END_STREAM, HEAD_BYTES, Head, Kind, MAX_31, PADDED, PAYLOAD_MAX,
     PRIORITY,
 };
 use super::section::Section;
 use crate::http1::take;
-use crate::outbox::COPY_MAX;
+use crate::outbox::unpin;
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 
@@ -83,7 +83,7 @@ impl<A: Common> Connection<A> {
                 Ok(Step::More) => {}
                 Ok(Step::Event(event)) => return Some(event),
                 Ok(Step::Wait) => {
-                    self.unpin_input();
+                    unpin(&mut self.input);
                     return None;
                 }
                 Err(code) => self.refuse(code),
@@ -311,6 +311,7 @@ impl<A: Common> Connection<A> {
         if head.has(END_HEADERS) {
             return self.section(head.stream, end, loops, &payload);
         }
+        unpin(&mut payload);
         self.block = Some(Block { stream: head.stream, end, loops, text: payload, frames: 1 });
         Ok(Step::More)
     }
@@ -367,15 +368,9 @@ impl<A: Common> Connection<A> {
             let (count, bytes) = section.extent();
             self.extent = (count.min(EXTENT_MAX.0), bytes.min(EXTENT_MAX.1));
             self.last = stream;
+            self.timers.clear(Timer::Idle);
         }
         Ok(Step::Event(Event { stream, section, end }))
-    }
-
-    /// Copies what stays of the input if it is little: it must not pin the buffer of a whole read.
-    fn unpin_input(&mut self) {
-        if !self.input.is_empty() && self.input.len() <= COPY_MAX {
-            self.input = BytesMut::from(&self.input[..]);
-        }
     }
 }
 

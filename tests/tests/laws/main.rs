@@ -14,6 +14,7 @@ mod gossip;
 mod model_http;
 mod model_rpc;
 mod node;
+mod read_buffers;
 mod tunnel;
 mod vocabulary;
 mod worker;

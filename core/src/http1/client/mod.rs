@@ -11,7 +11,7 @@ use super::connection::{Connection, Moved, Reading};
 use super::defect::Defect;
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::limits::Limits;
-use crate::outbox::Outbox;
+use crate::outbox::{Outbox, unpin};
 use crate::reason::Reason;
 use crate::time::Instant;
 use alloc::boxed::Box;
@@ -245,6 +245,7 @@ impl Machine {
     /// Reads on, tells what became of it, and sets the timers right.
     fn settle(&mut self, moved: Moved) {
         self.read();
+        unpin(&mut self.conn.input);
         self.conn.report_taken();
         self.end_exchange();
         self.set_timers(moved);

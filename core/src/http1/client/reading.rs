@@ -21,8 +21,6 @@ impl Machine {
         }
         self.exchange.progress = self.exchange.progress.max(Progress::Answered);
         self.conn.input.unsplit(bytes);
-        self.read();
-        self.conn.unpin_input();
     }
 
     /// Takes as much of the input as can be taken now.

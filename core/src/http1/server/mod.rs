@@ -12,7 +12,7 @@ use super::connection::{Connection, Moved, Reading, Timer, Writing};
 use super::head::Start;
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::limits::Limits;
-use crate::outbox::Outbox;
+use crate::outbox::{Outbox, unpin};
 use crate::reason::Reason;
 use crate::time::Instant;
 use crate::wall::Wall;
@@ -220,6 +220,7 @@ impl Machine {
                 break;
             }
         }
+        unpin(&mut self.conn.input);
         self.check_closing(moved);
         self.set_timers(moved);
     }
@@ -237,8 +238,6 @@ impl crate::Machine for Machine {
         let moved = match input {
             Input::Received(bytes) => {
                 self.conn.input.unsplit(bytes);
-                self.read();
-                self.conn.unpin_input();
                 Moved::In
             }
             Input::Eof => {

@@ -194,3 +194,17 @@ fn a_client_that_waits_for_permission_is_not_late() {
     rig.wait(limits.body_timeout);
     assert_eq!(rig.actions(), [Action::Malformed(1, Reason::BodyTimeout)]);
 }
+
+#[test]
+fn only_a_request_begins_the_idle_time_anew_however_frames_are_cut() {
+    let half = Limits::default().idle_timeout / 2;
+    let mut rig = Rig::new();
+    rig.wait(half);
+    rig.head(1, &[(":method", "GET")], true);
+    assert_eq!(rig.ended(), [reset(1, Code::Protocol)]);
+    rig.wait(half);
+    super::kit::wire(Kind::Ping, 0, 0, &[0; 8]).chunks(5).for_each(|piece| rig.feed(piece));
+    assert_eq!(rig.ended(), []);
+    rig.wait(half);
+    assert_eq!(rig.ended(), [goaway(Code::NoError)]);
+}
