@@ -87,8 +87,8 @@
   replace: self.our_drain == Drain::Acknowledged
   killed-by: { tests: [rpc::life] }
 - name: a-heartbeat-is-not-set-again
-  file: core/src/rpc/machine.rs
-  find: self.pulse.beat = self.clock.now() + self.limits.heartbeat;
+  file: core/src/rpc/heartbeat.rs
+  find: self.pulse.beat = self.clock.now() + self.limits.heartbeat.saturating_mul(quarters) / 4;
   replace: ""
   killed-by: { tests: [rpc::calls] }
 - name: a-pong-is-no-sign-of-life

@@ -13,9 +13,9 @@ use http::{Method, StatusCode};
 pub struct Fields {
     text: BytesMut,
     lines: Vec<Line>,
-    /// A bit for each length that a name of these may have. Most fields that are looked for are not
-    /// there, and this tells so at once.
-    lengths: u64,
+    /// The [`name_bit`] of each. Most fields that are looked for are not there, and this tells so at
+    /// once.
+    filter: u64,
 }
 
 /// Where in the text one field's name and value lie.
@@ -41,13 +41,13 @@ impl Fields {
     /// No fields, with room for `count` fields of `bytes` bytes in all.
     pub fn with_capacity(count: usize, bytes: usize) -> Self {
         let (text, lines) = (BytesMut::with_capacity(bytes), Vec::with_capacity(count));
-        Self { text, lines, lengths: 0 }
+        Self { text, lines, filter: 0 }
     }
 
     /// The fields that lie at `lines` of `text`.
     pub(crate) fn from_text(text: BytesMut, lines: Vec<Line>) -> Self {
-        let lengths = lines.iter().fold(0, |all, line| all | length_bit(line.name.len()));
-        Self { text, lines, lengths }
+        let filter = lines.iter().fold(0, |all, line| all | name_bit(slice(&text, line.name)));
+        Self { text, lines, filter }
     }
 
     /// Appends a field. The caller vouches that `name` is a token and `value` holds no line end
@@ -77,7 +77,7 @@ impl Fields {
 
     /// Puts a field that lies in the text already in front of all others.
     pub(crate) fn add_front(&mut self, line: Line) {
-        self.lengths |= length_bit(line.name.len());
+        self.filter |= name_bit(self.at(line.name));
         self.lines.insert(0, line);
     }
 
@@ -94,7 +94,7 @@ impl Fields {
 
     /// Appends a field that lies in the text already.
     pub(crate) fn add(&mut self, line: Line) {
-        self.lengths |= length_bit(line.name.len());
+        self.filter |= name_bit(self.at(line.name));
         self.lines.push(line);
     }
 
@@ -119,6 +119,7 @@ impl Fields {
     }
 
     /// The value of the first field called `name`, which is given in lower case.
+    #[inline]
     pub fn get(&self, name: &str) -> Option<&[u8]> {
         self.all(name).next()
     }
@@ -138,9 +139,10 @@ impl Fields {
         self.lines_of(name).next().copied()
     }
 
+    #[inline]
     fn lines_of(&self, name: &str) -> impl Iterator<Item = &Line> {
         let same = move |line: &&Line| self.at(line.name).eq_ignore_ascii_case(name.as_bytes());
-        let may_be = self.lengths & length_bit(name.len()) != 0;
+        let may_be = self.filter & name_bit(name.as_bytes()) != 0;
         let lines = if may_be { &self.lines[..] } else { &[] };
         lines.iter().filter(same)
     }
@@ -374,10 +376,8 @@ pub fn elements(list: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// Where the first comma is that separates.
 fn separator(list: &[u8]) -> Option<usize> {
-    let comma = memchr::memchr(b',', list)?;
-    if memchr::memchr(b'"', list.get(..comma)?).is_none() {
-        return Some(comma);
-    }
+    // Most lists have one element.
+    list.iter().find(|byte| **byte == b',')?;
     let mut quoted = false;
     let mut escaped = false;
     list.iter().position(|byte| {
@@ -408,9 +408,11 @@ pub fn valid_value(value: &[u8]) -> bool {
 
 /// Whether `phrase` may stand as a reason phrase (RFC 9112, section 4): no control bytes but tab.
 pub(crate) fn valid_phrase(phrase: &[u8]) -> bool {
-    // Looks at every byte, because a loop that may stop early is not made into vector code.
+    // Looks at eight bytes at once: a loop that may stop early is not made into vector code.
     let clear = |b: u8| matches!(b, b'\t' | b' '..=b'~' | 0x80..);
-    phrase.iter().fold(true, |all, b| all & clear(*b))
+    let all_clear = |bytes: &[u8]| bytes.iter().fold(true, |all, b| all & clear(*b));
+    let Some(last) = phrase.last_chunk::<8>() else { return all_clear(phrase) };
+    phrase.as_chunks::<8>().0.iter().all(|word| all_clear(word)) && all_clear(last)
 }
 
 /// Whether `target` may stand as a request target: visible ASCII, and some of it.
@@ -457,8 +459,11 @@ fn slice(text: &[u8], span: Span) -> &[u8] {
         .expect("a span lies within the text that it was cut from")
 }
 
-fn length_bit(length: usize) -> u64 {
-    1 << (length % 64)
+/// One of 64 bits, the same for all spellings of a name.
+#[inline]
+fn name_bit(name: &[u8]) -> u64 {
+    let last = usize::from(name.last().map_or(0, |last| last & 0x1f));
+    1 << (name.len().wrapping_add(last * 7) % 64)
 }
 
 fn offset(at: usize) -> u32 {

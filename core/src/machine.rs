@@ -1,6 +1,7 @@
 //! The shape of every state machine, and the one loop that drives them.
 
 use crate::time::Instant;
+use alloc::collections::VecDeque;
 
 /// A pure decision maker: it is told what happened and when, and says what to do.
 ///
@@ -26,6 +27,15 @@ pub trait Machine {
 
     /// When it wants its next [`tick`](Self::tick), if ever.
     fn deadline(&self) -> Option<Instant>;
+}
+
+/// The first of `actions`. Where there is none, an `idle` machine gives their memory back.
+#[inline]
+pub(crate) fn next_action<A>(actions: &mut VecDeque<A>, idle: bool) -> Option<A> {
+    if idle && actions.is_empty() {
+        *actions = VecDeque::new();
+    }
+    actions.pop_front()
 }
 
 /// What one turn of a driver supplies: inputs one by one, and hands to carry out actions.

@@ -19,7 +19,7 @@ impl Agent {
         let now = self.clock.now();
         let Some(uplink) = self.uplink_mut(tunnel) else { return };
         uplink.busy = Some(now + BUSY);
-        let (at, far) = (uplink.registration, uplink.rtt.is_some_and(|rtt| rtt >= FAR));
+        let (at, far) = (uplink.registration, uplink.rtt.is_some_and(|rtt| rtt >= rpc::FAR));
         let Some(listener) = self.registrations.get(at).map(|one| one.listener) else { return };
         let online = || self.tunnels(listener).filter(|one| one.is_online());
         let is_busy = |one: &Registration| self.busy(one).is_some_and(|until| until > now);
@@ -97,7 +97,5 @@ impl Agent {
     }
 }
 
-/// A round trip from which on a way is long.
-const FAR: Duration = Duration::from_millis(10);
 /// How long such a tunnel is kept at least, and none is tried after one that failed.
 const KEPT: Duration = Duration::from_mins(1);

@@ -13,6 +13,7 @@ use crate::http1::rules;
 use crate::http2;
 use crate::note::Note;
 use crate::routing::EndpointId;
+use alloc::boxed::Box;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
@@ -34,7 +35,7 @@ pub(super) struct Listener {
     /// What people know the service by.
     pub(super) name: String,
     /// Who may ask it for what, if its owner says so.
-    pub(super) rule: Option<EndpointRule>,
+    pub(super) rule: Option<Box<EndpointRule>>,
     /// By which URLs clients reach it, as a node says; and whether people have yet to be told.
     urls: (Vec<String>, bool),
     /// Idle connections to the service.
@@ -70,7 +71,7 @@ impl Listener {
             host,
             authority,
             name,
-            rule,
+            rule: rule.map(Box::new),
             urls: (Vec::new(), false),
             pool: Pool::default(),
             sharing: Sharing::default(),

@@ -71,8 +71,7 @@ impl Rates {
 
     /// What others are to be told, if anything is.
     pub(crate) fn news(&mut self) -> Option<Vec<(Claim, Duration)>> {
-        let news = core::mem::take(&mut self.news);
-        Some(news).filter(|news| !news.is_empty())
+        (!self.news.is_empty()).then(|| core::mem::take(&mut self.news))
     }
 
     fn bucket(&mut self, now: Instant, claim: &Claim) -> &mut Bucket {

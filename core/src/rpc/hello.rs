@@ -32,6 +32,9 @@ const SOFTWARE: u64 = 8;
 const KNOWN_MAX: u64 = SOFTWARE;
 const FEATURES: u64 = 9;
 
+/// Milliseconds between two pings, unless somebody says otherwise.
+const USUAL_HEARTBEAT: u16 = 10_000;
+
 /// A request for an upgrade may have a body.
 const UPGRADE_BODY: &str = "upgrade-body";
 
@@ -48,6 +51,8 @@ pub(super) struct Terms {
     pub(super) fields: usize,
     /// Whether a request for an upgrade may have a body.
     pub(super) upgrade_body: bool,
+    /// Whether its heartbeat is the usual one. Whoever has set another may need it to the second.
+    pub(super) usual_heartbeat: bool,
 }
 
 impl Terms {
@@ -59,6 +64,7 @@ impl Terms {
             block: limits.head_bytes.saturating_add(BLOCK_SLACK),
             fields: limits.head_fields.saturating_add(FIELDS_SLACK),
             upgrade_body: true,
+            usual_heartbeat: limits.heartbeat.as_millis() == u128::from(USUAL_HEARTBEAT),
         }
     }
 }
@@ -66,7 +72,14 @@ impl Terms {
 /// What holds for a peer whose hello does not say.
 impl Default for Terms {
     fn default() -> Self {
-        Self { streams: 100, window: 64 * 1024, block: 68 * 1024, fields: 116, upgrade_body: false }
+        Self {
+            streams: 100,
+            window: 64 * 1024,
+            block: 68 * 1024,
+            fields: 116,
+            upgrade_body: false,
+            usual_heartbeat: false,
+        }
     }
 }
 
@@ -114,7 +127,7 @@ pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Terms), Reason> {
             WINDOW => terms.window = number(value)?,
             BLOCK => terms.block = number(value)?,
             FIELDS => terms.fields = number(value)?,
-            HEARTBEAT => drop(number(value)?),
+            HEARTBEAT => terms.usual_heartbeat = number(value)? == usize::from(USUAL_HEARTBEAT),
             ID => identity.id = name(value)?,
             SOFTWARE => identity.agent = name(value)?,
             _ => return Err(Reason::BadFrame),

@@ -1,14 +1,17 @@
 //! One side of one tunnel: what its parent says, time, and the end.
 
+use super::flow::first_windows;
 use super::frame::{Kind, Reader, URLS_MAX};
+use super::heartbeat::Pulse;
 use super::hello::{self, Terms};
-use super::say::{STOP_SENDING, first_windows};
+use super::say::STOP_SENDING;
 use super::send::Sender;
 use super::stream::{Stage, Stream, Tail, Window};
 use super::{Action, Identity, Input, Reset, Role, Word, block};
 use crate::head::RequestHead;
 use crate::id::StreamId;
 use crate::limits::Limits;
+use crate::machine::next_action;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::time::{Instant, Monotonic};
@@ -18,7 +21,6 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::sync::Arc;
 use bytes::BytesMut;
-use core::time::Duration;
 
 /// One side of one tunnel.
 #[derive(Debug)]
@@ -63,23 +65,6 @@ pub(super) struct Calls {
     pub(super) next: u64,
     /// How many are under way.
     pub(super) open: usize,
-}
-
-/// Signs of life.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Pulse {
-    /// When the peer counts as lost if nothing comes.
-    pub(super) silence: Instant,
-    /// Whether the peer was given more time, since something came last, for what we slept through.
-    pub(super) excused: bool,
-    /// When to send the next ping.
-    pub(super) beat: Instant,
-    /// Pings sent so far; the number of the last one is its token.
-    pub(super) pings: u64,
-    /// The round-trip time, once a pong has come.
-    pub(super) rtt: Option<Duration>,
-    /// When the last ping was sent, if its pong is still to come.
-    pub(super) waiting: Option<Instant>,
 }
 
 /// How far our own drain has come.
@@ -128,6 +113,7 @@ impl<T: Copy> Machine<T> {
                 pings: 0,
                 rtt: None,
                 waiting: None,
+                idle: 1,
             },
             our_drain: Drain::No,
             peer_drains: false,
@@ -221,6 +207,9 @@ impl<T: Copy> Machine<T> {
         self.local.open += 1;
         let outbound = if end { Stage::Ended } else { Stage::Body };
         self.insert(id, Some(tag), Stage::Head, outbound);
+        if end {
+            self.grant_ahead(id);
+        }
     }
 
     /// Adds a call, and tells the parent how much it may send.
@@ -240,6 +229,7 @@ impl<T: Copy> Machine<T> {
         });
         self.actions.extend(tell_credit(id, &mut stream, &self.limits));
         self.streams.insert(id, stream);
+        self.pulse.idle = 0;
     }
 
     /// Tells the parent what it may say more, if it still says something.
@@ -287,44 +277,6 @@ impl<T: Copy> Machine<T> {
             }
         }
         self.sender.frame(Kind::Urls, StreamId(0), &payload);
-    }
-
-    /// Notes a sign of life.
-    pub(super) fn heard(&mut self) {
-        self.pulse.silence = self.clock.now() + self.limits.heartbeat.saturating_mul(2);
-        self.pulse.excused = false;
-    }
-
-    /// Sends a ping, unless one is unanswered.
-    fn beat(&mut self) {
-        self.pulse.beat = self.clock.now() + self.limits.heartbeat;
-        if self.pulse.waiting.is_none() {
-            self.ping();
-        }
-    }
-
-    /// The peer has pinged. While nothing is under way one side's pings are enough, and that is the
-    /// acceptor's.
-    pub(super) fn pinged(&mut self) {
-        if self.local.next % 2 == 1 && self.streams.is_empty() {
-            self.pulse.beat = self.clock.now() + self.limits.heartbeat.saturating_mul(5) / 4;
-            self.shrink();
-        }
-    }
-
-    /// Gives back memory that an idle tunnel does not need.
-    fn shrink(&mut self) {
-        if self.streams.is_empty() {
-            self.sender.shrink();
-            self.reader.shrink();
-            self.actions.shrink_to_fit();
-        }
-    }
-
-    pub(super) fn ping(&mut self) {
-        self.pulse.pings += 1;
-        self.pulse.waiting = Some(self.clock.now());
-        self.sender.frame(Kind::Ping, StreamId(0), &self.pulse.pings.to_be_bytes());
     }
 
     /// Forgets a call if nothing of it is left to do.
@@ -427,16 +379,14 @@ impl<T: Copy> crate::Machine for Machine<T> {
                     self.close(Reason::HeartbeatTimeout);
                 }
             }
-            Life::Open if now >= self.pulse.beat => {
-                self.beat();
-                self.shrink();
-            }
+            Life::Open if now >= self.pulse.beat => self.beat(),
             Life::Hello { .. } | Life::Open | Life::Closed => {}
         }
     }
 
     fn poll(&mut self) -> Option<Action<T>> {
-        self.actions.pop_front()
+        let idle = self.is_idle();
+        next_action(&mut self.actions, idle)
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -15,7 +15,9 @@
 //! `Open` at a time when no call may be opened is not an error: the call is reset as not started.
 
 mod block;
+mod flow;
 mod frame;
+mod heartbeat;
 mod hello;
 mod machine;
 mod receive;
@@ -25,6 +27,7 @@ mod stream;
 mod table;
 mod word;
 
+pub(crate) use flow::FAR;
 pub use machine::Machine;
 pub use word::{Reset, Word};
 

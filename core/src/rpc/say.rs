@@ -6,12 +6,10 @@ use super::stream::{Stage, Tail};
 use super::{Action, Reset, Word, block};
 use crate::head::ResponseHead;
 use crate::id::StreamId;
-use crate::limits::Limits;
 use crate::reason::Reason;
 use crate::varint;
 use alloc::boxed::Box;
 use bytes::BytesMut;
-use core::time::Duration;
 
 impl<T: Copy> Machine<T> {
     pub(super) fn say(&mut self, id: StreamId, word: Word) {
@@ -107,49 +105,7 @@ impl<T: Copy> Machine<T> {
             varint::put(out, u64::from(reset.reason.told().rpc));
         });
     }
-
-    /// Notes that the consumer took bytes, and grants more.
-    pub(super) fn taken(&mut self, id: StreamId, count: usize) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
-        if stream.inbound == Stage::Ended {
-            return;
-        }
-        let span = stream.window.taken(count, self.clock.now());
-        let most = self.pulse.rtt.unwrap_or_default().saturating_mul(FAST);
-        if span.is_some_and(|span| span <= most) {
-            let size = stream.window.size();
-            let most = self.limits.window_bytes_max.saturating_sub(size);
-            let spare = self.limits.tunnel_bytes - first_windows(&self.limits) - self.grown;
-            let more = size.min(most).min(spare);
-            stream.window.grow(more);
-            self.grown += more;
-        }
-        if let Some(grant) = stream.window.grant() {
-            self.sender.block(Kind::Credit, id, false, usize::MAX, |out| {
-                varint::put(out, varint::wide(grant));
-            });
-        }
-        if span.is_some_and(|span| span > most) {
-            self.measure_again();
-        }
-    }
-
-    /// Measures the round trip while there is much to carry: credit and data wait behind what is
-    /// on its way, and take longer then than the last ping did.
-    fn measure_again(&mut self) {
-        let now = self.clock.now();
-        if self.pulse.waiting.is_none() && now.since(self.measured) >= REMEASURE {
-            self.measured = now;
-            self.ping();
-        }
-    }
 }
-
-/// Round trips within which a whole window is taken if it may be what holds the peer back. It would
-/// be one, but for lost packets, behind which everything waits, and for a window that has just grown.
-const FAST: u32 = 4;
-/// How long a round-trip time that looks too short for a window is believed.
-const REMEASURE: Duration = Duration::from_millis(100);
 
 /// Where a response stands behind this head, unless the head is interim and ends it.
 pub(super) fn stage_after(head: &ResponseHead, end: bool) -> Option<Stage> {
@@ -160,11 +116,6 @@ pub(super) fn stage_after(head: &ResponseHead, end: bool) -> Option<Stage> {
         (_, true) => Some(Stage::Ended),
         (_, false) => Some(Stage::Body),
     }
-}
-
-/// What the peer may send on new streams without another word, if each side opens all it may.
-pub(super) fn first_windows(limits: &Limits) -> usize {
-    limits.window_bytes.saturating_mul(limits.streams).saturating_mul(2)
 }
 
 /// What one who has said all says when it wants no more.

@@ -19,7 +19,7 @@ use self::send_budget::SendBudget;
 use crate::host::Event;
 use crate::id::StreamId;
 use crate::limits::Limits;
-use crate::machine::Machine as _;
+use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::rpc::{Reset, Word};
@@ -183,6 +183,11 @@ impl<T: Copy> Machine<T> {
         self.rpc.calls()
     }
 
+    /// Whether no call was under way since the last heartbeat.
+    pub(crate) const fn is_idle(&self) -> bool {
+        self.rpc.is_idle()
+    }
+
     fn feed(&mut self, input: rpc::Input<T>) {
         if self.stage == Stage::Open {
             self.rpc.handle(self.clock.now(), input);
@@ -328,7 +333,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
             self.drain_rpc();
             self.drain_ws();
         }
-        self.actions.pop_front()
+        next_action(&mut self.actions, self.rpc.is_idle())
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -325,6 +325,59 @@ fn a_window_grows_although_the_way_has_become_longer_than_the_last_heartbeat_fou
     assert!(last >= 16 * first, "{last} bytes in a round trip, and at first {first}");
 }
 
+/// Two ends whose round trip takes so many milliseconds, as the dialer has measured.
+fn apart(round_trip: u64) -> Pair {
+    let mut pair = Pair::new(&Limits::default());
+    pair.dialer.handle(pair.now, Input::Ping);
+    pair.now = millis(round_trip);
+    pair.exchange();
+    pair
+}
+
+#[test]
+fn windows_start_larger_over_a_long_way_unless_many_have_and_grow_fourfold() {
+    let kibibytes = |round_trip, others| {
+        let mut pair = apart(round_trip);
+        for tag in 0..others {
+            pair.open(D, tag, get(&[]), true);
+        }
+        pair.exchange();
+        actions(&mut pair.acceptor);
+        let stream = pair.open(D, others, get(&[]), true);
+        pair.exchange();
+        pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+        [(); 4].map(|()| carry(&mut pair, stream, 1, round_trip) / 1024)
+    };
+    assert_eq!(kibibytes(1, 0), [64, 256, 1024, 4096]);
+    assert_eq!(kibibytes(100, 0), [256, 1024, 4096, 8192]);
+    assert_eq!(kibibytes(100, 100), [64, 256, 1024, 4096]);
+}
+
+#[test]
+fn a_tunnel_at_rest_has_four_pings_a_minute_and_more_again_after_a_call() {
+    let mut pair = Pair::new(&Limits::default());
+    let pings_in_a_minute = |pair: &mut Pair| {
+        for _ in 0..120 {
+            pair.now = pair.now + Duration::from_millis(500);
+            for side in [A, D] {
+                let now = pair.now;
+                pair.at(side).tick(now);
+                pair.exchange();
+            }
+        }
+        let told = [A, D].map(|side| actions(pair.at(side)));
+        told.iter().flatten().filter(|action| matches!(action, Action::RoundTrip(_))).count()
+    };
+    assert_eq!([(); 3].map(|()| pings_in_a_minute(&mut pair)), [6, 4, 4]);
+    let stream = pair.open(A, 1, get(&[]), true);
+    pair.exchange();
+    pair.say(D, stream, Word::Response { head: ok(&[]), end: true });
+    // The first was set before.
+    assert_eq!(pings_in_a_minute(&mut pair), 5);
+    let mut pair = Pair::new(&Limits { heartbeat: Duration::from_secs(5), ..Limits::default() });
+    assert_eq!([(); 3].map(|()| pings_in_a_minute(&mut pair)), [12; 3], "as it was asked for");
+}
+
 #[test]
 fn an_idle_machine_is_small() {
     assert!(size_of::<kit::Tunnel>() <= 768, "{}", size_of::<kit::Tunnel>());

@@ -16,7 +16,8 @@ const A: Role = Role::Acceptor;
 fn an_idle_tunnel_lives_as_long_as_its_pings_are_answered() {
     let mut pair = Pair::new(&Limits::default());
     for beat in 1..=20 {
-        let now = millis(10_000 * beat);
+        // From the seventh on it is at rest.
+        let now = millis(10_000 * beat + 5_000 * u64::saturating_sub(beat, 6));
         pair.acceptor.tick(now);
         let pings = messages(&mut pair.acceptor);
         assert_eq!(pings.len(), 1, "a ping with each beat");

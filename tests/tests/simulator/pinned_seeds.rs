@@ -8,11 +8,11 @@ use pico_sim::run::Run;
 /// change them, and is then to put the new ones here; a build for release comes to the same ones
 /// as any other.
 const PINNED: [(u64, &str); 5] = [
-    (1, "2124f673ed884dd6"),
-    (7, "78be12b5eaf17a2a"),
-    (12, "bb52f2fbf70ca65d"),
+    (1, "974d2b70e2a8a31a"),
+    (7, "32c1f7ea10466497"),
+    (12, "681ca83a5d24a5ea"),
     (500, "3d73929ac4acf116"),
-    (3133, "208cb5f51848dfaf"),
+    (3133, "aac5d4ccf7863195"),
 ];
 
 #[test]

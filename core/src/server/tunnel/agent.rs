@@ -10,7 +10,7 @@ use crate::auth::{Revocation, Token};
 use crate::host::{Event, Port};
 use crate::http1::server as http1;
 use crate::id::WorkerId;
-use crate::machine::Machine as _;
+use crate::machine::{Machine as _, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
@@ -368,7 +368,11 @@ impl Connection for AgentConnection {
             self.stage.close(self.clock.now(), Reason::Unauthenticated);
             self.pump();
         }
-        self.actions.pop_front()
+        let idle = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_idle());
+        if idle {
+            self.streams.shrink_open();
+        }
+        next_action(&mut self.actions, idle)
     }
 
     fn deadline(&self) -> Option<Instant> {

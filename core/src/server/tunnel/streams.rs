@@ -180,6 +180,13 @@ impl Streams {
         }
     }
 
+    /// Gives back what calls took, if none is under way.
+    pub(super) fn shrink_open(&mut self) {
+        if self.open.is_empty() {
+            self.clear();
+        }
+    }
+
     /// All that were made are over.
     pub(super) fn clear(&mut self) {
         self.open.clear();

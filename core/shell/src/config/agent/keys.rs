@@ -165,7 +165,7 @@ const TUNNEL: &[Key<Agent>] = &[
         name: "connect.heartbeat",
         value: "DURATION",
         default: "10s",
-        help: "Between two pings on a silent tunnel; two unanswered end it",
+        help: "Between two pings on a tunnel; silence for twice as long ends it",
         set: |a, text| positive(text).map(|found| a.limits.heartbeat = found),
     },
     Key {

@@ -223,7 +223,7 @@ const UPSTREAM: &[Key<Server>] = &[
         name: "upstream.heartbeat",
         value: "DURATION",
         default: "10s",
-        help: "Between two pings on a silent tunnel; two unanswered end it",
+        help: "Between two pings on a tunnel; silence for twice as long ends it",
         set: |s, text| positive(text).map(|found| s.limits.heartbeat = found),
     },
     Key {
