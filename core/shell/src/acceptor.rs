@@ -1,12 +1,13 @@
 //! One listener of a driver, and how it accepts.
 
-use crate::platform::{Listener as _, Platform};
+use crate::listen;
+use crate::platform::{Listener as _, Platform, Stream as _};
 use crate::ready::{Ready, Token};
 use pico_core::host::Port;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 /// A listener and its use.
 pub(crate) struct Acceptor<P: Platform> {
@@ -23,6 +24,8 @@ pub(crate) struct Acceptor<P: Platform> {
     pub(crate) waiting: bool,
     /// How many it has accepted, in which turn.
     accepted: (u64, usize),
+    /// Whether connections inherit their options from it, as the first one has shown.
+    inherited: Option<bool>,
 }
 
 impl<P: Platform> Acceptor<P> {
@@ -35,7 +38,17 @@ impl<P: Platform> Acceptor<P> {
     ) -> io::Result<Self> {
         let waker = ready.waker(Token::Accept(place));
         let listener = P::listener(bound.try_clone()?)?;
-        Ok(Self { port, listener, bound, waker, closing: false, waiting: false, accepted: (0, 0) })
+        let (closing, waiting) = (false, false);
+        Ok(Self {
+            port,
+            listener,
+            bound,
+            waker,
+            closing,
+            waiting,
+            accepted: (0, 0),
+            inherited: None,
+        })
     }
 
     /// Counts one more in this turn, and says whether it may still be accepted.
@@ -49,9 +62,12 @@ impl<P: Platform> Acceptor<P> {
 
     /// The next who waits. `Pending` when closing means that nobody does, and wakes nobody.
     pub(crate) fn poll_accept(&mut self) -> Poll<io::Result<(P::Stream, SocketAddr)>> {
+        let (stream, peer) = ready!(self.poll_next())?;
+        if !*self.inherited.get_or_insert_with(|| listen::sends_promptly(&stream.socket())) {
+            listen::send_promptly(&stream.socket());
+        }
         // A port for both families says 192.0.2.7 as ::ffff:192.0.2.7.
-        let plain = |peer: SocketAddr| SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        self.poll_next().map_ok(|(stream, peer)| (stream, plain(peer)))
+        Poll::Ready(Ok((stream, SocketAddr::new(peer.ip().to_canonical(), peer.port()))))
     }
 
     fn poll_next(&mut self) -> Poll<io::Result<(P::Stream, SocketAddr)>> {

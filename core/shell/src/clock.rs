@@ -44,7 +44,8 @@ impl Clock {
             if second.replace(wall) != Some(wall) {
                 *text = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S").to_string();
             }
-            text.clone()
+            // The rest of its line will be put behind it.
+            String::with_capacity(128) + text
         })
     }
 

@@ -1,10 +1,11 @@
 //! One socket of a driver, from being dialled to being dropped.
 
 use crate::listen;
-use crate::platform::{Platform, READ_MAX, Stream};
+use crate::platform::{Platform, Stream};
+use crate::read_buffer::ReadBuffer;
 use crate::ready::{Ready, Token};
 use crate::wire::{self, Channel, Event, Origin, Stop, Wire};
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 use pico_core::Outbox;
 use pico_core::host::Fault;
 use pico_core::id::ConnId;
@@ -46,7 +47,7 @@ struct Io<'a, S> {
     reader: &'a Waker,
     writer: &'a Waker,
     spent: &'a mut Spent,
-    buffer: &'a mut BytesMut,
+    buffer: &'a mut ReadBuffer,
 }
 
 impl<P: Platform> Connection<P> {
@@ -58,9 +59,6 @@ impl<P: Platform> Connection<P> {
         wire: Wire,
         ready: &Arc<Ready>,
     ) -> Self {
-        if let Socket::Open(stream) = &socket {
-            set_up(stream);
-        }
         Self {
             socket,
             channel: Channel::new(origin, wire),
@@ -76,14 +74,14 @@ impl<P: Platform> Connection<P> {
         &mut self,
         turn: u64,
         room: usize,
-        buffer: &mut BytesMut,
+        buffer: &mut ReadBuffer,
     ) -> Result<Event, Stop> {
         if let Socket::Dialing(dial) = &mut self.socket {
             let stream = match dial.as_mut().poll(&mut Context::from_waker(&self.reader)) {
                 Poll::Pending => return Err(Stop::Pending),
                 Poll::Ready(dialled) => dialled.map_err(|error| Stop::Broken(fault(&error)))?,
             };
-            set_up(&stream);
+            listen::send_promptly(&stream.socket());
             let _ = listen::keep_alive(&stream.socket());
             self.socket = Socket::Open(stream);
             return Ok(self.channel.connected());
@@ -103,10 +101,22 @@ impl<P: Platform> Connection<P> {
         &mut self,
         turn: u64,
         outbox: Option<&Outbox>,
-        buffer: &mut BytesMut,
+        buffer: &mut ReadBuffer,
     ) -> Result<usize, Stop> {
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
         channel.write(&mut io, outbox)
+    }
+
+    /// Nothing follows what waits but the FIN: they may share a packet.
+    pub(crate) fn cork(&self) {
+        #[cfg(any(target_os = "android", target_os = "linux"))]
+        if let Socket::Open(stream) = &self.socket
+            && self.channel.is_open()
+        {
+            let _ = stream.socket().set_tcp_cork(true);
+        }
+        // Other systems have no such option.
+        let _ = self;
     }
 
     /// Makes the peer see a cut, unless it has seen our FIN. Call it before dropping a connection
@@ -123,7 +133,7 @@ impl<P: Platform> Connection<P> {
     fn io<'a>(
         &'a mut self,
         turn: u64,
-        buffer: &'a mut BytesMut,
+        buffer: &'a mut ReadBuffer,
     ) -> Option<(&'a mut Channel, Io<'a, P::Stream>)> {
         let Self { socket: Socket::Open(stream), channel, reader, writer, spent, .. } = self else {
             return None;
@@ -140,28 +150,24 @@ impl<S: Stream> wire::Socket for Io<'_, S> {
         if self.spent.read >= TURN {
             return Err(Stop::Later);
         }
-        if self.buffer.capacity() < READ_MIN {
-            self.buffer.reserve(READ_MAX);
-        }
+        let space = self.buffer.space();
         let context = &mut Context::from_waker(self.reader);
-        let count = tried(|| self.stream.poll_read(context, self.buffer))?;
+        let count = tried(|| self.stream.poll_read(context, space))?;
         self.spent.read += count;
-        Ok(self.buffer.split_to(count))
+        Ok(space.split_to(count))
     }
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
         if self.spent.written >= TURN {
             return Err(Stop::Later);
         }
-        let mut slices = [IoSlice::new(&[]); SLICES];
-        let mut count = 0;
-        for (slice, piece) in slices.iter_mut().zip(outbox.pieces()) {
-            *slice = IoSlice::new(piece);
-            count += 1;
-        }
-        let slices = slices.get(..count).unwrap_or_default();
         let context = &mut Context::from_waker(self.writer);
-        let count = tried(|| self.stream.poll_write(context, slices))?;
+        let mut write = |slices: &[IoSlice<'_>]| tried(|| self.stream.poll_write(context, slices));
+        let count = if outbox.chunk().len() == outbox.len() {
+            write(&[IoSlice::new(outbox.chunk())])?
+        } else {
+            write(&outbox.pieces().take(SLICES).map(IoSlice::new).collect::<Vec<_>>())?
+        };
         self.spent.written += count;
         if count == 0 { Err(Stop::Broken(Fault::Other)) } else { Ok(count) }
     }
@@ -181,20 +187,6 @@ fn tried(mut ask: impl FnMut() -> Poll<io::Result<usize>>) -> Result<usize, Stop
             Poll::Ready(Err(error)) => Err(Stop::Broken(fault(&error))),
         };
     }
-}
-
-/// What every connection is given. A socket that refuses is broken, and says so when it is read.
-///
-/// What one turn produced is written at once, so nothing is gained by waiting for the peer's word
-/// before a small rest is sent. A peer that does wait, and writes a head and a body one by one,
-/// waits for our system's delayed acknowledgement (40 ms), as it does with everybody.
-///
-/// The system holds little that it has not sent yet, where it can be asked to: else it takes
-/// megabytes for a slow reader at once, and then nothing for as long as that reader needs.
-fn set_up(stream: &impl Stream) {
-    let _ = stream.socket().set_tcp_nodelay(true);
-    #[cfg(any(target_os = "android", target_os = "linux"))]
-    let _ = stream.socket().set_tcp_notsent_lowat(UNSENT);
 }
 
 /// Whether an error of `accept` concerns one connection that will not be there: the next may be
@@ -235,12 +227,8 @@ fn exhausted(error: &io::Error) -> bool {
         || error.raw_os_error().is_some_and(|number| known.contains(&number))
 }
 
-/// Bytes that one socket may move each way in one turn: four full reads.
-const TURN: usize = 256 * 1024;
-/// Spare bytes below which the read buffer is made anew.
-const READ_MIN: usize = 16 * 1024;
-/// Pieces of an outbox that one call offers to the socket: their list is a kilobyte of the stack.
+/// Bytes that one socket may move each way in one turn, which takes less than a millisecond. With a
+/// quarter of it a tunnel falls behind the connections that it serves, and bodies cost a fifth more.
+const TURN: usize = 1024 * 1024;
+/// Pieces of an outbox that one call offers to the socket.
 const SLICES: usize = 64;
-/// Bytes that a socket holds unsent, so that a heartbeat on a tunnel overtakes the rest.
-#[cfg(any(target_os = "android", target_os = "linux"))]
-const UNSENT: u32 = 128 * 1024;

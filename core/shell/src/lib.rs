@@ -14,6 +14,7 @@ mod hangup;
 mod mail;
 mod names;
 mod process;
+mod read_buffer;
 mod ready;
 mod reload;
 mod screen;

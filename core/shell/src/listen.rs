@@ -46,11 +46,35 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
     // something else by this option.
     #[cfg(unix)]
     socket.set_reuse_address(true)?;
-    // Whoever is accepted here inherits it.
+    // Whoever is accepted here inherits these.
     keep_alive(&socket)?;
+    send_promptly(&socket);
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
+}
+
+/// What every connection is given. A socket that refuses is broken, and says so when it is read.
+///
+/// What one turn produced is written at once, so nothing is gained by waiting for the peer's word
+/// before a small rest is sent. A peer that does wait, and writes a head and a body one by one,
+/// waits for our system's delayed acknowledgement (40 ms), as it does with everybody.
+///
+/// The system holds little that it has not sent yet, where it can be asked to: else it takes
+/// megabytes for a slow reader at once, and then nothing for as long as that reader needs.
+pub(crate) fn send_promptly(socket: &Socket) {
+    let _ = socket.set_tcp_nodelay(true);
+    #[cfg(any(target_os = "android", target_os = "linux"))]
+    let _ = socket.set_tcp_notsent_lowat(UNSENT);
+}
+
+/// Whether [`send_promptly`] would change nothing, as far as the system tells.
+pub(crate) fn sends_promptly(socket: &Socket) -> bool {
+    #[cfg(any(target_os = "android", target_os = "linux"))]
+    if socket.tcp_notsent_lowat().ok() != Some(UNSENT) {
+        return false;
+    }
+    socket.tcp_nodelay().unwrap_or(false)
 }
 
 /// Has the system ask a silent peer whether it is there. One that vanishes from an upgraded
@@ -68,6 +92,9 @@ fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     Ok(socket)
 }
 
+/// Bytes that a socket holds unsent, so that a heartbeat on a tunnel overtakes the rest.
+#[cfg(any(target_os = "android", target_os = "linux"))]
+const UNSENT: u32 = 128 * 1024;
 /// Ports that are tried until one is free for both connections and datagrams.
 const ATTEMPTS: usize = 16;
 /// How long a connection is silent before the system asks whether the peer is there, and how often

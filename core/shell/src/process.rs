@@ -2,7 +2,7 @@
 
 use crate::driver::{Driver, Wiring};
 use crate::platform::{Platform, Signals as _};
-use crate::ready::{Ready, Token};
+use crate::ready::ChildWaker;
 use crate::wire::Wires;
 use crate::{Clock, Post, log};
 use pico_core::host::{Address, Host, Port};
@@ -128,20 +128,17 @@ const ME: Address = Address::Worker(WorkerId(0));
 /// Runs all tasks to their ends. At the first of the signals it calls `drain`; the second one ends the
 /// process at once. Without them, signals are left alone.
 pub(crate) async fn together<P: Platform>(
-    mut tasks: Vec<Task<'_>>,
+    tasks: Vec<Task<'_>>,
     mut drain: Option<(P::Signals, impl FnMut())>,
 ) -> io::Result<()> {
     let mut asked = false;
-    // To ask for signals can cost a system call, which is too much to do whenever the tasks are
-    // woken for a socket. So signals have a waker of their own, and are asked for if it was woken.
-    let (ready, mut woken) = (Arc::<Ready>::default(), Vec::new());
-    let waker = ready.waker(Token::Alarm);
-    waker.wake_by_ref();
+    // To ask for signals can cost a system call, and most turns are of one task: each is polled only
+    // if it was woken itself.
+    let mut tasks: Vec<_> = tasks.into_iter().map(|task| (task, ChildWaker::new())).collect();
+    let mut signal = ChildWaker::new();
     poll_fn(move |cx| {
-        ready.take(cx.waker(), &mut woken);
-        if let (Some(source), Some((signals, drain))) = (woken.pop(), &mut drain) {
-            source.take();
-            while signals.poll(&mut Context::from_waker(&waker)).is_ready() {
+        if let (Some(waker), Some((signals, drain))) = (signal.take(cx.waker()), &mut drain) {
+            while signals.poll(&mut Context::from_waker(waker)).is_ready() {
                 if asked {
                     log::hurried();
                     log::finish();
@@ -151,7 +148,10 @@ pub(crate) async fn together<P: Platform>(
                 drain();
             }
         }
-        tasks.retain_mut(|task| task.as_mut().poll(cx).is_pending());
+        tasks.retain_mut(|(task, own)| {
+            let poll = |waker| task.as_mut().poll(&mut Context::from_waker(waker));
+            own.take(cx.waker()).map(poll) != Some(Poll::Ready(()))
+        });
         if tasks.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
     })
     .await

@@ -102,3 +102,41 @@ impl Wake for SourceWaker {
         }
     }
 }
+
+/// The waker of one of several futures that one task polls.
+pub(crate) struct ChildWaker {
+    child: Arc<Child>,
+    waker: Waker,
+    /// A copy of the child's, which is compared without a lock.
+    task: Waker,
+}
+
+struct Child {
+    woken: AtomicBool,
+    task: Mutex<Waker>,
+}
+
+impl ChildWaker {
+    /// That of a future which is yet to be polled.
+    pub(crate) fn new() -> Self {
+        let task = Waker::noop().clone();
+        let child = Arc::new(Child { woken: true.into(), task: task.clone().into() });
+        Self { waker: Arc::clone(&child).into(), child, task }
+    }
+
+    /// What `task` is to poll the future with, if that was woken since the last time.
+    pub(crate) fn take(&mut self, task: &Waker) -> Option<&Waker> {
+        if !self.task.will_wake(task) {
+            self.task = task.clone();
+            self.child.task.lock().unwrap_or_else(PoisonError::into_inner).clone_from(task);
+        }
+        self.child.woken.swap(false, Ordering::AcqRel).then_some(&self.waker)
+    }
+}
+
+impl Wake for Child {
+    fn wake(self: Arc<Self>) {
+        self.woken.store(true, Ordering::Release);
+        self.task.lock().unwrap_or_else(PoisonError::into_inner).wake_by_ref();
+    }
+}

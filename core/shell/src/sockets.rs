@@ -11,9 +11,9 @@ use crate::driver::Notes;
 use crate::mail::{Post, place};
 use crate::names::Names;
 use crate::platform::Platform;
+use crate::read_buffer::ReadBuffer;
 use crate::ready::{Ready, Token};
 use crate::wire::{Event, Origin, PendingHandshakes, Stop, Wire, Wires};
-use bytes::BytesMut;
 use pico_core::host::{Action, Address, Fault, Host, Input, Port};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::note::Distrust;
@@ -61,12 +61,13 @@ pub(crate) struct Sockets<P: Platform, L> {
     paused: Vec<ConnId>,
     names: Names<P>,
     known: VecDeque<Input<L>>,
-    buffer: BytesMut,
+    buffer: ReadBuffer,
     notes: Notes,
     turn: u64,
     now: Instant,
-    /// What time of day the machine was told last.
+    /// What time of day the machine was told last, and when to look at that again.
     wall: Option<Wall>,
+    wall_due: Instant,
 }
 
 impl<P: Platform, L> Sockets<P, L> {
@@ -107,11 +108,12 @@ impl<P: Platform, L> Sockets<P, L> {
             paused: Vec::new(),
             names: Names::new(),
             known: VecDeque::new(),
-            buffer: BytesMut::new(),
+            buffer: ReadBuffer::default(),
             notes,
             turn: 0,
             now: Instant::ZERO,
             wall: None,
+            wall_due: Instant::ZERO,
         }
     }
 
@@ -119,9 +121,12 @@ impl<P: Platform, L> Sockets<P, L> {
     pub(crate) fn begin(&mut self, now: Instant) {
         self.turn += 1;
         self.now = now;
-        let wall = Clock::wall();
-        if self.wall.replace(wall) != Some(wall) {
-            self.known.push_front(Input::Wall(wall));
+        if now >= self.wall_due {
+            self.wall_due = now + WALL_FOR;
+            let wall = Clock::wall();
+            if self.wall.replace(wall) != Some(wall) {
+                self.known.push_front(Input::Wall(wall));
+            }
         }
         self.paused.clear();
         self.handshake_steps = 0;
@@ -203,8 +208,11 @@ impl<P: Platform, L> Sockets<P, L> {
                 self.queue_write(conn);
                 Err(Stop::Pending)
             }
-            // The tick at the beginning of the turn was all that it was for.
-            Token::Alarm => Err(Stop::Pending),
+            // The machine had its tick at the beginning of the turn.
+            Token::Alarm => {
+                self.buffer.shrink();
+                Err(Stop::Pending)
+            }
         };
         let stop = match found {
             Ok(input) => return Some(input),
@@ -350,6 +358,8 @@ impl<P: Platform, L> Sockets<P, L> {
             if let Err(Stop::Broken(fault)) = written {
                 return self.lose(conn, fault);
             }
+        } else {
+            connection.cork();
         }
         self.queue_write(conn);
     }
@@ -423,6 +433,8 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
 /// How long accepting rests when there are no descriptors and none is freed meanwhile, and
 /// receiving when the system refuses it.
 const PAUSE: Duration = Duration::from_millis(100);
+/// For how long the time of day is taken to be the same.
+const WALL_FOR: Duration = Duration::from_millis(1);
 /// Steps of handshakes by TLS in one turn: one takes up to a millisecond, in which nobody else is
 /// served.
 const HANDSHAKE_STEPS: usize = 8;

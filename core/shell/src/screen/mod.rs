@@ -139,7 +139,11 @@ impl Screen {
         match self {
             Self::Live(live) => live.show(note),
             Self::Plain(shared, outages) => {
-                if let Some(line) = plain::line(note, shared).filter(|_| outages.is_news(note)) {
+                if let Note::Request(request) = note {
+                    log::print(&plain::request(stamped(""), request, shared.many));
+                } else if let Some(line) =
+                    plain::line(note, shared).filter(|_| outages.is_news(note))
+                {
                     log::print(&stamped(&line));
                 }
             }
@@ -154,7 +158,7 @@ pub(crate) fn access_line(request: &Request, json: bool) -> String {
     if json {
         json::stamped(json::request(request))
     } else {
-        stamped(&format!("{}  {}", plain::request(request, true), request.id))
+        plain::request(stamped(""), request, true) + "  " + &request.id
     }
 }
 
@@ -177,7 +181,7 @@ fn moves() -> bool {
 
 /// A plain line behind the time at which it is written.
 fn stamped(line: &str) -> String {
-    [&*Clock::date_and_time(), "   ", line].concat()
+    Clock::date_and_time() + "   " + line
 }
 
 fn print(lines: impl Iterator<Item = String>) {
@@ -260,7 +264,7 @@ fn clean(text: &str) -> String {
 /// Bytes for people, to a tenth of the largest unit that fits.
 fn size(bytes: u64) -> String {
     let (unit, name) = match bytes {
-        0..=1023 => return bytes.to_string() + " B",
+        0..=1023 => return String::with_capacity(8) + itoa::Buffer::new().format(bytes) + " B",
         1024..=1_048_575 => (1 << 10, "KiB"),
         1_048_576..=1_073_741_823 => (1 << 20, "MiB"),
         _ => (1 << 30, "GiB"),

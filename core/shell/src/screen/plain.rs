@@ -11,7 +11,7 @@ pub(super) fn listed(listed: &Listed) -> String {
 /// The line of a note, if it has one.
 pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
     Some(match note {
-        Note::Request(request) => self::request(request, shared.many),
+        Note::Request(request) => self::request(String::new(), request, shared.many),
         Note::Online { endpoint, service, node, rtt } => {
             let name = shared.name(endpoint, service);
             format!("Status     {name} online   node {}   rtt {} ms", clean(node), millis(*rtt))
@@ -61,20 +61,27 @@ pub(super) fn public(urls: &[String], service: &str) -> String {
     format!("Public     {}  ->  {}", urls.join(", "), url(service))
 }
 
-/// The line of a request, which says of which endpoint it is if there are `many`.
-pub(super) fn request(request: &Request, many: bool) -> String {
+/// Puts a request behind the beginning of its `line`, and its endpoint if there are `many`.
+///
+/// It is said for each request, and `format!` takes five times as long.
+pub(super) fn request(mut line: String, request: &Request, many: bool) -> String {
     let Request { endpoint, method, path, status, reason, bytes_out, took, http2, .. } = request;
-    let end = match reason {
-        Some(reason) => super::failed(*reason),
-        None => size(*bytes_out),
-    };
+    let mut digits = itoa::Buffer::new();
+    if many {
+        line.extend([endpoint, "  "]);
+    }
+    line += method;
+    line += &"       "[method.len().min(6)..];
+    line += path;
+    line += "  ";
     // A request without an answer has no status.
-    let status = if *status == 0 { "-".into() } else { status.to_string() };
-    let took = millis(*took).to_string();
-    let (endpoint, apart) = if many { (endpoint.as_str(), "  ") } else { ("", "") };
-    let blanks = "      ".get(method.len()..).unwrap_or_default();
-    // Said for each request: `format!` takes three times as long.
-    let by = if *http2 { "  HTTP/2" } else { "" };
-    [endpoint, apart, method, blanks, " ", path, "  ", &status, "  ", &took, " ms  ", &end, by]
-        .concat()
+    line += if *status == 0 { "-" } else { digits.format(*status) };
+    line += "  ";
+    line += digits.format(millis(*took));
+    line += " ms  ";
+    line += &reason.map_or_else(|| size(*bytes_out), super::failed);
+    if *http2 {
+        line += "  HTTP/2";
+    }
+    line
 }

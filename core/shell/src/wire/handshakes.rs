@@ -44,6 +44,7 @@ impl PendingHandshakes {
                 waiting.remove(at);
             }
         }
+        self.tls.retain(|_, waiting| !waiting.is_empty());
     }
 
     /// How many are under way by TLS at this port.
@@ -53,6 +54,9 @@ impl PendingHandshakes {
 
     /// Somebody who has not finished in time, or is the oldest of too many nodes.
     pub fn late(&mut self, now: Instant) -> Option<ConnId> {
+        if self.is_empty() {
+            return None;
+        }
         let full = self.waiting.len() > HANDSHAKES;
         let due = |(due, conn): &(Instant, ConnId)| (*due <= now).then_some(*conn);
         let node = self.waiting.front().filter(|_| full).map(|(_, conn)| *conn);
@@ -61,7 +65,11 @@ impl PendingHandshakes {
 
     /// When somebody will be late.
     pub fn deadline(&self) -> Option<Instant> {
-        self.oldest().map(|(due, _)| *due).min()
+        if self.is_empty() { None } else { self.oldest().map(|(due, _)| *due).min() }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.tls.is_empty()
     }
 
     fn oldest(&self) -> impl Iterator<Item = &(Instant, ConnId)> {
