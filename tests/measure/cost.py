@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """What a request costs: processor time of nodes and agents for each request, in one run.
 
-Run it by hand, on Linux, with `wrk` and `nginx` installed: ./cost.py PICO [--seconds S]
-[--rounds R] [--connections C] [--endpoints N | --tls]. The cases take turns, so that what else the
-machine does meets them alike, and their ratios are what counts:
+Run it by hand, on Linux, with `wrk`, `h2load` and `nginx` installed: ./cost.py PICO [--seconds S]
+[--rounds R] [--connections C] [--endpoints N | --tls | --nginx | --workers | --idle N]. The cases take
+turns, so that what else the machine does meets them alike, and their ratios are what counts:
 
   local    the client's node holds the upstream
   remote   another node does, and the request crosses a link
@@ -15,6 +15,10 @@ requests on: for a request over C kept connections, for one of a mebibyte over 8
 connection of its own. That nginx has buffers as large as a record of TLS. By its usual ones of half
 that size it writes twice as often without TLS as with it, and what TLS adds looks like less than it
 is.
+
+With --nginx it is measured what requests of several kinds cost a node and its agent, beside two nginx
+in a row, which pass them on as they are; with --workers, what the same cost a node with more workers
+beside one. With --idle it is what N tunnels take while nothing goes by them.
 
 So what N endpoints change is the ratio of the last two: what a larger cluster costs is in both.
 Each node, and the agents at it, has one worker. No limits of the system are changed: for N
@@ -33,11 +37,14 @@ ARGS.add_argument("--rounds", type=int, default=5)
 ARGS.add_argument("--connections", type=int, default=64)
 ARGS.add_argument("--endpoints", type=int, default=0)
 ARGS.add_argument("--tls", action="store_true")
+ARGS.add_argument("--nginx", action="store_true")
+ARGS.add_argument("--workers", action="store_true")
+ARGS.add_argument("--idle", type=int)
 ARGS = ARGS.parse_args()
 PATIENCE = 600
 BODY = 1024
 IDLE = 2
-HEARTBEAT = "10m"
+HEARTBEAT = "10s" if ARGS.idle else "10m"
 # Connections to one address for which Linux finds a port quickly, as it is usually set up.
 PORTS = 14_000
 PORT = 24_000
@@ -46,16 +53,19 @@ PROCESSES = []
 NGINX = """daemon off; worker_processes 1; user root; pid {folder}/nginx.pid; error_log stderr error;
 events {{ worker_connections 4096; }}
 http {{ access_log off; keepalive_requests 1000000000; keepalive_timeout 300s;
+client_max_body_size 0; proxy_request_buffering off; tcp_nodelay on;
 client_body_temp_path {folder}/1; proxy_temp_path {folder}/2; fastcgi_temp_path {folder}/3;
 uwsgi_temp_path {folder}/4; scgi_temp_path {folder}/5;
 server {{ listen 127.0.0.1:{port}; location / {{ return 200 "{body}"; }}
-location /large {{ root {folder}; }} }} {more} }}
+location /large {{ root {folder}; }}
+# Answers when it has the whole body.
+location /upload {{ client_body_buffer_size 2m; proxy_request_buffering on; proxy_pass_request_body off;
+proxy_set_header Content-Length ''; proxy_pass http://127.0.0.1:{port}/; }} }} {more} }}
 """
-# What passes requests on, by plain HTTP and by TLS.
-PASSING = """upstream service {{ server 127.0.0.1:{port}; keepalive 64; }}
-server {{ listen 127.0.0.1:{plain}; listen 127.0.0.1:{tls} ssl; ssl_certificate {pem};
-ssl_certificate_key {pem}; ssl_session_cache off; ssl_session_tickets off;
-proxy_buffer_size 16k; proxy_buffers 16 16k; proxy_busy_buffers_size 32k;
+# What passes requests on.
+PASSING = """upstream service {{ server 127.0.0.1:{port}; keepalive 512; keepalive_requests 1000000000; }}
+server {{ listen 127.0.0.1:{plain} backlog=4096; {more}
+proxy_buffer_size 16k; proxy_buffers 16 16k; proxy_busy_buffers_size 64k;
 location / {{ proxy_max_temp_file_size 0; proxy_pass http://service; proxy_http_version 1.1; proxy_set_header Connection ''; }} }}
 """
 
@@ -87,12 +97,12 @@ def wait(what, holds):
 
 
 class Node:
-    """A node of the cluster, with one worker."""
+    """A node of the cluster."""
 
-    def __init__(self, number, join=None, more=()):
+    def __init__(self, number, join=None, more=(), workers=1):
         base = PORT + 10 + 10 * number
         self.proxy, self.upstream, self.admin, self.gossip = range(base, base + 4)
-        command = [ARGS.pico, "server", "--workers", "1", "--log.level", "error"]
+        command = [ARGS.pico, "server", "--workers", str(workers), "--log.level", "error"]
         for name in ("proxy", "upstream", "admin"):
             command += [f"--{name}.bind-addr", f"127.0.0.1:{getattr(self, name)}"]
         command += ["--gossip.bind-addr", f"127.0.0.1:{self.gossip}"]
@@ -137,9 +147,10 @@ def quiet(pids):
     return (cpu(pids) - before) / (time.monotonic() - begun)
 
 
-def load(url, pids, connections=ARGS.connections, fields=()):
+def load(url, pids, connections=ARGS.connections, fields=(), script=None):
     """Nanoseconds of a processor, requests, and seconds."""
     command = ["wrk", "-t1", f"-c{connections}", f"-d{ARGS.seconds}s", url]
+    command += ["-s", script] if script else []
     for field in ("x-pico-endpoint: web", *fields):
         command += ["-H", field]
     before, begun = cpu(pids), time.monotonic()
@@ -149,6 +160,23 @@ def load(url, pids, connections=ARGS.connections, fields=()):
     if "Non-2xx" in out or "Socket errors" in out:
         sys.exit(f"cost.py: some failed:\n{out}")
     return spent, count, took
+
+
+def load_by_http2(url, pids, connections, streams):
+    """The same, with so many requests at once on each connection."""
+    command = ["h2load", f"-c{connections}", f"-m{streams}", f"-D{ARGS.seconds}", url]
+    before, begun = cpu(pids), time.monotonic()
+    out = subprocess.check_output([*command, "-H", "x-pico-endpoint: web"], text=True)
+    spent, took = cpu(pids) - before, time.monotonic() - begun
+    if " 0 failed, 0 errored" not in out:
+        sys.exit(f"cost.py: some failed:\n{out}")
+    return spent, int(out.split(" succeeded")[0].split()[-1]), took
+
+
+def memory(pid):
+    """KiB that a process holds."""
+    with open(f"/proc/{pid}/status") as file:
+        return next(int(line.split()[1]) for line in file if line.startswith("VmRSS"))
 
 
 def crowd(first, nodes, endpoints):
@@ -199,13 +227,13 @@ def compare_tls():
     subprocess.run(command.split(), check=True, capture_output=True)
     with open(pem, "a") as both, open(f"{pem}.cert") as cert:
         both.write(cert.read())
-    with open(f"{FOLDER}/large", "wb") as file:
-        file.write(bytes(1 << 20))
     node = Node(0, more=["--proxy.tls.cert", pem, "--proxy.tls.accept-plain", "true"])
     agent = node.agent("web")
     wait("requests are answered", lambda: answers(node.proxy, "/", "web")[0] == 200)
     ports = {"plain": PORT + 2, "tls": PORT + 3}
-    passing = nginx("passing", PORT + 1, PASSING.format(port=PORT, pem=pem, **ports))
+    tls = f"""listen 127.0.0.1:{ports['tls']} ssl; ssl_certificate {pem}; ssl_certificate_key {pem};
+    ssl_session_cache off; ssl_session_tickets off;"""
+    passing = nginx("passing", PORT + 1, PASSING.format(port=PORT, plain=ports["plain"], more=tls))
     systems = {
         "pico": ([node.pid, agent], {"plain": node.proxy, "tls": node.proxy}),
         "nginx": ([passing], ports),
@@ -229,8 +257,79 @@ def compare_tls():
               f"is {total:.2f} of it", flush=True)
 
 
+def pair(number=0, workers=1):
+    """A node and its agent: the processes, and the ports for HTTP/1 and HTTP/2."""
+    node = Node(number, workers=workers)
+    agent = node.agent("web")
+    wait("requests are answered", lambda: answers(node.proxy, "/", "web")[0] == 200)
+    return [node.pid, agent], node.proxy, node.proxy
+
+
+def two_nginx():
+    """The same of two nginx in a row."""
+    second = nginx("second", PORT + 1, PASSING.format(port=PORT, plain=PORT + 2, more=""))
+    more = f"listen 127.0.0.1:{PORT + 5} http2;"
+    first = nginx("first", PORT + 3, PASSING.format(port=PORT + 2, plain=PORT + 4, more=more))
+    return [first, second], PORT + 4, PORT + 5
+
+
+def compare(systems):
+    """What each kind of request costs each of them, and that beside the first."""
+    upload = f"{FOLDER}/upload.lua"
+    with open(upload, "w") as file:
+        file.write('wrk.method = "POST" wrk.body = string.rep("x", 1048576)')
+    kinds = {
+        "one at a time": (load, "/", 1),
+        "64 connections": (load, "/", 64),
+        "512 connections": (load, "/", 512),
+        "a connection for each": (load, "/", 32, ["Connection: close"]),
+        "64 KiB of answer": (load, "/large.64", 64),
+        "1 MiB of answer": (load, "/large", 8),
+        "1 MiB of request": (load, "/upload", 8, [], upload),
+        "HTTP/2, one at a time": (load_by_http2, "/", 1, 1),
+        "HTTP/2, 32 at once": (load_by_http2, "/", 1, 32),
+        "HTTP/2, 32 connections": (load_by_http2, "/", 32, 1),
+    }
+    print("KiB at the start:", {name: memory(pids[0]) for name, (pids, *_) in systems.items()})
+    for kind, (by, path, *how) in kinds.items():
+        costs = {name: [] for name in systems}
+        for _ in range(ARGS.rounds):
+            for name, (pids, http1, http2) in systems.items():
+                url = f"http://127.0.0.1:{http1 if by is load else http2}{path}"
+                spent, count, _ = by(url, pids, *how)
+                costs[name].append(spent / count / 1000)
+        print(f"{kind:22}", end="")
+        for name, own in costs.items():
+            ratio = statistics.median(map(operator.truediv, own, next(iter(costs.values()))))
+            print(f"   {name} {statistics.median(own):5.0f} us, {ratio:.2f}", end="")
+        print(flush=True)
+
+
+def at_rest():
+    few, *_ = pair(1)
+    node = Node(0)
+    many = [node.pid, node.agent(*(f"e{one}" for one in range(ARGS.idle)))]
+    wait("all endpoints are known", lambda: node.endpoints() >= ARGS.idle)
+    # Until they are at rest, and then for four of their pings.
+    time.sleep(80)
+    before = [cpu([pid]) for pid in many]
+    time.sleep(60)
+    for name, pid, alone, spent in zip(("node", "agent"), many, few, before):
+        each = (memory(pid) - memory(alone)) / ARGS.idle
+        print(f"{name:5} {each:.1f} KiB a tunnel, {(cpu([pid]) - spent) / 60e9:.1%} of a core for all")
+
+
 def main():
+    for name, size in (("large", 1 << 20), ("large.64", 1 << 16)):
+        with open(f"{FOLDER}/{name}", "wb") as file:
+            file.write(bytes(size))
     nginx("service", PORT)
+    if ARGS.nginx:
+        return compare({"two nginx": two_nginx(), "pico": pair()})
+    if ARGS.workers:
+        return compare({f"{some}:": pair(at, some) for at, some in enumerate((1, 2, 16, 64))})
+    if ARGS.idle:
+        return at_rest()
     if ARGS.tls:
         return compare_tls()
     made = cases()

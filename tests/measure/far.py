@@ -34,6 +34,7 @@ ARGS.add_argument("--losses", type=float, nargs="+", default=[0, 0.1, 1], help="
 ARGS.add_argument("--rate", type=float, default=50, help="million bits a second")
 ARGS.add_argument("--queue", type=float, default=0.05, help="seconds of it that the link's queue holds")
 ARGS.add_argument("--congestion", help="the congestion control, if not that of the system")
+ARGS.add_argument("--apart", type=float, default=0, help="seconds from the download to the upload")
 ARGS.add_argument("--settle", type=float, default=6, help="seconds before bodies are measured")
 ARGS.add_argument("--seconds", type=float, default=8, help="for which they are")
 ARGS = ARGS.parse_args()
@@ -217,11 +218,13 @@ class Bodies:
 
     def __init__(self, client, service):
         self.service, self.got = service, 0
-        self.conns = [client.connect(), client.connect()]
+        self.conns = [client.connect()]
         client.ask(self.conns[0], 1 << 40)
+        threading.Thread(target=self.download, daemon=True).start()
+        time.sleep(ARGS.apart)
+        self.conns.append(client.connect())
         client.ask(self.conns[1], 0, "POST", f"content-length: {1 << 40}\r\n")
-        for job in (self.download, self.upload):
-            threading.Thread(target=job, daemon=True).start()
+        threading.Thread(target=self.upload, daemon=True).start()
 
     def download(self):
         with contextlib.suppress(OSError):
@@ -267,7 +270,7 @@ def main():
     print("| --- | --- | --: | --: | --: | --: | --: | --: |")
     for round_trip, loss in itertools.product(ARGS.round_trips, ARGS.losses):
         # Whatever hangs, ends.
-        signal.alarm(int(2 * (ARGS.settle + ARGS.seconds) + 2 * PATIENCE))
+        signal.alarm(int(2 * (ARGS.apart + ARGS.settle + ARGS.seconds) + 2 * PATIENCE))
         with contextlib.ExitStack() as stack:
             link = Link(stack, round_trip, loss)
             service = Service(link)
