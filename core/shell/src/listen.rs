@@ -111,3 +111,22 @@ pub fn private_ip() -> io::Result<IpAddr> {
     socket.connect((Ipv4Addr::new(10, 255, 255, 255), 9))?;
     Ok(socket.local_addr()?.ip())
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_inherit_their_options_from_our_ports_and_are_given_them_at_others() {
+        let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        for (port, inherited) in [(bind(any), true), (TcpListener::bind(any), false)] {
+            let port = port.unwrap();
+            port.set_nonblocking(false).unwrap();
+            let _client = std::net::TcpStream::connect(port.local_addr().unwrap()).unwrap();
+            let accepted = Socket::from(port.accept().unwrap().0);
+            assert_eq!(sends_promptly(&accepted), inherited);
+            send_promptly(&accepted);
+            assert!(sends_promptly(&accepted));
+        }
+    }
+}

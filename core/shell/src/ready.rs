@@ -127,7 +127,7 @@ impl ChildWaker {
     /// What `task` is to poll the future with, if that was woken since the last time.
     pub(crate) fn take(&mut self, task: &Waker) -> Option<&Waker> {
         if !self.task.will_wake(task) {
-            self.task = task.clone();
+            self.task.clone_from(task);
             self.child.task.lock().unwrap_or_else(PoisonError::into_inner).clone_from(task);
         }
         self.child.woken.swap(false, Ordering::AcqRel).then_some(&self.waker)
