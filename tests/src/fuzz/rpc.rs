@@ -199,6 +199,7 @@ impl Subject for World {
         usize::MAX
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "whatever else there is counts as shown")]
     fn sum_action(action: &Action<u64>, sum: &mut Hash) {
         match action {
             Action::Said { stream, tag, word } => {

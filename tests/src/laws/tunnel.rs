@@ -335,6 +335,7 @@ impl Subject for Tunnel {
         machine.room()
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "whatever else there is counts as shown")]
     fn sum_input(input: &Input<u32>, sum: &mut Hash) {
         match input {
             Input::Rpc(rpc::Input::Say { stream, word }) => sum_word(*stream, word, sum),
@@ -342,6 +343,7 @@ impl Subject for Tunnel {
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "whatever else there is counts as shown")]
     fn sum_action(action: &Action<u32>, sum: &mut Hash) {
         match action {
             Action::Rpc(rpc::Action::Said { stream, tag, word }) => {
