@@ -332,6 +332,9 @@ impl<T: Copy> crate::Machine for Machine<T> {
             // The last of an answer that goes out can be the end of its call, and of a drain.
             self.drain_rpc();
             self.drain_ws();
+            if self.is_idle() {
+                self.ws.shrink();
+            }
         }
         next_action(&mut self.actions, self.rpc.is_idle())
     }

@@ -251,6 +251,11 @@ impl Machine {
         }
     }
 
+    /// Gives back memory that an idle connection does not need.
+    pub(crate) fn shrink(&mut self) {
+        self.actions.shrink_to_fit();
+    }
+
     /// What waits to be written.
     pub fn outbox(&self) -> &Outbox {
         &self.outbox

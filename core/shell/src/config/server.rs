@@ -195,7 +195,7 @@ impl Default for Server {
             join_timeout: Pace::default().catch_up,
             insecure: false,
             named: false,
-            workers: u16::try_from(cores.min(WORKERS_MAX)).unwrap_or(1),
+            workers: u16::try_from(cores.min(WORKERS_USUAL)).unwrap_or(1),
             cluster: "pico".into(),
             ring: Ring::default(),
             keys: Vec::new(),
@@ -219,6 +219,8 @@ impl Default for Server {
 /// its limit.
 const OTHER_FILES: u64 = 64;
 pub(super) const WORKERS_MAX: usize = 1024;
+/// Workers at most, unless somebody says how many: each new connection wakes all that are idle.
+const WORKERS_USUAL: usize = 16;
 /// The most that a node can be set to take of a head.
 pub(super) const HEAD_MAX: usize = 1 << 20;
 pub(super) const FIELDS_MAX: usize = 10_000;

@@ -419,7 +419,7 @@ const PROCESS: &[Key<Server>] = &[
     Key {
         name: "workers",
         value: "NUMBER",
-        default: "(one per core)",
+        default: "(one per core, up to 16)",
         help: "Threads that carry requests",
         set: |s, text| {
             let number = count(text, WORKERS_MAX)?;
