@@ -24,6 +24,8 @@ pub struct Limits {
     pub message_bytes: usize,
     /// Calls at once on one tunnel, for each side that calls.
     pub streams: usize,
+    /// Requests at once on one connection of a client that speaks HTTP/2, unless `streams` is less.
+    pub client_streams: usize,
     /// Bytes that the peer may send on a new stream before it is granted more.
     pub window_bytes: usize,
     /// Bytes that one stream's window may grow to.
@@ -120,6 +122,7 @@ impl Default for Limits {
             frame_bytes: 64 * 1024,
             message_bytes: 128 * 1024,
             streams: 1024,
+            client_streams: 128,
             window_bytes: 64 * 1024,
             window_bytes_max: 16 * 1024 * 1024,
             tunnel_bytes: 256 * 1024 * 1024,

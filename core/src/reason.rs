@@ -11,7 +11,7 @@ use thiserror::Error;
 pub enum Reason {
     // What cannot be read.
     /// The request is not HTTP/1.
-    #[error("the request could not be read as HTTP/1")]
+    #[error("the request could not be read as HTTP")]
     BadRequest,
     /// The length of the body is stated in a way that two parsers could read differently.
     #[error("the request's body framing is ambiguous or malformed")]
@@ -25,7 +25,7 @@ pub enum Reason {
     #[error("the endpoint ID must be 1 to 128 letters, digits, '-', '.', '_' or '~', given once")]
     InvalidEndpoint,
     /// The service's response is not HTTP/1.
-    #[error("the service's response could not be read as HTTP/1")]
+    #[error("the service gave no response that could be passed on")]
     BadResponse,
     /// A frame, block or message that cannot be decoded.
     #[error("a frame could not be decoded")]

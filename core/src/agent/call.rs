@@ -8,7 +8,7 @@ use super::names::Waiter;
 use crate::call::{self, BUSY_BYTES, Record, Response};
 use crate::head::{Fields, RequestHead};
 use crate::host::{Action, Wire};
-use crate::http1::{client, framing};
+use crate::http1::{client, framing, rules};
 use crate::http2;
 use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::machine::Machine as _;
@@ -33,7 +33,6 @@ pub(super) struct Calls {
 
 /// One call.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Call {
     /// Over which tunnel it came.
     pub(super) tunnel: ConnId,
@@ -47,8 +46,8 @@ pub(super) struct Call {
     pub(super) http2: Option<Wire>,
     /// How its service is reached.
     pub(super) path: Path,
-    /// Whether that is tried once more.
-    pub(super) again: bool,
+    /// How often that was tried again.
+    pub(super) retries: u8,
     /// The request as far as it came, while it may have to be sent (again).
     pub(super) replay: Option<Replay>,
     /// Response bytes that the caller welcomes; counted while there is no response.
@@ -217,7 +216,7 @@ impl Agent {
             manner,
             http2,
             path: Path::Resolving { stale: None },
-            again: false,
+            retries: 0,
             replay: Some(replay),
             credit: 0,
             started: false,
@@ -331,7 +330,7 @@ impl Agent {
             // Raw bytes have no trailers: they are the end.
             return self.data(id, BytesMut::new(), true);
         }
-        super::heads::prepare_trailers(&mut fields);
+        rules::strip_trailers(&mut fields);
         if core::mem::replace(&mut call.asked, true) {
             return;
         }

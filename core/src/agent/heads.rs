@@ -2,7 +2,7 @@
 
 use super::host_rewrite::HostRewrite;
 use super::listener::Listener;
-use crate::head::{Fields, RequestHead};
+use crate::head::RequestHead;
 use crate::host::Wire;
 use crate::http1::rules;
 use alloc::boxed::Box;
@@ -33,10 +33,4 @@ pub(super) fn prepare(
 pub(super) fn connection(head: &RequestHead) -> Option<u64> {
     let text = head.fields.get(rules::CONNECTION)?;
     u64::from_str_radix(core::str::from_utf8(text).ok()?, 16).ok()
-}
-
-/// Makes trailers fit for the next hop, either way.
-pub(super) fn prepare_trailers(fields: &mut Fields) {
-    rules::strip_trailers(fields);
-    fields.retain(|name, _| !rules::is_pico(name));
 }

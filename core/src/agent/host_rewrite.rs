@@ -28,10 +28,10 @@ impl HostRewrite {
         fields.push_front(b"Host", host.as_bytes());
         let rewrite = Self { scheme, client: client?, service: host.into() };
         fields.rewrite(|name, value| {
-            let speaks = is(name, b"origin") || is(name, b"referer");
-            let (scheme, rest) = after_origin(value, &rewrite.client).filter(|_| speaks)?;
+            let speaks = is(name, b"origin") || is(name, b"referer") || is(name, b"destination");
+            let (scheme, host, rest) = split_url(value).filter(|_| speaks)?;
             // The service would take another scheme than its own for another origin.
-            let own = scheme.eq_ignore_ascii_case(&rewrite.scheme);
+            let own = is(scheme, &rewrite.scheme) && is(bare(host), bare(&rewrite.client));
             let service = if tls { &b"https://"[..] } else { b"http://" };
             own.then(|| [service, rewrite.service.as_bytes(), rest].concat())
         });
@@ -44,12 +44,27 @@ impl HostRewrite {
             [b"location", b"content-location", b"access-control-allow-origin"];
         head.fields.rewrite(|name, value| {
             if is(name, b"set-cookie") {
-                return self.cookie(value);
+                self.cookie(value)
+            } else if is(name, b"link") {
+                let parts = value.split(|b| *b == b'<');
+                let parts = parts.map(|part| self.url(part).unwrap_or_else(|| part.to_vec()));
+                Some(parts.collect::<Vec<_>>().join(&b'<'))
+            } else if is(name, b"refresh") {
+                let (time, url) = value.split_at_checked(memchr::memchr(b'=', value)? + 1)?;
+                Some([time, &self.url(url)?].concat())
+            } else {
+                LINKS.iter().find(|link| is(name, link)).and_then(|_| self.url(value))
             }
-            let (_, rest) = after_origin(value, self.service.as_bytes())
-                .filter(|_| LINKS.iter().any(|link| is(name, link)))?;
-            Some([&self.scheme, &b"://"[..], &self.client, rest].concat())
         });
+    }
+
+    /// A URL of the service as the client reaches it.
+    fn url(&self, url: &[u8]) -> Option<Vec<u8>> {
+        let (_, host, rest) = split_url(url)?;
+        let (host, service) = (bare(host), bare(self.service.as_bytes()));
+        let alias = loopback_port(host).is_some_and(|port| Some(port) == loopback_port(service));
+        (alias || is(host, service))
+            .then(|| [&self.scheme, &b"://"[..], &self.client, rest].concat())
     }
 
     /// A cookie for the service's own name becomes one for the client's.
@@ -69,15 +84,20 @@ impl HostRewrite {
     }
 }
 
-/// The scheme of a URL, and what follows its host, if that is this one.
-fn after_origin<'a>(url: &'a [u8], host: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let colon = url.iter().position(|b| *b == b':')?;
-    let (scheme, rest) = url.split_at_checked(colon)?;
-    let rest = rest.strip_prefix(b"://")?;
-    let end = rest.iter().position(|b| b"/?#".contains(b)).unwrap_or(rest.len());
-    let (authority, rest) = rest.split_at_checked(end)?;
+/// The scheme of a URL of HTTP, which may be left out; its host and port; and what follows.
+fn split_url(url: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
+    let (scheme, rest) = url.split_at_checked(url.iter().position(|b| b":/".contains(b))?)?;
     let http = is(scheme, b"http") || is(scheme, b"https");
-    (http && bare(authority).eq_ignore_ascii_case(bare(host))).then_some((scheme, rest))
+    let rest = if http { rest.strip_prefix(b"://") } else { url.strip_prefix(b"//") }?;
+    let end = rest.iter().position(|b| b"/?#>".contains(b)).unwrap_or(rest.len());
+    let (authority, rest) = rest.split_at_checked(end)?;
+    Some((scheme, authority, rest))
+}
+
+/// What follows the host, if that is one of the names that each machine has for itself.
+fn loopback_port(authority: &[u8]) -> Option<&[u8]> {
+    let (name, port) = authority.split_at_checked(name_of(authority).len())?;
+    ["localhost", "127.0.0.1", "[::1]"].iter().any(|own| is(name, own.as_bytes())).then_some(port)
 }
 
 /// A host and port without the port that nobody writes.
@@ -119,7 +139,9 @@ mod tests {
         let (head, _) = told(&[
             ("Origin", "http://SHOP.example.com:8001"),
             ("Referer", "http://shop.example.com:8001/a?b"),
+            ("Destination", "http://shop.example.com:8001/c"),
         ]);
+        assert_eq!(head.fields.get("destination"), Some(&b"http://localhost:3000/c"[..]));
         assert_eq!(head.fields.get("host"), Some(&b"localhost:3000"[..]));
         assert_eq!(head.fields.get("origin"), Some(&b"http://localhost:3000"[..]));
         assert_eq!(head.fields.get("referer"), Some(&b"http://localhost:3000/a?b"[..]));
@@ -143,7 +165,16 @@ mod tests {
         assert_eq!(answered("Location", "http://localhost:3000/login"), home);
         assert_eq!(answered("Location", "/login"), "/login");
         assert_eq!(answered("Location", "http://localhost:4000/"), "http://localhost:4000/");
-        assert_eq!(answered("Link", "http://localhost:3000/"), "http://localhost:3000/");
+        assert_eq!(answered("Location", "//localhost:3000/login"), home);
+        assert_eq!(answered("Location", "http://127.0.0.1:3000/login"), home);
+        assert_eq!(answered("Location", "http://127.0.0.1/"), "http://127.0.0.1/");
+        assert_eq!(answered("X-Other", "http://localhost:3000/"), "http://localhost:3000/");
+        let own = "http://localhost:3000/login";
+        for (name, value) in
+            [("Link", "<URL>; rel=next, <http://a>, <URL>"), ("Refresh", "0; url=URL")]
+        {
+            assert_eq!(answered(name, &value.replace("URL", own)), value.replace("URL", home));
+        }
         let cookie = "a=b; Path=/; Domain=.localhost; Secure";
         let ours = "a=b; Path=/; domain=shop.example.com; Secure";
         assert_eq!(answered("Set-Cookie", cookie), ours);

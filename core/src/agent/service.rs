@@ -3,7 +3,6 @@
 use super::Agent;
 use super::call::{CallId, Manner, Path, Tail};
 use super::conn::{Conn, Kind};
-use super::heads::prepare_trailers;
 use super::names::{Lookup, Waiter};
 use super::pool::keep_alive;
 use super::shared::SharedConnection;
@@ -102,7 +101,7 @@ impl Agent {
         let (at, http2) = (call.listener, call.http2.is_some());
         if http2 {
             self.share(at, id);
-        } else if call.again || !self.reuse(at, id) {
+        } else if call.retries > 0 || !self.reuse(at, id) {
             self.reach(id);
         }
     }
@@ -225,6 +224,10 @@ impl Agent {
 
     /// The driver has lost a connection to a service.
     pub(super) fn local_lost(&mut self, conn: ConnId, fault: Fault) {
+        let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
+        if let Some(http) = local.and_then(|local| local.http.as_mut()) {
+            http.release_end();
+        }
         self.drain_local(conn);
         self.note_end(conn);
         let Some(held) = self.conns.get_mut(conn) else { return };
@@ -315,8 +318,7 @@ impl Agent {
                 (Some(client::Action::Data { bytes, end }), Some(id)) => {
                     self.response_data(id, bytes, end);
                 }
-                (Some(client::Action::Trailers(mut fields)), Some(id)) => {
-                    prepare_trailers(&mut fields);
+                (Some(client::Action::Trailers(fields)), Some(id)) => {
                     self.say(id, Word::Trailers(fields));
                     self.response_ended(id);
                 }
@@ -451,7 +453,7 @@ impl Agent {
         let started = call.started;
         if again {
             call.skip = call.taken;
-            call.again = true;
+            call.retries += 1;
             self.connect(id);
         } else if call.response < Response::Begun {
             // Unless the request was at fault: whatever came, it was not a response.

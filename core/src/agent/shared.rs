@@ -9,7 +9,6 @@
 use super::Agent;
 use super::call::{CallId, Path, Tail};
 use super::conn::Conn;
-use super::heads::prepare_trailers;
 use super::service::rest_unwanted;
 use crate::call::Response;
 use crate::host::{Action, Event, Fault};
@@ -47,6 +46,8 @@ impl Sharing {
 
 /// So many connections are tried, and then all who wait are told that there is no service.
 const USELESS_MAX: u8 = 2;
+/// How often a request is made again that a service has not taken: some take few on each connection.
+const REFUSALS_MAX: u8 = 8;
 
 /// One such connection.
 #[derive(Debug)]
@@ -197,15 +198,15 @@ impl Agent {
         self.serve_waiting(at);
     }
 
-    /// Gives a call's request to the machine of a connection. What a second try would need is kept
-    /// for the first: a service may refuse a request, or leave before it has seen it.
+    /// Gives a call's request to the machine of a connection. What another try would need is
+    /// kept: a service may refuse a request, or leave before it has seen it.
     fn begin_stream(&mut self, conn: ConnId, stream: StreamId, id: CallId) {
         let now = self.clock.now();
         let Some(call) = self.calls.get_mut(id) else { return };
         let Some(shared) = self.conns.get_mut(conn).and_then(Conn::shared_mut) else { return };
         let Some(replay) = call.replay.take() else { return };
         call.path = Path::Open { conn, stream };
-        call.replay = Some(&replay).filter(|_| !call.again).cloned();
+        call.replay = (!call.started && call.retries < REFUSALS_MAX).then(|| replay.clone());
         shared.calls.insert(stream, id);
         (shared.used, shared.due) = (true, None);
         if let Some(listener) = self.listeners.get_mut(shared.listener) {
@@ -244,9 +245,8 @@ impl Agent {
                         self.response_data(id, bytes, end);
                     }
                 }
-                client::Action::Trailers(stream, mut fields) => {
+                client::Action::Trailers(stream, fields) => {
                     if let Some(id) = call(stream) {
-                        prepare_trailers(&mut fields);
                         self.say(id, Word::Trailers(fields));
                         self.response_ended(id);
                     }
@@ -265,6 +265,8 @@ impl Agent {
                     if let Some(id) = shared.calls.remove(&stream) {
                         if strange && reason == Reason::BadResponse {
                             self.note_defect(id, Defect::of_all(Cause::NoHttp2));
+                        } else if reason == Reason::BadResponse {
+                            self.note_defect(id, Defect::of_all(Cause::BadHttp2));
                         }
                         self.broken(id, reason, true, started);
                     }

@@ -87,7 +87,9 @@ impl Call {
     ) {
         let switching = head.status == StatusCode::SWITCHING_PROTOCOLS;
         let for_client = self.caller != Caller::Node;
-        if switching && for_client && !self.upgrade {
+        // By HTTP/2 any success would say that the upgrade is granted (RFC 8441, section 5).
+        let seems_granted = self.upgrade && self.record.http2 && head.status.is_success();
+        if for_client && (switching && !self.upgrade || seems_granted) {
             self.cancel(Reason::ProtocolError, out);
             return self.fail(Reason::BadResponse, out);
         }

@@ -29,6 +29,16 @@ pub(crate) struct Chunks {
     search: Search,
     /// What the message's `Connection` names.
     named: Named,
+    padding: Padding,
+}
+
+/// What becomes of zeros before a chunk's size and blanks behind it, by which some services fill the
+/// room that they have left for it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Padding {
+    /// No blanks are taken, and zeros count as digits.
+    Refused,
+    Skipped,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,11 +70,11 @@ pub(crate) enum Found {
 
 impl Decoder {
     /// A decoder for `body`, which follows a head with these fields.
-    pub(crate) fn new(body: Body, fields: &Fields) -> Self {
+    pub(crate) fn new(body: Body, fields: &Fields, padding: Padding) -> Self {
         match body {
             Body::None => Self::Length(0),
             Body::Length(length) => Self::Length(length),
-            Body::Chunked => Self::Chunked(Box::new(Chunks::new(Named::by(fields)))),
+            Body::Chunked => Self::Chunked(Box::new(Chunks::new(Named::by(fields), padding))),
             Body::UntilClose => Self::UntilClose,
         }
     }
@@ -87,8 +97,14 @@ impl Decoder {
 }
 
 impl Chunks {
-    fn new(named: Named) -> Self {
-        Self { stage: Stage::Size, partial: BytesMut::new(), search: Search::default(), named }
+    fn new(named: Named, padding: Padding) -> Self {
+        Self {
+            stage: Stage::Size,
+            partial: BytesMut::new(),
+            search: Search::default(),
+            named,
+            padding,
+        }
     }
 
     fn next(&mut self, input: &mut BytesMut, credit: usize, limits: &Limits) -> Found {
@@ -138,10 +154,10 @@ impl Chunks {
         let line = within.get(..end).unwrap_or(&[]);
         let had = self.partial.len();
         let size = if had == 0 {
-            parse_size(line)
+            parse_size(line, self.padding)
         } else {
             self.partial.extend_from_slice(line);
-            parse_size(&self.partial)
+            parse_size(&self.partial, self.padding)
         };
         let Some(size) = size else {
             self.partial.truncate(had);
@@ -228,8 +244,13 @@ pub(crate) fn take(input: &mut BytesMut, count: usize) -> BytesMut {
 
 /// The size in a chunk-size line that has lost its LF (RFC 9112, section 7.1). Extensions may be
 /// anything that a line may hold.
-fn parse_size(line: &[u8]) -> Option<u64> {
-    let line = line.strip_suffix(b"\r")?;
+fn parse_size(line: &[u8], padding: Padding) -> Option<u64> {
+    let mut line = line.strip_suffix(b"\r")?;
+    if padding == Padding::Skipped {
+        let zeros = line.iter().take_while(|byte| **byte == b'0').count();
+        let last = line.iter().rposition(|byte| !b" \t".contains(byte))?;
+        line = line.get(zeros.saturating_sub(1)..=last)?;
+    }
     let digits = line.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
     let (digits, extensions) = line.split_at_checked(digits)?;
     if digits.is_empty() || digits.len() > SIZE_DIGITS_MAX {

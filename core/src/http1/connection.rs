@@ -4,7 +4,7 @@
 //! [`client`](super::client) and [`server`](super::server) keep a [`Connection`] and decide what
 //! depends on heads.
 
-use super::body::{Decoder, Encoder, Found, Mismatch, take};
+use super::body::{Decoder, Encoder, Found, Mismatch, Padding, take};
 use super::framing::Body;
 use super::head::{Flaw, Start};
 use crate::head::Fields;
@@ -93,7 +93,7 @@ pub(super) enum Timer {
     Write,
     /// Anything to move, after the peer's FIN.
     HalfClose,
-    /// The peer's FIN, after ours.
+    /// The end of a request that is answered; a server waits for the FIN too.
     Linger,
 }
 
@@ -400,8 +400,8 @@ impl<A: Common> Connection<A> {
 
 impl Reading {
     /// What follows a head whose message has this body.
-    pub(super) fn behind_head(body: Body, fields: &Fields) -> Self {
-        if body.is_empty() { Self::Done } else { Self::Body(Decoder::new(body, fields)) }
+    pub(super) fn behind_head(body: Body, fields: &Fields, padding: Padding) -> Self {
+        if body.is_empty() { Self::Done } else { Self::Body(Decoder::new(body, fields, padding)) }
     }
 }
 

@@ -67,6 +67,9 @@ pub enum Cause {
     /// It is none of HTTP/2, by which the service was asked.
     #[error("HTTP/2 is expected, which the service does not speak")]
     NoHttp2,
+    /// It breaks a rule of HTTP/2.
+    #[error("a field or a frame is not as HTTP/2 allows, or the head is too large")]
+    BadHttp2,
 }
 
 /// Bytes of a line that a [`Defect`] repeats.

@@ -62,6 +62,10 @@ pub(crate) fn response(
         return Ok(Body::None);
     }
     let fields = &mut head.fields;
+    // What RFC 2616 called no coding at all.
+    if fields.all("transfer-encoding").map(|coding| rules::is(coding, b"identity")).eq([true]) {
+        fields.retain(|name, _| !rules::is(name, b"transfer-encoding"));
+    }
     if fields.get("transfer-encoding").is_some() && version != Version::HTTP_10 {
         fields.retain(|name, _| !name.eq_ignore_ascii_case(b"content-length"));
     } else if let Some(length) = repeated(fields) {

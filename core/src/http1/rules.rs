@@ -108,6 +108,15 @@ pub fn strip_trailers(fields: &mut Fields) {
     fields.retain(|name, _| may_trail(name));
 }
 
+/// The same of a response. Behind a status of gRPC any name may be that of metadata, which nobody
+/// merges into a head.
+pub(crate) fn strip_response_trailers(fields: &mut Fields) {
+    if fields.get("grpc-status").is_none() {
+        return strip_trailers(fields);
+    }
+    strip(fields, false, |name| is_pico(name) || is(name, b"content-length"));
+}
+
 /// Whether a field may come after the body: it frames nothing, routes nothing, is not of one hop
 /// and tells nothing about the way, about who asks, or how the message is to be handled.
 pub(crate) fn may_trail(name: &[u8]) -> bool {

@@ -57,6 +57,8 @@ pub(super) struct Connection<A> {
     pub(super) canceled: BTreeSet<StreamId>,
     /// Streams that we have reset, on which the peer may have gone on meanwhile.
     pub(super) ignored: VecDeque<StreamId>,
+    /// Streams that are answered, and when their clients will be told to stop.
+    pub(super) lingering: VecDeque<(StreamId, Instant)>,
     /// The last stream that was opened.
     pub(super) last: StreamId,
     /// Bytes that the peer may send on all streams together.
@@ -116,6 +118,7 @@ impl<A: Common> Connection<A> {
             streams: BTreeMap::new(),
             canceled: BTreeSet::new(),
             ignored: VecDeque::new(),
+            lingering: VecDeque::new(),
             last: 0,
             window: WINDOW,
             streams_max: STREAMS_MAX,
@@ -215,7 +218,10 @@ impl<A: Common> Connection<A> {
         if !stream.outgoing.waits() {
             stream.waits_out = now;
         }
-        rules::strip_trailers(&mut fields);
+        match self.side {
+            Side::Client => rules::strip_trailers(&mut fields),
+            Side::Server => rules::strip_response_trailers(&mut fields),
+        }
         let trailers = Some(fields).filter(|fields| !fields.is_empty());
         let written = stream.outgoing.finish(trailers);
         self.wrote(id, written);
@@ -270,13 +276,16 @@ impl<A: Common> Connection<A> {
     }
 
     /// All of our half is on its way. What the peer still sends of a request that is answered is of
-    /// no interest: it hears so behind the answer (RFC 9113, section 8.1).
+    /// no interest. Who calls by gRPC expects to hear so at once.
     pub(super) fn said_all(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if self.side == Side::Server && stream.upgrade != Upgrade::Granted {
             stream.incoming.discard();
-            if stream.incoming.is_open() {
+            if stream.incoming.is_open() && stream.is_grpc {
                 self.reset(id, Code::NoError);
+            } else if stream.incoming.is_open() {
+                let more = stream.incoming.grantable();
+                self.linger(id, more);
             }
         }
     }
@@ -299,11 +308,12 @@ impl<A: Common> Connection<A> {
         section: Section,
         end: bool,
     ) -> Result<(), Flaw> {
+        let side = self.side;
         let Some(stream) = self.live(id) else { return Ok(()) };
         if !stream.incoming.is_open() {
             return Err(Flaw::Late);
         }
-        let fields = section.into_trailers()?;
+        let fields = section.into_trailers(side)?;
         if !end || stream.upgrade != Upgrade::No {
             return Err(Flaw::Malformed);
         }
@@ -337,7 +347,7 @@ impl<A: Common> Connection<A> {
     fn check_over(&mut self, id: StreamId) {
         let over = |stream: &Stream| stream.progress == Progress::Gone && stream.incoming.is_told();
         if self.streams.get(&id).is_some_and(over) {
-            if self.forget(id).is_some_and(|stream| stream.refused.is_none()) {
+            if self.forget(id).is_some_and(|stream| !stream.refused) {
                 self.resets.earn(1);
             }
             self.actions.push_back(A::finished(id));

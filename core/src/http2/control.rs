@@ -158,6 +158,7 @@ impl<A: Common> Connection<A> {
             return Err(Code::Protocol);
         }
         self.pending_resets.forget(id);
+        self.stop_lingering(id);
         let refused = frame::number(payload) == Code::RefusedStream.number();
         self.fail(id, self.gone(), !refused);
         self.spend_reset()

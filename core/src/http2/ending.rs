@@ -49,6 +49,8 @@ pub(super) enum Timer {
     Linger,
     /// The server, to say anything after a request.
     Silence,
+    /// The client, to end a request that is answered.
+    Decline,
 }
 
 impl<A: Common> Connection<A> {
@@ -74,7 +76,10 @@ impl<A: Common> Connection<A> {
 
     /// What still comes on a stream is for nobody.
     pub(super) fn ignore(&mut self, id: StreamId) {
-        if self.ignored.len() >= IGNORED_MAX {
+        if self.ignored.contains(&id) {
+            return;
+        }
+        if self.ignored.len() >= IGNORED_MIN.max(self.limits.client_streams.saturating_mul(2)) {
             self.ignored.pop_front();
         }
         self.ignored.push_back(id);
@@ -135,6 +140,7 @@ impl<A: Common> Connection<A> {
     /// the peer has heard it.
     fn finish(&mut self, reason: Reason) {
         if !matches!(self.life, Life::Closing(_) | Life::Closed) {
+            while self.decline() {}
             self.life = Life::Closing(reason);
             self.reading = Reading::Discard;
             self.block = None;
@@ -337,6 +343,7 @@ impl<A: Common> Connection<A> {
             Timer::Write => self.lose(Reason::WriteTimeout),
             Timer::Warned => self.leave(),
             Timer::Silence => self.doubt(),
+            Timer::Decline => _ = self.decline(),
             Timer::HalfClose => self.lose(Reason::ConnectionLost),
             Timer::Linger => {
                 let reason =
@@ -355,6 +362,6 @@ impl<A: Common> Connection<A> {
 /// What the PING says by which the peer shows that it knows that we will go.
 pub(super) const LEAVING: [u8; 8] = *b"leaving\0";
 
-/// Streams that we have reset of which we still know. A peer hears of a reset long before it has
-/// opened so many more.
-const IGNORED_MAX: usize = 256;
+/// Streams that we have reset of which we still know, at least. A peer hears of a reset long before it
+/// has opened so many more.
+const IGNORED_MIN: usize = 256;

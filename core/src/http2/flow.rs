@@ -177,6 +177,12 @@ impl Incoming {
         u32::try_from(more).unwrap_or(MAX_31)
     }
 
+    /// By how much the window could grow.
+    pub(super) fn grantable(&self) -> u32 {
+        // Half of what is allowed: the peer may have yet to add what our settings say.
+        (MAX_31 / 2).saturating_sub(u32::try_from(self.window).unwrap_or(MAX_31))
+    }
+
     /// Whether its head has yet to come.
     pub(super) fn is_expected(&self) -> bool {
         matches!(self.end, End::Before)

@@ -12,6 +12,7 @@ mod budget;
 pub mod client;
 mod connection;
 mod control;
+mod early_response;
 mod ending;
 mod flow;
 mod frame;
@@ -36,7 +37,7 @@ pub type StreamId = u32;
 /// port that serves both tells them apart: the first bytes that differ decide.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Whether a request is a call by gRPC, whatever its messages are written in.
+/// Whether a head is of a call by gRPC, whatever its messages are written in.
 pub(crate) fn is_grpc(fields: &Fields) -> bool {
     let rest = fields.get("content-type").and_then(|kind| kind.strip_prefix(b"application/grpc"));
     matches!(rest, Some([] | [b'+' | b';', ..]))

@@ -1,8 +1,9 @@
 //! Header blocks as heads and trailers, and what is malformed in them (RFC 9113, section 8).
 
+use super::connection::Side;
 use crate::head::{
-    Fields, Line, RequestHead, ResponseHead, Span, valid_authority, valid_name, valid_target,
-    valid_value,
+    Fields, Line, RequestHead, ResponseHead, Span, valid_authority, valid_name, valid_phrase,
+    valid_target,
 };
 use crate::http1::{escape, framing, rules};
 use crate::limits::Limits;
@@ -20,6 +21,8 @@ pub(super) struct Section {
     /// Bytes so far, as the protocol counts them (section 6.5.2).
     size: usize,
     flaw: Option<Flaw>,
+    /// Whether blanks were taken off the ends of a value. Only gRPC has a use for them.
+    trimmed: bool,
 }
 
 /// Why a section cannot be taken.
@@ -47,7 +50,7 @@ impl Section {
     /// A section for which there is room for so many fields and bytes.
     pub(super) fn with_capacity(count: usize, bytes: usize) -> Self {
         let fields = Fields::with_capacity(count, bytes);
-        Self { fields, pseudo: [None; PSEUDO.len()], size: 0, flaw: None }
+        Self { fields, pseudo: [None; PSEUDO.len()], size: 0, flaw: None, trimmed: false }
     }
 
     /// Makes it malformed, whatever it will say.
@@ -72,13 +75,14 @@ impl Section {
 
     /// Keeps a field, if it is as it must be (sections 8.2 and 8.3).
     fn keep(&mut self, name: &[u8], value: &[u8]) -> bool {
-        if !valid_value(value) {
+        if !valid_phrase(value) {
             return false;
         }
+        let padded = value.trim_ascii().len() < value.len();
         if name.starts_with(b":") {
             let known = PSEUDO.iter().position(|pseudo| *pseudo == name);
             let Some(slot) = known.and_then(|at| self.pseudo.get_mut(at)) else { return false };
-            if slot.is_some() || !self.fields.is_empty() {
+            if padded || slot.is_some() || !self.fields.is_empty() {
                 return false;
             }
             *slot = Some(self.fields.append(value));
@@ -90,7 +94,8 @@ impl Section {
         if !lower || !valid_name(name) || hop && !trailers {
             return false;
         }
-        self.fields.push(name, value);
+        self.trimmed |= padded;
+        self.fields.push(name, value.trim_ascii());
         true
     }
 
@@ -117,6 +122,9 @@ impl Section {
         end: bool,
         key: impl FnOnce() -> String,
     ) -> Result<Asked, Flaw> {
+        if self.trimmed && !self.is_grpc() {
+            return Err(Flaw::Malformed);
+        }
         self.check()?;
         let [method, scheme, authority, path, protocol, status] = self.pseudo;
         let method = self.said(method).ok_or(Flaw::Malformed)?;
@@ -179,12 +187,16 @@ impl Section {
     }
 
     /// Reads it as a trailer section (section 8.1), without what belongs into a head.
-    pub(super) fn into_trailers(mut self) -> Result<Fields, Flaw> {
+    pub(super) fn into_trailers(mut self, reader: Side) -> Result<Fields, Flaw> {
         self.check()?;
         if self.pseudo.iter().any(Option::is_some) {
             return Err(Flaw::Malformed);
         }
-        rules::strip_trailers(&mut self.fields);
+        match reader {
+            Side::Client => rules::strip_response_trailers(&mut self.fields),
+            Side::Server if self.trimmed => return Err(Flaw::Malformed),
+            Side::Server => rules::strip_trailers(&mut self.fields),
+        }
         Ok(self.fields)
     }
 

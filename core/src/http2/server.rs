@@ -175,9 +175,9 @@ impl Machine {
         stream.is_some_and(|stream| stream.incoming.is_wanted() && stream.permission.is_zero())
     }
 
-    /// Whether a request that was refused for its head is a call by gRPC, and wants such an answer.
+    /// Whether a request is a call by gRPC, and wants such an answer also if its head was refused.
     pub fn is_grpc(&self, stream: StreamId) -> bool {
-        self.conn.streams.get(&stream).is_some_and(|stream| stream.refused == Some(true))
+        self.conn.streams.get(&stream).is_some_and(|stream| stream.is_grpc)
     }
 
     /// Whether it was closed before all was written that had been said. Whoever has passed on an
@@ -204,7 +204,7 @@ impl Machine {
                     if !known {
                         let window = self.conn.stream_window();
                         let stream = self.conn.open(stream, Incoming::new(window, None, end));
-                        (stream.is_head, stream.refused) = (is_head, Some(is_grpc));
+                        (stream.is_head, stream.is_grpc, stream.refused) = (is_head, is_grpc, true);
                     }
                     self.refuse(stream, reason);
                     if self.conn.spend_reset().is_err() {
@@ -231,6 +231,7 @@ impl Machine {
         let Asked { head, length, upgrade } = asked;
         let stream = conn.open(id, Incoming::new(conn.stream_window(), length, end));
         stream.is_head = head.method == Method::HEAD;
+        stream.is_grpc = super::is_grpc(&head.fields);
         stream.patience = limits.body_timeout;
         if !end && head.fields.has_token("expect", "100-continue") {
             stream.permission = limits.response_timeout.min(limits.idle_timeout);
@@ -427,8 +428,5 @@ impl crate::Machine for Machine {
 
 /// How many streams a client may have at once.
 fn streams_max(limits: &Limits) -> usize {
-    limits.streams.min(STREAMS_MAX)
+    limits.streams.min(limits.client_streams)
 }
-
-/// More than browsers use, and as many as other proxies allow.
-const STREAMS_MAX: usize = 128;

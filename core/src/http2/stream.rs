@@ -6,13 +6,16 @@ use core::time::Duration;
 
 /// What is known of a stream, on either side.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Stream {
     pub(super) incoming: Incoming,
     pub(super) outgoing: Outgoing,
     /// Whether the request's method is HEAD.
     pub(super) is_head: bool,
-    /// If the request was refused for its head: whether it is a call by gRPC.
-    pub(super) refused: Option<bool>,
+    /// Whether a client calls by gRPC.
+    pub(super) is_grpc: bool,
+    /// Whether the request was refused for its head.
+    pub(super) refused: bool,
     /// Whether the final response has begun.
     pub(super) answered: bool,
     /// Interim responses so far.
@@ -50,7 +53,8 @@ impl Stream {
             incoming,
             outgoing,
             is_head: false,
-            refused: None,
+            is_grpc: false,
+            refused: false,
             answered: false,
             interim: 0,
             upgrade: Upgrade::No,

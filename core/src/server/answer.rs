@@ -37,13 +37,19 @@ pub(super) fn explained(reason: Reason, why: &dyn Display, request_id: &str) -> 
 
 /// The same for who calls by gRPC: all of it stands in the head (`spec/errors.md`).
 pub(super) fn grpc(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
+    let mut fields = grpc_status(reason, why, request_id);
+    fields.push_front(b"content-type", b"application/grpc");
+    (ResponseHead::new(StatusCode::OK, b"OK", fields), BytesMut::new())
+}
+
+/// The fields that end a call by gRPC.
+pub(super) fn grpc_status(reason: Reason, why: &dyn Display, request_id: &str) -> Fields {
     let told = reason.told();
     let mut fields = Fields::with_capacity(3, 192);
-    fields.push(b"content-type", b"application/grpc");
     fields.push(b"grpc-status", format!("{}", told.grpc()).as_bytes());
     let message = format!("{why} ({}, request {request_id})", told.code);
     fields.push(b"grpc-message", message.as_bytes());
-    (ResponseHead::new(StatusCode::OK, b"OK", fields), BytesMut::new())
+    fields
 }
 
 /// A response that is ready to go out: its head and its body.

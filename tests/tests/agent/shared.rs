@@ -117,6 +117,18 @@ fn calls_by_grpc_share_connections_and_all_else_goes_by_http_1() {
 }
 
 #[test]
+fn what_a_service_has_not_taken_is_asked_again_more_than_once() {
+    let (mut rig, mut node) = up();
+    let calls: Vec<_> = (0..5).map(|_| call(&mut rig, &mut node)).collect();
+    let services: Vec<_> = calls.iter().map(|_| Service::accept(&mut rig, 1)).collect();
+    for mut service in services {
+        service.answer(&mut rig);
+    }
+    node.pump(&mut rig);
+    each_hears(&mut node, &calls, "200.");
+}
+
+#[test]
 fn a_call_that_is_given_up_takes_no_other_with_it() {
     let (mut rig, mut node) = up();
     let calls: Vec<_> = (0..4).map(|_| call(&mut rig, &mut node)).collect();

@@ -248,19 +248,25 @@ fn trailers_pass_both_ways_and_between_nodes(on: Pair) {
 
 fn a_websocket_is_a_stream_among_others(on: Pair) {
     let service = Upgrades::start();
+    let page = Service::start("page");
     let server = Server::start(on.server, &[]);
+    let _other = Agent::start(on.agent, &server, "page", &page.target());
     let _agent = Agent::start(on.agent, &server, "web", &service.address.to_string());
     run(async {
         let client = Client::connect(server.proxy).await;
         // Behind an answer it is known what the server takes.
         assert_eq!(client.ask_nobody("text/plain", "").await.status, 502);
         assert!(client.send.is_extended_connect_protocol_enabled());
-        let request = Request::connect("http://web.test/")
-            .extension(Protocol::from_static("websocket"))
-            .header("sec-websocket-version", "13")
-            .header("x-pico-endpoint", "web");
-        let mut ready = client.send.clone().ready().await.unwrap();
-        let (response, mut body) = ready.send_request(request.body(()).unwrap(), false).unwrap();
+        let open = async |url| {
+            let request = Request::connect(url)
+                .extension(Protocol::from_static("websocket"))
+                .header("sec-websocket-version", "13");
+            let mut ready = client.send.clone().ready().await.unwrap();
+            ready.send_request(request.body(()).unwrap(), false).unwrap()
+        };
+        let (response, _body) = open("http://page.test/").await;
+        assert_eq!(Answer::of(response).await.status, 502, "a page is no WebSocket");
+        let (response, mut body) = open("http://web.test/").await;
         let mut answer = Answer::of(response).await;
         assert_eq!(answer.status, 200);
         for _ in 0..2 {
@@ -416,12 +422,18 @@ fn programs_of_others_speak_it(on: &'static Runtime) {
     for (version, scheme, spoken) in [
         ("--http2", "https", "2"),
         ("--http1.1", "https", "1.1"),
+        ("--http1.0", "https", "1.1"),
         ("--http2-prior-knowledge", "http", "2"),
     ] {
         let url = format!("{scheme}://localhost:{port}/echo");
         if let Some(said) = output("curl", &[&own[..], &show, &[version, &url]].concat()) {
             assert_eq!(said, format!("a=b {spoken}"), "{version}");
         }
+    }
+    // More than a window, for which nobody waits.
+    let (long, url) = ("x".repeat(100_000), format!("https://localhost:{port}/"));
+    if let Some(said) = output("curl", &[&own[..4], &show, &["-d", &long, &url]].concat()) {
+        assert!(said.contains("missing_endpoint"), "{said}");
     }
     let url = format!("http://localhost:{port}/bytes/10000");
     let load = ["-n", "2000", "-c", "4", "-m", "32", "-H", "x-pico-endpoint: web", &url];

@@ -8,6 +8,7 @@ pico_sim::on_each_pair!(
     a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it,
     an_upgrade_by_post_begins_behind_its_body,
     an_answer_whose_lines_end_in_lf_arrives,
+    a_service_that_accepts_first_and_reads_then_gets_the_whole_body,
     a_service_that_hears_its_own_name_sends_clients_where_they_came_from,
 );
 
@@ -60,6 +61,19 @@ fn an_upgrade_by_post_begins_behind_its_body(on: Pair) {
     assert_eq!(local.bytes(5), b"early");
     local.send("late").expect("it is taken");
     assert_eq!(client.bytes(4), b"late");
+}
+
+fn a_service_that_accepts_first_and_reads_then_gets_the_whole_body(on: Pair) {
+    let (service, server, _agent) = stage(on);
+    let mut client = server.client();
+    client.head("PUT", "/", "a", "content-length: 4\r\n");
+    let mut local = service.accept();
+    local.next_head();
+    local.send(OK).expect("it is taken");
+    assert_eq!(client.next_head().word(1), "200");
+    client.send("late").expect("it is taken");
+    assert_eq!(local.until_closed(), b"late");
+    assert_eq!(client.bytes(2), b"ok");
 }
 
 fn an_answer_whose_lines_end_in_lf_arrives(on: Pair) {

@@ -247,6 +247,13 @@ fn an_answer_to_no_request_is_not_taken_for_one() {
 #[test]
 fn responses_of_old_devices_are_read_as_browsers_read_them() {
     for (text, field, body) in [
+        ("HTTP/1.0 200 OK\r\nA: b\r\nTransfer-Encoding: identity\r\n\r\nok", "b", "ok"),
+        (
+            "HTTP/1.1 200 OK\r\nA: b\r\nTransfer-Encoding: chunked\r\n\r\n\
+             1  \r\no\r\n0000000000000001\r\nk\r\n0\t\r\n\r\n",
+            "b",
+            "ok",
+        ),
         ("HTTP/1.1 200 OK\nA: b\nContent-Length: 2\n\nok", "b", "ok"),
         ("HTTP/1.1 200 OK\r\nA \t: b\r\nContent-Length: 2\r\n\r\nok", "b", "ok"),
         ("HTTP/1.1 200 OK\r\nA: b\r\n \tc\n d\r\nContent-Length: 2\r\n\r\nok", "b c d", "ok"),

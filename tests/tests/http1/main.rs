@@ -4,6 +4,7 @@ mod client;
 mod cut;
 mod differential;
 mod duties;
+mod early_response;
 mod framing;
 mod kit;
 mod laws;

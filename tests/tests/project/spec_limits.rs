@@ -42,6 +42,7 @@ fn coded() -> Vec<(String, Value)> {
         frame_bytes,
         message_bytes,
         streams,
+        client_streams,
         window_bytes,
         window_bytes_max,
         tunnel_bytes,

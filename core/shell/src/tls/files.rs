@@ -186,9 +186,8 @@ impl Files {
             None => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(Arc::new(Choice(pairs)));
-        let known = [(self.http2, b"h2".to_vec()), (true, b"http/1.1".to_vec())];
-        config.alpn_protocols =
-            known.into_iter().filter_map(|(on, name)| on.then_some(name)).collect();
+        let known = self.http2.then_some("h2").into_iter().chain(["http/1.1", "http/1.0"]);
+        config.alpn_protocols = known.map(Vec::from).collect();
         if clients {
             // Who resumes a session is not looked at again, whatever was revoked since.
             config.session_storage = Arc::new(NoServerSessionStorage {});

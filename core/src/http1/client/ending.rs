@@ -69,7 +69,8 @@ impl Machine {
             Timer::Head => self.fail(Reason::UpstreamTimeout),
             Timer::Body => self.fail(Reason::BodyTimeout),
             Timer::Write => self.fail(Reason::WriteTimeout),
-            Timer::HalfClose | Timer::Linger => {}
+            Timer::Linger => self.fail(Reason::Closed),
+            Timer::HalfClose => {}
         }
     }
 
@@ -89,6 +90,7 @@ impl Machine {
     }
 
     fn fail_as(&mut self, reason: Reason, started: bool) {
+        self.release_end();
         match self.conn.reading {
             Reading::Head(_) | Reading::Body(_) | Reading::Raw | Reading::RawDone => {
                 self.conn.actions.push_back(Action::Failed { reason, started });

@@ -3,6 +3,7 @@
 //! Exchanges follow one another; the next begins when the machine says [`Action::Idle`]. The
 //! state table is in `spec/http.md`. Inputs that do not fit the state are ignored.
 
+mod early_response;
 mod ending;
 mod reading;
 mod writing;
@@ -18,6 +19,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::BytesMut;
+use early_response::HeldEnd;
 use http::Method;
 
 /// What the client machine is told.
@@ -106,6 +108,7 @@ pub struct Machine {
     reused: bool,
     /// What was wrong with the response.
     defect: Option<Box<Defect>>,
+    held_end: Option<Box<HeldEnd>>,
 }
 
 /// What is known about the exchange under way.
@@ -122,6 +125,8 @@ struct Exchange {
     /// Whether the request says `Expect: 100-continue` and no 100 has come. A server that answers
     /// without may take the body for the next request (RFC 9110, section 10.1.1).
     awaits_continue: bool,
+    /// Whether the response says that what is left of the request is welcome.
+    accepted: bool,
 }
 
 /// How far an exchange has come, as the server may have seen it.
@@ -139,7 +144,7 @@ impl Machine {
     /// A connection that was just opened.
     pub fn new(now: Instant, limits: Arc<Limits>) -> Self {
         let conn = Connection::new(now, limits, Reading::Idle);
-        Self { conn, exchange: Exchange::default(), reused: false, defect: None }
+        Self { conn, exchange: Exchange::default(), reused: false, defect: None, held_end: None }
     }
 
     /// Whether it was closed before all was written that had been said. Whoever has passed on an
@@ -245,9 +250,12 @@ impl Machine {
     /// Reads on, tells what became of it, and sets the timers right.
     fn settle(&mut self, moved: Moved) {
         self.read();
+        self.hold_end();
         unpin(&mut self.conn.input);
         self.conn.report_taken();
-        self.end_exchange();
+        if !self.keep_holding(moved) {
+            self.end_exchange();
+        }
         self.set_timers(moved);
     }
 
@@ -269,6 +277,7 @@ impl Default for Exchange {
             offered: Vec::new(),
             persist: true,
             awaits_continue: false,
+            accepted: false,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{Action, Machine, Progress};
 use crate::head::ResponseHead;
+use crate::http1::body::Padding;
 use crate::http1::connection::{Broken, Connection, Reading, Writing};
 use crate::http1::defect::{Cause, Defect};
 use crate::http1::head::{self, LineTerminator, Start};
@@ -27,7 +28,7 @@ impl Machine {
     pub(super) fn read(&mut self) {
         while match self.conn.reading {
             Reading::Idle => self.read_idle(),
-            Reading::Head(_) => self.read_head(),
+            Reading::Head(_) => !self.switches_early() && self.read_head(),
             Reading::Body(_) => self.conn.read_body().unwrap_or_else(|broken| {
                 self.refuse(Defect::of_all(match broken {
                     Broken::Flawed(_) => Cause::Chunk,
@@ -138,7 +139,8 @@ impl Machine {
         let clear =
             body != framing::Body::UntilClose && !self.exchange.awaits_continue && !doubtful;
         self.exchange.persist &= lasting && clear;
-        self.conn.reading = Reading::behind_head(body, &head.fields);
+        self.exchange.accepted = self.exchange.persist && head.status.is_success();
+        self.conn.reading = Reading::behind_head(body, &head.fields, Padding::Skipped);
         self.conn.actions.push_back(Action::Response { head, end: body.is_empty() });
     }
 }

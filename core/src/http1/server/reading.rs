@@ -2,6 +2,7 @@
 
 use super::{Action, Exchange, Life, Machine, Request};
 use crate::head::valid_name;
+use crate::http1::body::Padding;
 use crate::http1::connection::{Broken, Reading, Timer, Writing};
 use crate::http1::framing;
 use crate::http1::head::{self, Flaw, LineTerminator, Start};
@@ -103,7 +104,7 @@ impl Machine {
             }
         };
         let upgrade = framing::offers(&head, version, body, self.conn.limits.replay_bytes);
-        let behind = Reading::behind_head(body, &head.fields);
+        let behind = Reading::behind_head(body, &head.fields, Padding::Refused);
         self.conn.reading = if upgrade && body.is_empty() { Reading::Offer } else { behind };
         self.exchange.offers = upgrade;
         self.exchange.expects = framing::expects(&head, version, body);

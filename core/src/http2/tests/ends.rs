@@ -33,11 +33,35 @@ fn an_early_answer_goes_out_whole_before_the_rest_is_declined() {
     rig.body(1, b"no", true);
     let frames = rig.frames();
     let kinds: Vec<Kind> = frames.iter().map(|frame| frame.kind).collect();
-    assert_eq!(kinds, [Kind::Headers, Kind::Data, Kind::Reset]);
-    assert_eq!((frames[1].flags, number(&frames[2].payload)), (END_STREAM, 0));
+    assert_eq!(kinds, [Kind::Headers, Kind::Data, Kind::WindowUpdate]);
+    assert_eq!(frames[1].flags, END_STREAM);
     assert_eq!(rig.actions()[1..], [Action::Taken(1, 2), Action::Finished(1)]);
+    rig.data(1, b"more", false);
+    // These end by themselves.
+    for stream in [3, 5] {
+        rig.head(stream, POST, false);
+        rig.respond(stream, 403, &[], true);
+    }
+    rig.data(3, b"rest", true);
+    rig.send(Kind::Reset, 0, 5, &Code::Cancel.number().to_be_bytes());
+    assert_eq!(rig.ended(), []);
+    rig.wait(Limits::default().linger_timeout / 4);
+    assert_eq!(rig.ended(), [reset(1, Code::NoError)]);
+    rig.actions();
     rig.data(1, b"rest", true);
     assert_eq!((rig.frames(), rig.actions()), (Vec::new(), Vec::new()));
+}
+
+#[test]
+fn few_streams_linger_and_no_call_by_grpc_does() {
+    let mut rig = Rig::new();
+    for stream in (1..).step_by(2).take(17) {
+        rig.head(stream, POST, false);
+        rig.respond(stream, 403, &[], true);
+    }
+    rig.head(99, &[POST, &[("content-type", "application/grpc")]].concat(), false);
+    rig.respond(99, 200, &[], true);
+    assert_eq!(rig.ended(), [reset(1, Code::NoError), reset(99, Code::NoError)]);
 }
 
 #[test]

@@ -41,6 +41,8 @@ pub(super) struct Exchange {
     http2: bool,
     /// Whether the client calls by gRPC, and expects such answers.
     grpc: bool,
+    /// Whether a response by gRPC has begun that a status can end at any point.
+    owes_status: bool,
     /// What waits to be counted for its address.
     charged: Option<Box<PendingRequest>>,
     /// The token that was shown last, if one is asked for.
@@ -89,6 +91,7 @@ impl Exchange {
     pub(super) fn poll(&mut self, client: &mut Client) -> Option<Word> {
         while let Some(action) = client.asked.pop_front() {
             match action {
+                call::Action::Tell(Word::Reset(reset)) => return Some(self.cut(reset)),
                 call::Action::Tell(word) => return Some(word),
                 call::Action::Refuse(reason) => self.refuse(client, reason),
                 call::Action::Seek { endpoint, tried, head, end } => {
@@ -106,6 +109,17 @@ impl Exchange {
             }
         }
         None
+    }
+
+    /// What ends a response that broke off. Who calls by gRPC takes a reset for a defect, and a status
+    /// for a reason to call again.
+    fn cut(&mut self, reset: Reset) -> Word {
+        match &self.call {
+            Some(call) if core::mem::take(&mut self.owes_status) => {
+                Word::Trailers(answer::grpc_status(reset.reason, &reset.reason, &call.record.id))
+            }
+            Some(_) | None => Word::Reset(reset),
+        }
     }
 
     /// A request's head has come.
@@ -274,7 +288,7 @@ impl Exchange {
     /// The client says a word of its request's body.
     pub(super) fn asked(&mut self, client: &mut Client, mut word: Word) {
         if let Word::Trailers(fields) = &mut word {
-            forward::trailers(fields);
+            rules::strip_trailers(fields);
         }
         if let Some(call) = &mut self.call {
             call.asked(client.clock.now(), word, &mut client.asked);
@@ -317,8 +331,11 @@ impl Exchange {
         let Some(call) = self.call.as_mut().filter(|_| serial == self.serial) else { return };
         if let Word::Response { head, .. } = &mut word {
             forward::response(head, &client.settings);
+            let fields = &head.fields;
+            self.owes_status =
+                self.grpc && http2::is_grpc(fields) && fields.get("content-length").is_none();
         } else if let Word::Trailers(fields) = &mut word {
-            forward::trailers(fields);
+            rules::strip_response_trailers(fields);
         }
         call.answered(client.clock.now(), word, full, &mut client.asked);
     }

@@ -157,11 +157,6 @@ fn push_via(fields: &mut Fields, version: &str, node: &str) {
     fields.push_parts(b"Via", &[version.as_bytes(), b" ", node.as_bytes()]);
 }
 
-/// Prepares a trailer section, of a request or a response, for the next hop.
-pub(super) fn trailers(fields: &mut Fields) {
-    rules::strip_trailers(fields);
-}
-
 /// What is known about a request besides its head.
 pub(super) struct About<'a> {
     /// What the operator has decided.

@@ -94,6 +94,10 @@ pub(super) fn response(
 
 /// Takes out of a response what says its length once more, or beside chunks.
 fn one_framing(fields: &mut Vec<Field>, old: bool) {
+    if matches!(all(fields, "transfer-encoding")[..], [one] if one.eq_ignore_ascii_case(b"identity"))
+    {
+        fields.retain(|field| !field.0.eq_ignore_ascii_case(b"transfer-encoding"));
+    }
     let is_length = |field: &Field| field.0.eq_ignore_ascii_case(b"content-length");
     if !old && !all(fields, "transfer-encoding").is_empty() {
         return fields.retain(|field| !is_length(field));

@@ -92,8 +92,12 @@ fn field(line: &[u8]) -> Option<Field> {
 }
 
 /// The size that a line, with its end, gives to the chunk behind it.
-pub(super) fn chunk_size(line: &[u8]) -> Option<u64> {
-    let line = line.strip_suffix(b"\r\n")?;
+pub(super) fn chunk_size(line: &[u8], lenient: bool) -> Option<u64> {
+    let mut line = line.strip_suffix(b"\r\n")?;
+    if lenient {
+        let zeros = line.iter().take_while(|byte| **byte == b'0').count();
+        line = &line[zeros.saturating_sub(1)..=line.iter().rposition(|b| !b" \t".contains(b))?];
+    }
     let count = line.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
     let (digits, extension) = line.split_at(count);
     let blanks = extension.iter().take_while(|byte| b" \t".contains(byte)).count();

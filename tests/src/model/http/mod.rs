@@ -98,7 +98,7 @@ pub fn requests(text: &[u8], limits: &Limits) -> Reading {
                 return reading;
             }
         };
-        let end = body(&mut message, &rest[section.len..], framing, limits);
+        let end = body(&mut message, &rest[section.len..], framing, limits, false);
         let lasts = message.lasts;
         reading.messages.push(message);
         match end {
@@ -147,7 +147,7 @@ pub fn responses(text: &[u8], method: &str, upgrade: bool, fin: bool, limits: &L
             reading.messages.push(message);
             continue;
         }
-        let end = body(&mut message, rest, framing, limits);
+        let end = body(&mut message, rest, framing, limits, true);
         let until_fin = matches!(framing, Framing::Raw | Framing::UntilFin);
         message.whole |= until_fin && fin;
         let whole = message.whole;
@@ -261,6 +261,7 @@ fn body<'t>(
     text: &'t [u8],
     framing: Framing,
     limits: &Limits,
+    lenient: bool,
 ) -> Result<&'t [u8], End> {
     let rest = match framing {
         Framing::None | Framing::Interim => text,
@@ -274,14 +275,19 @@ fn body<'t>(
             message.body.extend_from_slice(text);
             return Err(waits());
         }
-        Framing::Chunked => chunks(message, text, limits)?,
+        Framing::Chunked => chunks(message, text, limits, lenient)?,
     };
     message.whole = true;
     Ok(rest)
 }
 
 /// Reads chunks, and what is behind them.
-fn chunks<'t>(message: &mut Message, text: &'t [u8], limits: &Limits) -> Result<&'t [u8], End> {
+fn chunks<'t>(
+    message: &mut Message,
+    text: &'t [u8],
+    limits: &Limits,
+    lenient: bool,
+) -> Result<&'t [u8], End> {
     let bad = || End::Refused([Reason::BadFraming].into());
     let mut rest = text;
     loop {
@@ -290,7 +296,7 @@ fn chunks<'t>(message: &mut Message, text: &'t [u8], limits: &Limits) -> Result<
             let long = rest.len() > limits.chunk_line_bytes;
             return Err(if long { bad() } else { End::Waits([Reason::BadFraming].into()) });
         };
-        let size = lines::chunk_size(&rest[..=end]).ok_or_else(bad)?;
+        let size = lines::chunk_size(&rest[..=end], lenient).ok_or_else(bad)?;
         rest = &rest[end + 1..];
         if size == 0 {
             break;

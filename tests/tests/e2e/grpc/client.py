@@ -38,16 +38,18 @@ fail = channel.unary_unary("/test/fail")
 wait = channel.unary_stream("/test/wait")
 was_cancelled = channel.unary_unary("/test/was_cancelled")
 
-answer, call = echo.with_call(b"hi", metadata=(*TO, ("x-word", "word")), timeout=PATIENCE)
+answer, call = echo.with_call(b"hi", metadata=(*TO, ("x-word", "word ")), timeout=PATIENCE)
 assert answer == b"hi"
 assert dict(call.initial_metadata())["x-seen"] == "word", call.initial_metadata()
 trailing = dict(call.trailing_metadata())
 assert trailing["x-count"] == "2" and trailing["x-raw-bin"] == b"\x00\xff", trailing
+assert trailing["x-request-id"] == "own", trailing
 assert echo(b"", metadata=TO, timeout=PATIENCE) == b""
 print("unary")
 
 status = code(fail, b"", metadata=TO, timeout=PATIENCE)
 assert status == (grpc.StatusCode.DATA_LOSS, "all of it – really"), status
+assert code(fail, b" ", metadata=TO, timeout=PATIENCE) == status
 unknown = channel.unary_unary("/test/unknown")
 status = code(unknown, b"", metadata=TO, timeout=PATIENCE)
 assert status[0] == grpc.StatusCode.UNIMPLEMENTED, status
@@ -92,3 +94,12 @@ connections = channel.unary_unary("/test/connections")
 shared = int(connections(b"", metadata=TO, timeout=PATIENCE))
 assert shared < 10, f"{shared} connections"
 print("many")
+
+heard = chat(iter(words.get, None), metadata=TO, timeout=PATIENCE)
+words.put(b"well")
+assert next(heard) == b"well"
+words.put(b"crash")
+status = code(list, heard)
+words.put(None)
+assert status[0] == grpc.StatusCode.UNAVAILABLE and "upstream_lost" in status[1], status
+print("broken off")

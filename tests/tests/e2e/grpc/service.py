@@ -1,5 +1,6 @@
 """A gRPC service for a test: its messages are bytes, and its methods do what they are called."""
 
+import os
 import threading
 from concurrent import futures
 
@@ -13,12 +14,14 @@ def echo(request, context):
     callers.add(context.peer())
     seen = dict(context.invocation_metadata())
     context.send_initial_metadata([("x-seen", seen.get("x-word", ""))])
-    context.set_trailing_metadata([("x-count", str(len(request))), ("x-raw-bin", b"\x00\xff")])
+    context.set_trailing_metadata(
+        [("x-count", str(len(request))), ("x-raw-bin", b"\x00\xff"), ("x-request-id", "own")]
+    )
     return request
 
 
 def fail(request, context):
-    context.abort(grpc.StatusCode.DATA_LOSS, "all of it – really")
+    context.abort(grpc.StatusCode.DATA_LOSS, "all of it – really" + request.decode())
 
 
 def count(request, context):
@@ -32,6 +35,8 @@ def add(requests, context):
 
 def chat(requests, context):
     for request in requests:
+        if request == b"crash":
+            os._exit(0)
         yield request
 
 

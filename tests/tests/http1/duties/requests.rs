@@ -197,6 +197,10 @@ fn a_body_that_the_service_does_not_read_does_not_keep_its_answer_back() {
         }
         let answer = format!("HTTP/1.1 {answer}\r\nContent-Length: 2\r\n\r\nno");
         way.answer(service, answer.as_bytes());
+        if answer.contains("200") {
+            // It might have read on.
+            way.pass(Limits::default().linger_timeout);
+        }
         let heard = way.heard(client);
         assert!(heard.ends_with("\r\n\r\nno"), "{heard}");
         assert!(way.node().finished.contains(&client), "and a FIN behind it, not a reset");

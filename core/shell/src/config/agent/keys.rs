@@ -101,7 +101,7 @@ const SERVICE: &[Key<Agent>] = &[
         name: "service.protocol",
         value: "auto|http1|h2c|h2",
         default: "auto",
-        help: "What services speak: h2 is HTTP/2 by TLS, h2c without; auto is that for gRPC alone",
+        help: "What services speak: h2 and h2c both mean HTTP/2; auto is that for gRPC alone",
         set: |a, text| Spoken::parse(text).map(|found| a.spoken = found),
     },
     Key {

@@ -159,6 +159,13 @@ const PROXY: &[Key<Server>] = &[
         set: |s, text| count(text, FIELDS_MAX).map(|found| s.limits.head_fields = found),
     },
     Key {
+        name: "proxy.limit.streams",
+        value: "NUMBER",
+        default: "128",
+        help: "Requests at once on one connection by HTTP/2; no more than upstream.limit.streams",
+        set: |s, text| count(text, 4096).map(|found| s.limits.client_streams = found),
+    },
+    Key {
         name: "proxy.trusted-proxies",
         value: "NETWORK...",
         default: "",

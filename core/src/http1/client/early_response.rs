@@ -1,0 +1,73 @@
+//! Responses that come before the end of their request.
+//!
+//! A server that says it has accepted a request, and keeps its connection, may well read the body
+//! afterwards (RFC 9110, section 7.5). For all others on the way the end of a response is the end of
+//! its exchange, so they hear of it only when the body is through.
+
+use super::{Action, Machine};
+use crate::http1::body::Encoder;
+use crate::http1::connection::{Moved, Reading, Timer, Writing};
+use crate::time::Instant;
+use alloc::boxed::Box;
+use bytes::BytesMut;
+
+/// The end of a response, which waits for that of its request.
+#[derive(Debug)]
+pub(super) struct HeldEnd {
+    action: Action,
+    /// For how long at most, if the request may have no end.
+    until: Option<Instant>,
+}
+
+impl Machine {
+    /// Takes back the last action, if that has just ended a response to a body that is still welcome.
+    pub(super) fn hold_end(&mut self) {
+        let conn = &mut self.conn;
+        let (Reading::Done, Writing::Body(encoder)) = (&conn.reading, conn.writing) else { return };
+        if !core::mem::take(&mut self.exchange.accepted) {
+            return;
+        }
+        // Had it left the body unread, it would take that for the next request.
+        self.exchange.persist = false;
+        let action = match conn.actions.back_mut() {
+            Some(Action::Data { bytes, end }) if !bytes.is_empty() => {
+                *end = false;
+                Some(Action::Data { bytes: BytesMut::new(), end: true })
+            }
+            _ => conn.actions.pop_back(),
+        };
+        let endless = matches!(encoder, Encoder::Chunked { .. });
+        let until = endless.then(|| conn.clock.now() + conn.limits.discard_timeout);
+        self.held_end = action.map(|action| Box::new(HeldEnd { action, until }));
+    }
+
+    /// Whether an end goes on waiting, which it does while the server only listens.
+    pub(super) fn keep_holding(&mut self, moved: Moved) -> bool {
+        let (Some(held), conn) = (&self.held_end, &mut self.conn) else { return false };
+        if !matches!(conn.writing, Writing::Body(_)) || conn.eof || !conn.input.is_empty() {
+            self.release_end();
+            return false;
+        }
+        if moved == Moved::Out || conn.timers.get(Timer::Linger).is_none() {
+            let stalled = conn.clock.now() + conn.limits.linger_timeout;
+            conn.timers.set(Timer::Linger, held.until.map_or(stalled, |until| until.min(stalled)));
+        }
+        true
+    }
+
+    /// Tells of an end that waited: a response is whole, whatever becomes of its request.
+    pub(crate) fn release_end(&mut self) {
+        if let Some(held) = self.held_end.take().filter(|_| !self.conn.is_closed()) {
+            self.conn.timers.clear(Timer::Linger);
+            self.conn.actions.push_back(held.action);
+        }
+    }
+
+    /// Whether a 101 has come before the body is out behind which the new protocol begins.
+    pub(super) fn switches_early(&self) -> bool {
+        let conn = &self.conn;
+        let owes = !self.exchange.offered.is_empty() && matches!(conn.writing, Writing::Body(_));
+        let has_room = !conn.eof && conn.input.len() < conn.limits.head_bytes;
+        owes && has_room && conn.input.starts_with(b"HTTP/1.1 101")
+    }
+}

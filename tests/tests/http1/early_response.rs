@@ -1,0 +1,72 @@
+//! Services that answer before they have read the request's body.
+
+use crate::kit::{Rig, data, request};
+use pico_core::http1::client::{Action, Input, Machine};
+use pico_core::{Limits, Reason};
+
+/// A request with these fields was answered in full, and none of its body is out.
+fn accepted(fields: &[(&str, &str)]) -> Rig<Machine> {
+    let mut rig = Rig::client();
+    rig.ask("PUT", fields, false);
+    rig.input(Input::Credit(100));
+    rig.out();
+    rig.feed("HTTP/1.1 202 Accepted\r\nContent-Length: 2\r\n\r\nok");
+    assert_eq!(rig.actions()[1..], [Action::Data { bytes: data("ok"), end: false }]);
+    rig
+}
+
+fn end() -> Action {
+    Action::Data { bytes: data(""), end: true }
+}
+
+/// Sends a byte each second, and says after how many the response has ended.
+fn trickle(rig: &mut Rig<Machine>) -> Option<u64> {
+    (1..100).find(|_| {
+        rig.body(b"x", false);
+        rig.out();
+        rig.wait(std::time::Duration::from_secs(1));
+        rig.actions().contains(&end())
+    })
+}
+
+#[test]
+fn a_success_ends_behind_its_request_and_the_connection_with_it() {
+    let mut rig = accepted(&[("Content-Length", "100")]);
+    assert_eq!(trickle(&mut rig), None);
+    rig.body(b"!", true);
+    assert_eq!(rig.out(), "!");
+    let closed = Action::Closed(Reason::Closed);
+    assert_eq!(rig.actions(), [end(), Action::Taken(1), Action::Finish, closed]);
+}
+
+#[test]
+fn a_success_is_whole_whatever_becomes_of_its_request() {
+    for input in [Some(Input::Eof), Some(Input::Lost), Some(Input::Received(data("x"))), None] {
+        let mut rig = accepted(&[]);
+        match input {
+            Some(input) => rig.input(input),
+            None => rig.wait(Limits::default().linger_timeout),
+        }
+        let actions = rig.actions();
+        assert!(
+            matches!(&actions[..], [first, Action::Closed(_)] if *first == end()),
+            "{actions:?}"
+        );
+    }
+    assert_eq!(trickle(&mut accepted(&[])), Some(Limits::default().discard_timeout.as_secs()));
+}
+
+#[test]
+fn a_switch_waits_for_the_body_that_was_offered_with_it() {
+    let mut rig = Rig::client();
+    let head = request("POST", "/", &[("Upgrade", "tcp"), ("Content-Length", "2")]);
+    rig.input(Input::Request { head, end: false, upgrade: true });
+    rig.input(Input::Credit(100));
+    rig.out();
+    rig.feed("HTTP/1.1 101 Raw\r\nConnection: upgrade\r\nUpgrade: tcp\r\n\r\nraw");
+    assert_eq!(rig.actions(), []);
+    rig.body(b"{}", true);
+    assert_eq!(rig.actions()[1..], [Action::Data { bytes: data("raw"), end: false }]);
+    rig.body(b"more", false);
+    assert_eq!(rig.out(), "{}more");
+}
