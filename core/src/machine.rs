@@ -32,10 +32,15 @@ pub trait Machine {
 /// The first of `actions`. Where there is none, an `idle` machine gives their memory back.
 #[inline]
 pub(crate) fn next_action<A>(actions: &mut VecDeque<A>, idle: bool) -> Option<A> {
-    if idle && actions.is_empty() {
+    if !actions.is_empty() {
+        return actions.pop_front();
+    }
+    if idle {
         *actions = VecDeque::new();
     }
-    actions.pop_front()
+    // The next one goes to the front, which is in the processor's cache, and not round the ring.
+    actions.clear();
+    None
 }
 
 /// What one turn of a driver supplies: inputs one by one, and hands to carry out actions.

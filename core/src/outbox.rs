@@ -36,6 +36,12 @@ pub(crate) fn unpin(input: &mut BytesMut) {
     }
 }
 
+/// Takes up to so many bytes off the front. All of them are taken without sharing their buffer, which
+/// would cost an allocation.
+pub(crate) fn split_front(bytes: &mut BytesMut, most: usize) -> BytesMut {
+    if most < bytes.len() { bytes.split_to(most) } else { core::mem::take(bytes) }
+}
+
 /// Puts a piece of a body behind others. Where many wait, their reader may have stalled, and each might
 /// hold a whole buffer of its own: a short one is copied then.
 pub(crate) fn enqueue(queue: &mut VecDeque<BytesMut>, piece: BytesMut) {
@@ -185,7 +191,7 @@ impl Outbox {
             self.close_tail();
         }
         if self.tail.capacity() == 0 {
-            self.tail.reserve(more.max(TAIL_MIN));
+            self.tail = BytesMut::with_capacity(more.max(TAIL_MIN));
         }
     }
 

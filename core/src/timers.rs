@@ -11,53 +11,65 @@ use core::cmp::Reverse;
 /// For many keys see [`Agenda`].
 #[derive(Clone, Debug)]
 pub struct Timers<K> {
-    set: Vec<(K, Instant)>,
+    /// Most of the time there is one, which is not on the heap.
+    first: Option<(K, Instant)>,
+    /// None without a first.
+    others: Vec<(K, Instant)>,
 }
 
 impl<K: Copy + Ord> Timers<K> {
     /// No timers.
     pub const fn new() -> Self {
-        Self { set: Vec::new() }
+        Self { first: None, others: Vec::new() }
     }
 
     /// Sets `key` to fire at `at`, in place of any earlier setting.
     pub fn set(&mut self, key: K, at: Instant) {
-        match self.set.iter_mut().find(|(k, _)| *k == key) {
-            Some((_, old)) => *old = at,
-            None => self.set.push((key, at)),
+        if self.first.is_none_or(|(k, _)| k == key) {
+            self.first = Some((key, at));
+        } else if let Some((_, old)) = self.others.iter_mut().find(|(k, _)| *k == key) {
+            *old = at;
+        } else {
+            self.others.push((key, at));
         }
     }
 
     /// Forgets `key`.
     pub fn clear(&mut self, key: K) {
-        if let Some(at) = self.set.iter().position(|(k, _)| *k == key) {
-            self.set.swap_remove(at);
+        if self.first.is_some_and(|(k, _)| k == key) {
+            self.first = self.others.pop();
+        } else if let Some(at) = self.others.iter().position(|(k, _)| *k == key) {
+            self.others.swap_remove(at);
         }
     }
 
     /// Forgets every key.
     pub fn clear_all(&mut self) {
-        self.set.clear();
+        *self = Self::new();
     }
 
     /// When `key` is set to fire.
     pub fn get(&self, key: K) -> Option<Instant> {
-        self.set.iter().find(|(k, _)| *k == key).map(|(_, at)| *at)
+        self.iter().find(|(k, _)| *k == key).map(|(_, at)| *at)
     }
 
     /// The earliest time at which anything fires.
     pub fn deadline(&self) -> Option<Instant> {
-        self.set.iter().map(|(_, at)| *at).min()
+        self.iter().map(|(_, at)| *at).min()
     }
 
     /// Takes a key that is due at `now`: the earliest, and of equals the smallest key.
     pub fn pop(&mut self, now: Instant) -> Option<K> {
-        let (key, at) = self.set.iter().copied().min_by_key(|(k, at)| (*at, *k))?;
+        let (key, at) = self.iter().copied().min_by_key(|(k, at)| (*at, *k))?;
         if at > now {
             return None;
         }
         self.clear(key);
         Some(key)
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &(K, Instant)> {
+        self.first.iter().chain(&self.others)
     }
 }
 

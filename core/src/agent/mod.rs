@@ -40,7 +40,7 @@ pub use token::Token;
 use crate::host::{self, Action, Event, Fault, Host, Input, Wire};
 use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::limits::Limits;
-use crate::machine::Machine;
+use crate::machine::{Machine, next_action};
 use crate::outbox::Outbox;
 use crate::rpc::Identity;
 use crate::seed::{Dice, Seed};
@@ -294,7 +294,7 @@ impl Agent {
     }
 
     fn endpoint(&self, listener: usize) -> String {
-        self.listeners.get(listener).map(|l| l.endpoint.to_string()).unwrap_or_default()
+        self.listeners.get(listener).map(|l| l.endpoint.as_str().into()).unwrap_or_default()
     }
 
     /// Forgets a connection, and has the driver drop it unless it has done so.
@@ -445,13 +445,10 @@ impl Machine for Agent {
     }
 
     fn poll(&mut self) -> Option<Self::Action> {
-        if let Some(action) = self.actions.pop_front() {
-            return Some(action);
-        }
-        if self.phase != Phase::Done {
+        if self.actions.is_empty() && self.phase != Phase::Done {
             self.run();
         }
-        self.actions.pop_front()
+        next_action(&mut self.actions, false)
     }
 
     fn deadline(&self) -> Option<Instant> {

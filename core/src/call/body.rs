@@ -2,7 +2,7 @@
 //! second try while that is allowed.
 
 use crate::head::Fields;
-use crate::outbox::{COPY_MAX, enqueue};
+use crate::outbox::{COPY_MAX, enqueue, split_front};
 use crate::rpc::Word;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -142,7 +142,7 @@ impl Body {
             if fits == 0 {
                 return None;
             }
-            let bytes = piece.split_to(fits);
+            let bytes = split_front(piece, fits);
             self.allowed -= fits;
             if piece.is_empty() {
                 self.queue.pop_front();

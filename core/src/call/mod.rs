@@ -337,7 +337,9 @@ impl Call {
         {
             return false;
         }
-        out.extend(self.stop_sending.map(|reset| Action::Tell(Word::Reset(reset))));
+        if let Some(reset) = self.stop_sending {
+            out.push_back(Action::Tell(Word::Reset(reset)));
+        }
         self.leave(out);
         if self.caller == Caller::Node {
             out.push_back(Action::Over(true));

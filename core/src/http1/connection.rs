@@ -10,6 +10,7 @@ use super::head::{Flaw, Start};
 use crate::head::Fields;
 use crate::host::Event;
 use crate::limits::Limits;
+use crate::machine::next_action;
 use crate::outbox::{COPY_MAX, Outbox};
 use crate::reason::Reason;
 use crate::time::{Instant, Monotonic};
@@ -348,11 +349,8 @@ impl<A: Common> Connection<A> {
     }
 
     pub(super) fn poll(&mut self) -> Option<A> {
-        let action = self.actions.pop_front();
-        if action.is_none() && self.actions.capacity() > ACTIONS_KEPT {
-            self.actions = VecDeque::new();
-        }
-        action
+        let grown = self.actions.capacity() > ACTIONS_KEPT;
+        next_action(&mut self.actions, grown)
     }
 
     /// How many bytes would be taken now.

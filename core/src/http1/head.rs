@@ -273,8 +273,7 @@ pub(crate) fn put_section(
     mut keep: impl FnMut(&[u8]) -> bool,
     extra: &[&[u8]],
 ) {
-    let around: usize = first.iter().chain(extra).map(|part| part.len()).sum();
-    let size = around + fields.size() + b": \r\n".len() * (fields.len() + 1);
+    let size = fields.text_len() + b": \r\n".len() * fields.len() + SPARE_BYTES;
     out.write(size, |text| {
         for part in first {
             text.extend_from_slice(part);
@@ -317,13 +316,10 @@ fn lines_of(text: &[u8], headers: &[Header<'_>]) -> Vec<Line> {
     lines
 }
 
-/// Takes a section out of the buffer: as a copy with room for a few more fields if it is short,
-/// so that it does not pin a whole read.
-fn cut(input: &mut BytesMut, len: usize) -> BytesMut {
-    if len > COPY_BYTES {
-        return input.split_to(len);
-    }
-    let mut text = BytesMut::with_capacity(len + SPARE_BYTES);
+/// Takes a section out of the buffer, as a copy with room for a few more fields: no buffer of a
+/// whole read lives as long as a request.
+fn cut(input: &mut BytesMut, len: usize) -> Vec<u8> {
+    let mut text = Vec::with_capacity(len + SPARE_BYTES);
     text.extend_from_slice(input.get(..len).unwrap_or(&[]));
     input.advance(len);
     text
@@ -333,14 +329,10 @@ fn version(minor: u8) -> Version {
     if minor == 0 { Version::HTTP_10 } else { Version::HTTP_11 }
 }
 
-/// Heads up to this size are copied, which most are: what is left of the read they came in is free
-/// for the body, and no buffer of a whole read lives as long as a request.
-const COPY_BYTES: usize = 4096;
-
 /// What an intermediary will probably add to a head: `Via`, `X-Forwarded-For`, `-Proto` and
 /// `-Host`, and a request's ID.
 const SPARE_BYTES: usize = 192;
-const SPARE_FIELDS: usize = 4;
+const SPARE_FIELDS: usize = 6;
 
 /// More than most heads have.
 const STACK_FIELDS: usize = 100;

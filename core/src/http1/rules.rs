@@ -1,5 +1,6 @@
 //! What an intermediary must and must not forward (RFC 9110, section 7.6).
 
+pub(crate) use crate::head::same_name as is;
 use crate::head::{Fields, elements, valid_name};
 use alloc::vec::Vec;
 use http::StatusCode;
@@ -56,11 +57,12 @@ pub(crate) fn keeps_trailers(fields: &Fields) -> bool {
 /// Whether a request signs in the connection that it is sent on, and not only itself: with NTLM and
 /// Negotiate (RFC 4559, section 6) a server may answer whatever comes there next as the same user.
 pub(crate) fn signs_in_connection(fields: &Fields) -> bool {
-    let values = fields.all("authorization").chain(fields.all("proxy-authorization"));
-    values.flat_map(elements).any(|value| {
+    let signs_in = |value: &[u8]| {
         let scheme = value.split(u8::is_ascii_whitespace).next().unwrap_or_default();
         is(scheme, b"ntlm") || is(scheme, b"negotiate")
-    })
+    };
+    let mut values = fields.all("authorization").chain(fields.all("proxy-authorization"));
+    values.any(|list| elements(list).any(signs_in))
 }
 
 /// The fields that `Connection` names, its options and the protected ones aside, in lower case and
@@ -71,6 +73,9 @@ pub(crate) struct Named(Vec<Vec<u8>>);
 impl Named {
     /// Those that a head names. They are of one hop in its trailers too.
     pub(crate) fn by(fields: &Fields) -> Self {
+        if fields.all("connection").all(|options| is(options, b"keep-alive")) {
+            return Self::default();
+        }
         let kept: [&[u8]; 4] = [b"close", b"keep-alive", b"content-length", b"host"];
         let options = fields.all("connection").flat_map(elements);
         let names =
@@ -221,14 +226,16 @@ pub(crate) fn seems_to_frame(name: &[u8]) -> bool {
 /// Whether a service that makes variables of names, as behind CGI, would take one name for the
 /// other, which is in lower case: some do so with `-` only, some with `_` too, and some with all
 /// that is no letter and no digit.
+#[inline]
 pub(crate) fn reads_as(name: &[u8], other: &[u8]) -> bool {
-    let plain =
-        |byte: &u8| if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' };
-    name.len() == other.len() && name.iter().map(plain).eq(other.iter().copied())
+    name.len() == other.len() && same_variable(name, other)
 }
 
-pub(crate) fn is(name: &[u8], other: &[u8]) -> bool {
-    name.eq_ignore_ascii_case(other)
+#[inline(never)]
+fn same_variable(name: &[u8], other: &[u8]) -> bool {
+    let plain =
+        |byte: &u8| if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' };
+    name.iter().zip(other).all(|(byte, known)| plain(byte) == *known)
 }
 
 /// What `TE` says of trailers.

@@ -20,6 +20,7 @@ use super::stream::{Progress, Stream, Upgrade};
 use crate::head::Fields;
 use crate::http1::rules;
 use crate::limits::Limits;
+use crate::machine::next_action;
 use crate::reason::Reason;
 use crate::time::{Instant, Monotonic};
 use crate::timers::{Agenda, Timers};
@@ -363,11 +364,8 @@ impl<A: Common> Connection<A> {
     }
 
     pub(super) fn poll(&mut self) -> Option<A> {
-        let action = self.actions.pop_front();
-        if action.is_none() && self.actions.capacity() > ACTIONS_KEPT {
-            self.actions = VecDeque::new();
-        }
-        action
+        let grown = self.actions.capacity() > ACTIONS_KEPT;
+        next_action(&mut self.actions, grown)
     }
 
     /// How many bytes would be taken now: none while the peer takes too few of the answers that it

@@ -2,7 +2,7 @@
 
 use super::frame::{Code, MAX_31, PAYLOAD_MAX};
 use crate::head::Fields;
-use crate::outbox::{COPY_MAX, enqueue};
+use crate::outbox::{COPY_MAX, enqueue, split_front};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
@@ -139,11 +139,7 @@ impl Incoming {
             return None;
         }
         self.credit -= count;
-        let bytes = if count == self.held.len() {
-            core::mem::take(&mut self.held)
-        } else {
-            self.held.split_to(count)
-        };
+        let bytes = split_front(&mut self.held, count);
         if !self.held.is_empty() {
             return Some(Piece::Data(bytes, false));
         }

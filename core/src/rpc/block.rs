@@ -94,21 +94,21 @@ fn put_text(out: &mut BytesMut, text: &[u8]) {
 
 /// The fields that make up the rest of a block, in a copy of it: it may lie in a large buffer.
 fn fields_of(block: &[u8], mut cursor: Cursor<'_>, fields_max: usize) -> Result<Fields, Reason> {
-    let mut text = BytesMut::with_capacity(block.len() + EXPANSION);
+    let mut text = Vec::with_capacity(block.len() + EXPANSION);
     text.extend_from_slice(block);
-    let mut fields = Fields::from_text(text, Vec::with_capacity(fields_max.min(16)));
+    let mut lines = Vec::with_capacity(fields_max.min(16));
     while !cursor.is_empty() {
-        if fields.len() == fields_max {
+        if lines.len() == fields_max {
             return Err(Reason::BadFrame);
         }
         let name = match cursor.byte()? {
             LITERAL => Span::of(block, valid(cursor.text()?, head::valid_name)?),
-            code => fields.append(Code::from_byte(code).ok_or(Reason::BadFrame)?),
+            code => Span::append(&mut text, Code::from_byte(code).ok_or(Reason::BadFrame)?),
         };
         let value = Span::of(block, valid(cursor.text()?, head::valid_value)?);
-        fields.add(Line { name, value });
+        lines.push(Line { name, value });
     }
-    Ok(fields)
+    Ok(Fields::from_text(text, lines))
 }
 
 fn valid(text: &[u8], rule: impl FnOnce(&[u8]) -> bool) -> Result<&[u8], Reason> {

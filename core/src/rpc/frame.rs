@@ -253,6 +253,7 @@ impl Reader {
     pub(super) fn next(&mut self, input: &mut BytesMut) -> Result<Option<Event>, Reason> {
         loop {
             match self.state {
+                State::Header if input.is_empty() => return Ok(None),
                 State::Header => {
                     let Some(header) = self.header(input)? else { return Ok(None) };
                     match header.kind {

@@ -227,7 +227,9 @@ impl<T: Copy> Machine<T> {
             interims: 0,
             stop_sending: false,
         });
-        self.actions.extend(tell_credit(id, &mut stream, &self.limits));
+        if let Some(credit) = tell_credit(id, &mut stream, &self.limits) {
+            self.actions.push_back(credit);
+        }
         self.streams.insert(id, stream);
         self.pulse.idle = 0;
     }

@@ -6,7 +6,7 @@ use super::stream::{Stream, Tail};
 use crate::head::Fields;
 use crate::id::StreamId;
 use crate::limits::Limits;
-use crate::outbox::Outbox;
+use crate::outbox::{Outbox, split_front};
 use crate::varint;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
@@ -120,7 +120,7 @@ impl Sender {
         }
         if !stream.waits() {
             while self.room > 0 && !bytes.is_empty() {
-                let piece = bytes.split_to(self.piece_max().min(bytes.len()));
+                let piece = split_front(&mut bytes, self.piece_max());
                 self.put_data(id, piece, end && bytes.is_empty());
             }
             if bytes.is_empty() {

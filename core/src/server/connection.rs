@@ -147,7 +147,7 @@ pub(super) trait Connection {
 pub(super) enum Action {
     /// Choose a place for this call, say it by [`Connection::placed`], and begin the call there. It is
     /// made by a token of this subject, if that matters.
-    Begin(PendingCall, Option<RevokedName>),
+    Begin(Box<PendingCall>, Option<RevokedName>),
     /// Count a request of this address, and say by [`Connection::ruled`] whether it may go on.
     Charge(u64, IpAddr),
     /// Find out whether a tunnel of this endpoint may have this, and say it by [`Connection::ruled`].
@@ -196,12 +196,22 @@ pub(super) enum Action {
     /// to end.
     LinkDown(Boot, Option<Why>),
     /// Tell people.
-    Note(Note),
+    Note(Box<Note>),
     /// Send FIN when the outbox is empty.
     Finish,
     /// Drop the connection.
     Closed,
 }
+
+impl Action {
+    /// Has people told this.
+    pub(super) fn note(note: Note) -> Self {
+        Self::Note(Box::new(note))
+    }
+}
+
+// Up to this size the compiler moves one without a call, as it does a dozen times for each request.
+const _: () = assert!(size_of::<Action>() <= 128);
 
 /// An agent's request to serve an endpoint, which is granted.
 #[derive(Debug)]

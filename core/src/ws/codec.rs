@@ -6,7 +6,7 @@
 extern crate std;
 
 use super::Kind;
-use crate::outbox::Outbox;
+use crate::outbox::{COPY_MAX, Outbox};
 use crate::reason::Reason;
 use alloc::string::String;
 use std::io::Cursor;
@@ -109,19 +109,25 @@ impl Header {
 
 /// Masks or unmasks `bytes`, of which the first meets the first byte of `key`, and returns the
 /// key as it meets the byte behind the last (section 5.3).
-pub(super) fn mask(bytes: &mut [u8], mut key: Key) -> Key {
-    // The pattern repeats after four bytes, so both halves of the word are equal on any machine.
-    let word = u64::from(u32::from_ne_bytes(key)) * 0x1_0000_0001;
-    let len = bytes.len();
-    let (words, rest) = bytes.as_chunks_mut::<8>();
-    for bytes in words {
-        *bytes = (u64::from_ne_bytes(*bytes) ^ word).to_ne_bytes();
+pub(super) fn mask(bytes: &mut [u8], key: Key) -> Key {
+    // Vector code is slower where it straddles lines of the cache.
+    let odd = if bytes.len() > COPY_MAX { bytes.as_ptr().addr().wrapping_neg() % 32 } else { 0 };
+    let (front, aligned) = bytes.split_at_mut(odd);
+    let mut key = u32::from_le_bytes(key);
+    mask_bytes(front, &mut key);
+    let (words, rest) = aligned.as_chunks_mut();
+    for word in words {
+        *word = (u32::from_le_bytes(*word) ^ key).to_le_bytes();
     }
-    for (byte, key) in rest.iter_mut().zip(key.iter().cycle()) {
-        *byte ^= key;
+    mask_bytes(rest, &mut key);
+    key.to_le_bytes()
+}
+
+fn mask_bytes(bytes: &mut [u8], key: &mut u32) {
+    for byte in bytes {
+        *byte ^= key.to_le_bytes()[0];
+        *key = key.rotate_right(8);
     }
-    key.rotate_left(len % 4);
-    key
 }
 
 /// Whether `code` may stand in a close frame (section 7.4, and the registry that it founded).

@@ -4,6 +4,7 @@ use super::codec::{self, Control, Header, Opcode};
 use super::reader::{Event, Reader};
 use super::{Action, Input, Role, close};
 use crate::limits::Limits;
+use crate::machine::next_action;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::seed::{Dice, Seed};
@@ -349,11 +350,8 @@ impl crate::Machine for Machine {
             self.read();
             self.watch();
         }
-        let action = self.actions.pop_front();
-        if action.is_none() && self.actions.capacity() > ACTIONS_KEPT {
-            self.actions = VecDeque::new();
-        }
-        action
+        let grown = self.actions.capacity() > ACTIONS_KEPT;
+        next_action(&mut self.actions, grown)
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -3,6 +3,7 @@
 use super::codec::{self, Control, HEADER_MAX, Header, Key, Opcode};
 use super::utf8::Utf8;
 use super::{Action, Kind};
+use crate::outbox::split_front;
 use crate::reason::Reason;
 use bytes::{Buf as _, BytesMut};
 
@@ -71,6 +72,7 @@ impl Reader {
     pub(super) fn next(&mut self, bytes: &mut BytesMut) -> Result<Option<Event>, Reason> {
         loop {
             match self.reading {
+                Reading::Header if bytes.is_empty() => return Ok(None),
                 Reading::Header => {
                     let Some(header) = self.header(bytes)? else { return Ok(None) };
                     self.reading = self.begin(header)?;
@@ -179,7 +181,7 @@ impl Reader {
             let taken = u64::try_from(most).expect("a buffer is shorter than 2^64 bytes");
             Reading::Data { kind, left: left - taken, key, fin }
         };
-        if good == bytes.len() { core::mem::take(bytes) } else { bytes.split_to(good) }
+        split_front(bytes, good)
     }
 
     /// The end of a message, if it may end here.

@@ -15,13 +15,15 @@ impl Machine {
         if !self.is_idle() {
             return;
         }
-        let offered = head.fields.all("upgrade").filter(|_| upgrade).flat_map(elements);
         self.exchange = Exchange {
             method: head.method.clone(),
             awaits_continue: !end && head.fields.has_token("expect", "100-continue"),
-            offered: offered.map(|protocol| framing::protocol_name(protocol).to_vec()).collect(),
             ..Exchange::default()
         };
+        if upgrade {
+            let offered = head.fields.all("upgrade").flat_map(elements).map(framing::protocol_name);
+            self.exchange.offered = offered.map(<[u8]>::to_vec).collect();
+        }
         self.conn.reading = Reading::Head(Start::default());
         self.conn.credit = 0;
         let bare = end || upgrade;

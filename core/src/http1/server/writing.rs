@@ -104,7 +104,7 @@ impl Machine {
         let upgrade = if required { CONNECTION_UPGRADE } else { b"" };
         let measured = length.is_some() && head.status != StatusCode::NO_CONTENT;
         let keep = |name: &[u8]| match () {
-            () if name.eq_ignore_ascii_case(b"content-length") => measured,
+            () if rules::is(name, b"content-length") => measured,
             () if is_upgrade(name) => required,
             () => !is_ours(name),
         };
@@ -150,7 +150,7 @@ impl Machine {
 
 /// Whether this machine alone decides about a field.
 fn is_ours(name: &[u8]) -> bool {
-    let framing = name.eq_ignore_ascii_case(b"content-length");
+    let framing = rules::is(name, b"content-length");
     framing || is_upgrade(name) || rules::is_hop_by_hop(name)
 }
 

@@ -10,6 +10,7 @@ use crate::head::{Fields, RequestHead};
 use crate::host::Port;
 use crate::http1::{rules, server::Request};
 use crate::http2;
+use crate::machine::next_action;
 use crate::note::Note;
 use crate::quotas::Quota;
 use crate::reason::Reason;
@@ -89,7 +90,7 @@ impl Exchange {
     /// What the client is told next. `Credit` is how much more of the request's body is welcome, and
     /// `Reset` says that its response was cut.
     pub(super) fn poll(&mut self, client: &mut Client) -> Option<Word> {
-        while let Some(action) = client.asked.pop_front() {
+        while let Some(action) = next_action(&mut client.asked, false) {
             match action {
                 call::Action::Tell(Word::Reset(reset)) => return Some(self.cut(reset)),
                 call::Action::Tell(word) => return Some(word),
@@ -99,7 +100,7 @@ impl Exchange {
                     let call = client.call(self.serial);
                     let pending = PendingCall { call, endpoint, tried, head, end };
                     let token = self.subject(client);
-                    client.actions.push_back(Action::Begin(pending, token));
+                    client.actions.push_back(Action::Begin(Box::new(pending), token));
                 }
                 call::Action::Say(..)
                 | call::Action::Leave(_)
@@ -368,7 +369,7 @@ impl Exchange {
         let mut reply = told(self.grpc, refusal.reason, &refusal.reason, &call.record.id);
         refusal.hint(&mut reply.0.fields);
         self.answer(client, reply, Some(refusal.reason));
-        client.actions.extend(refusal.note(endpoint).map(Action::Note));
+        client.actions.extend(refusal.note(endpoint).map(Action::note));
     }
 
     /// Answers in the service's stead, unless a response has begun: that is cut.
@@ -433,7 +434,7 @@ impl Exchange {
         client.idle_since = now;
         client.actions.push_back(Action::Ended(outcome));
         if client.settings.log_requests {
-            client.actions.push_back(Action::Note(Note::Request(call.record.note(now))));
+            client.actions.push_back(Action::note(Note::Request(call.record.note(now))));
         }
     }
 }

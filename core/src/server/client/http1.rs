@@ -8,7 +8,7 @@ use crate::endpoints::EndpointRules;
 use crate::host::{Event, Port};
 use crate::http1::server as http1;
 use crate::http2::PREFACE;
-use crate::machine::Machine as _;
+use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
 use crate::reason::Reason;
@@ -176,9 +176,10 @@ impl Connection for Http1Connection {
     }
 
     fn poll(&mut self) -> Option<Action> {
-        let registration = &mut self.exchange.registration;
-        let next = self.client.actions.pop_front();
-        next.or_else(|| registration.take().filter(|_| !self.closed).map(Action::Register))
+        if self.client.actions.is_empty() && self.exchange.registration.is_some() && !self.closed {
+            return self.exchange.registration.take().map(Action::Register);
+        }
+        next_action(&mut self.client.actions, false)
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -116,16 +116,16 @@ impl Client {
     /// Does what the call of this number asks for, as far as that is the worker's affair.
     fn carry_out(&mut self, serial: u64, action: call::Action) {
         let call = self.call(serial);
-        self.actions.extend(match action {
-            call::Action::Say(place, word) => Some(Action::Ask(place, call, word)),
-            call::Action::Leave(place) => Some(Action::Leave(place)),
-            call::Action::Avoid(place) => Some(Action::Avoid(place)),
-            call::Action::Busy(place) => Some(Action::Busy(place)),
+        self.actions.push_back(match action {
+            call::Action::Say(place, word) => Action::Ask(place, call, word),
+            call::Action::Leave(place) => Action::Leave(place),
+            call::Action::Avoid(place) => Action::Avoid(place),
+            call::Action::Busy(place) => Action::Busy(place),
             // Those are its exchange's affair, and a client's call is over when its response is sent.
             call::Action::Seek { .. }
             | call::Action::Tell(_)
             | call::Action::Refuse(_)
-            | call::Action::Over(_) => None,
+            | call::Action::Over(_) => return,
         });
     }
 }

@@ -248,7 +248,7 @@ impl AgentConnection {
         if let Stage::Opening(handshake) = &mut self.stage {
             handshake.refuse(now, reason);
         }
-        self.actions.push_back(Action::Note(note));
+        self.actions.push_back(Action::note(note));
     }
 
     /// Carries out what the tunnel asks for.
@@ -286,7 +286,7 @@ impl AgentConnection {
                 let (endpoint, peer) = (registration.endpoint.clone(), self.peer);
                 let note = registration.note(peer);
                 self.actions.push_back(Action::Serves(endpoint, self.number));
-                self.actions.push_back(Action::Note(note));
+                self.actions.push_back(Action::note(note));
                 if self.admission.is_draining() {
                     self.ask_to_move(now);
                 }
@@ -333,7 +333,7 @@ impl AgentConnection {
             && registration.agent.is_some()
         {
             let endpoint = registration.endpoint.to_string();
-            self.actions.push_back(Action::Note(Note::Unregistered { endpoint, reason }));
+            self.actions.push_back(Action::note(Note::Unregistered { endpoint, reason }));
         }
         self.streams.clear();
         self.actions.push_back(Action::Closed);
@@ -441,7 +441,7 @@ impl Connection for AgentConnection {
                         handshake.reply(now, answer::explained(reason, &quota, ""));
                     }
                     let note = Note::Refused { port, peer, reason, suppressed: 0 };
-                    self.actions.push_back(Action::Note(note));
+                    self.actions.push_back(Action::note(note));
                 }
             }
         }

@@ -115,7 +115,7 @@ impl InboundLink {
             handshake.refuse(now, reason);
         }
         let (port, peer) = (Port::Gossip, self.peer);
-        self.actions.push_back(Action::Note(Note::Refused { port, peer, reason, suppressed: 0 }));
+        self.actions.push_back(Action::note(Note::Refused { port, peer, reason, suppressed: 0 }));
     }
 
     /// The other node asks, and wants nothing else.
@@ -222,7 +222,7 @@ impl InboundLink {
             match action {
                 call::Action::Seek { endpoint, tried, head, end } => {
                     let sought = PendingCall { call, endpoint, tried, head, end };
-                    self.actions.push_back(Action::Begin(sought, None));
+                    self.actions.push_back(Action::Begin(Box::new(sought), None));
                 }
                 call::Action::Say(place, word) => {
                     self.actions.push_back(Action::Ask(place, call, word));

@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 
 impl Worker {
     /// Begins a call, unless it is a client's and exceeds a quota. A second try is no other request.
-    pub(super) fn begin_call(&mut self, sought: PendingCall, token: Option<RevokedName>) {
+    pub(super) fn begin_call(&mut self, sought: Box<PendingCall>, token: Option<RevokedName>) {
         let role = self.conns.get(sought.call.conn).map(|entry| entry.connection().role());
         if role == Some(Role::Client)
             && sought.tried.is_none()
@@ -32,7 +32,7 @@ impl Worker {
     /// Begins a call at the best upstream. One that is not found here is sought at the node,
     /// which hears of new upstreams first: an agent that is online can be reached from every
     /// worker. What another node forwarded goes to a tunnel of this one or nowhere.
-    pub(super) fn begin(&mut self, sought: PendingCall, node_asked: bool) {
+    pub(super) fn begin(&mut self, sought: Box<PendingCall>, node_asked: bool) {
         let caller = self.conns.get(sought.call.conn).map(Entry::connection);
         // Who is an agent by now has no use for what it asked before.
         let asks = |caller: &&dyn Connection| !caller.is_closed() && caller.role() != Role::Agent;
@@ -58,9 +58,9 @@ impl Worker {
         let found =
             same.or_else(|| choose(upstreams, &self.loads, standing, sought.tried, &mut self.dice));
         if found.is_none() && !node_asked {
-            return self.write_node(Letter::Seek(Box::new(sought)));
+            return self.write_node(Letter::Seek(sought));
         }
-        let PendingCall { call, mut head, end, endpoint, .. } = sought;
+        let PendingCall { call, mut head, end, endpoint, .. } = *sought;
         let place = found.map(|upstream| upstream.place);
         let goes = self.placed(call, place);
         if let Some(place) = place.filter(|_| goes) {

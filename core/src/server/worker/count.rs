@@ -219,7 +219,7 @@ impl Worker {
                 connection::Action::Relayed { answered, stalls } => {
                     self.tally.end_relayed(answered, stalls);
                 }
-                connection::Action::Note(note) => self.note(note),
+                connection::Action::Note(note) => self.note(*note),
                 // Its callees hear of it from their own connections, which end as well.
                 connection::Action::Begin(..)
                 | connection::Action::Charge(..)

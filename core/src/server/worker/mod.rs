@@ -25,7 +25,7 @@ use super::tunnel::inbound::InboundLink;
 use crate::endpoints::EndpointRules;
 use crate::host::{self, Action, Address, Event, Host, Input, Port};
 use crate::id::{ConnId, ConnMap, WorkerId};
-use crate::machine::Machine;
+use crate::machine::{Machine, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::quotas::Rates;
@@ -270,7 +270,7 @@ impl Worker {
             connection::Action::LinkUp(boot) => self.link_up(boot),
             connection::Action::LinkLeaving(boot) => self.link_leaving(boot),
             connection::Action::LinkDown(boot, why) => self.link_down(boot, conn, why),
-            connection::Action::Note(note) => self.note(note),
+            connection::Action::Note(note) => self.note(*note),
             connection::Action::Finish => self.actions.push_back(Action::Finish(conn)),
             connection::Action::Closed => self.remove(conn),
         }
@@ -328,7 +328,7 @@ impl Worker {
             Letter::Drain => self.linger(),
             Letter::Part => self.part(),
             Letter::Left => self.leave(),
-            Letter::Sought(sought) => self.begin(*sought, true),
+            Letter::Sought(sought) => self.begin(sought, true),
             Letter::LinkLost(boot) => self.shun(boot),
             Letter::CertificateEnds(port, at) => self.tally.ports.of(port).certificate_ends = at,
             Letter::UnusableFiles(count) => self.tally.unusable_files = count,
@@ -413,7 +413,7 @@ impl Machine for Worker {
             self.tell_usage();
             self.settle_life();
         }
-        self.actions.pop_front()
+        next_action(&mut self.actions, false)
     }
 
     fn deadline(&self) -> Option<Instant> {
