@@ -275,7 +275,7 @@
   killed-by: { tests: [http1::duties::requests::every_request_of_a_connection_has_an_id_of_its_own] }
 - name: what-a-drain-cuts-has-no-line
   file: core/src/server/worker/count.rs
-  find: connection::Action::Note(note) => self.note(note),
+  find: connection::Action::Note(note) => self.note(*note),
   replace: connection::Action::Note(_) => {}
   killed-by: { tests: [server::drain] }
 - name: strangers-write-the-log
@@ -344,8 +344,8 @@
   killed-by: { tests: [ws::machine] }
 - name: a-mask-starts-over-with-each-piece
   file: core/src/ws/codec.rs
-  find: key.rotate_left(len % 4);
-  replace: let _ = len;
+  find: mask_bytes(rest, &mut key);
+  replace: mask_bytes(rest, &mut key.clone());
   killed-by: { tests: [ws::spec, ws::oracle] }
 - name: a-close-is-not-answered
   file: core/src/ws/machine.rs

@@ -26,7 +26,8 @@ impl HostRewrite {
         let scheme = fields.get("x-forwarded-proto").unwrap_or(b"http").to_vec();
         fields.retain(|name, _| !is(name, b"host"));
         fields.push_front(b"Host", host.as_bytes());
-        let rewrite = Self { scheme, client: client?, service: host.into() };
+        let client = client.filter(|client| scheme.len() + client.len() <= ORIGIN_MAX)?;
+        let rewrite = Self { scheme, client, service: host.into() };
         fields.rewrite(|name, value| {
             let speaks = is(name, b"origin") || is(name, b"referer") || is(name, b"destination");
             let (scheme, host, rest) = split_url(value).filter(|_| speaks)?;
@@ -50,7 +51,9 @@ impl HostRewrite {
                 let parts = parts.map(|part| self.url(part).unwrap_or_else(|| part.to_vec()));
                 Some(parts.collect::<Vec<_>>().join(&b'<'))
             } else if is(name, b"refresh") {
-                let (time, url) = value.split_at_checked(memchr::memchr(b'=', value)? + 1)?;
+                let at = memchr::memchr(b'=', value)? + 1;
+                let quote = matches!(value.get(at), Some(b'\'' | b'"'));
+                let (time, url) = value.split_at_checked(at + usize::from(quote))?;
                 Some([time, &self.url(url)?].concat())
             } else {
                 LINKS.iter().find(|link| is(name, link)).and_then(|_| self.url(value))
@@ -89,7 +92,7 @@ fn split_url(url: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (scheme, rest) = url.split_at_checked(url.iter().position(|b| b":/".contains(b))?)?;
     let http = is(scheme, b"http") || is(scheme, b"https");
     let rest = if http { rest.strip_prefix(b"://") } else { url.strip_prefix(b"//") }?;
-    let end = rest.iter().position(|b| b"/?#>".contains(b)).unwrap_or(rest.len());
+    let end = rest.iter().position(|b| b"/?#>'\"".contains(b)).unwrap_or(rest.len());
     let (authority, rest) = rest.split_at_checked(end)?;
     Some((scheme, authority, rest))
 }
@@ -114,6 +117,8 @@ fn name_of(authority: &[u8]) -> &[u8] {
 }
 
 const DOMAIN: &[u8] = b"domain=";
+/// Bytes of a scheme, the longest name of a host and a port. A response may repeat them many times.
+const ORIGIN_MAX: usize = 5 + 255 + 6;
 
 #[cfg(test)]
 mod tests {
@@ -152,6 +157,13 @@ mod tests {
     }
 
     #[test]
+    fn what_is_too_long_for_a_host_is_put_into_no_response() {
+        let (head, rewrite) = told(&[("X-Forwarded-Host", &"a".repeat(ORIGIN_MAX))]);
+        assert_eq!(head.fields.get("host"), Some(&b"localhost:3000"[..]));
+        assert!(rewrite.is_none());
+    }
+
+    #[test]
     fn a_client_is_sent_where_it_came_from() {
         let (_, rewrite) = told(&[("X-Forwarded-Proto", "https")]);
         let answered = |name: &str, value: &str| {
@@ -170,9 +182,11 @@ mod tests {
         assert_eq!(answered("Location", "http://127.0.0.1/"), "http://127.0.0.1/");
         assert_eq!(answered("X-Other", "http://localhost:3000/"), "http://localhost:3000/");
         let own = "http://localhost:3000/login";
-        for (name, value) in
-            [("Link", "<URL>; rel=next, <http://a>, <URL>"), ("Refresh", "0; url=URL")]
-        {
+        for (name, value) in [
+            ("Link", "<URL>; rel=next, <http://a>, <URL>"),
+            ("Refresh", "0; url=URL"),
+            ("Refresh", "0; url='URL'"),
+        ] {
             assert_eq!(answered(name, &value.replace("URL", own)), value.replace("URL", home));
         }
         let cookie = "a=b; Path=/; Domain=.localhost; Secure";

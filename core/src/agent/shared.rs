@@ -206,7 +206,9 @@ impl Agent {
         let Some(shared) = self.conns.get_mut(conn).and_then(Conn::shared_mut) else { return };
         let Some(replay) = call.replay.take() else { return };
         call.path = Path::Open { conn, stream };
-        call.replay = (!call.started && call.retries < REFUSALS_MAX).then(|| replay.clone());
+        let is_short = replay.body.len() <= self.limits.replay_bytes;
+        let is_kept = !call.started && call.retries < REFUSALS_MAX && is_short;
+        call.replay = is_kept.then(|| replay.clone());
         shared.calls.insert(stream, id);
         (shared.used, shared.due) = (true, None);
         if let Some(listener) = self.listeners.get_mut(shared.listener) {
@@ -263,6 +265,11 @@ impl Agent {
                 }
                 client::Action::Failed { stream, reason, started } => {
                     if let Some(id) = shared.calls.remove(&stream) {
+                        // A service that refuses where there is room sheds load, and is spared.
+                        let sheds = http.next_stream().is_some();
+                        if let Some(call) = self.calls.get_mut(id) {
+                            call.replay.take_if(|_| sheds && call.retries > 0);
+                        }
                         if strange && reason == Reason::BadResponse {
                             self.note_defect(id, Defect::of_all(Cause::NoHttp2));
                         } else if reason == Reason::BadResponse {

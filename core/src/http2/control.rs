@@ -160,8 +160,10 @@ impl<A: Common> Connection<A> {
         self.pending_resets.forget(id);
         self.stop_lingering(id);
         let refused = frame::number(payload) == Code::RefusedStream.number();
+        // A server cannot end more streams than we open.
+        let is_ours = self.side == Side::Client && self.streams.contains_key(&id);
         self.fail(id, self.gone(), !refused);
-        self.spend_reset()
+        if is_ours { Ok(()) } else { self.spend_reset() }
     }
 
     /// The peer has broken the rules in one stream, which ends.

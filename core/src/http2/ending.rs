@@ -116,6 +116,7 @@ impl<A: Common> Connection<A> {
     /// The peer has broken the rules of the connection: it hears how, and nothing else.
     pub(super) fn refuse(&mut self, code: Code) {
         self.put_goaway(self.last, code);
+        self.lingering.clear();
         let reason = self.blame(code);
         self.fail_all(reason, |stream| !stream.is_over());
         self.finish(reason);
@@ -198,7 +199,7 @@ impl<A: Common> Connection<A> {
     /// what comes of the next must not depend on how it came.
     pub(super) fn has_said_all(&self) -> bool {
         let told = |stream: &Stream| stream.outgoing.is_told() && stream.incoming.is_told();
-        self.life == Life::Leaving && self.streams.values().all(told)
+        self.life == Life::Leaving && self.lingering.is_empty() && self.streams.values().all(told)
     }
 
     /// What is told of what a peer has left behind: a client has given its request up.
@@ -242,7 +243,7 @@ impl<A: Common> Connection<A> {
         let quiet = self.streams.is_empty() && self.sender.outbox.is_empty();
         match self.life {
             Life::Closed => return,
-            Life::Leaving if self.streams.is_empty() => {
+            Life::Leaving if self.streams.is_empty() && self.lingering.is_empty() => {
                 if self.side == Side::Client && !self.eof {
                     self.put_goaway(0, Code::NoError);
                 }

@@ -129,6 +129,20 @@ fn what_a_service_has_not_taken_is_asked_again_more_than_once() {
 }
 
 #[test]
+fn a_service_that_refuses_although_it_has_room_is_asked_twice() {
+    let (mut rig, mut node) = up();
+    let refused = call(&mut rig, &mut node);
+    let service = Service::accept(&mut rig, 100);
+    for stream in [1, 3] {
+        assert_eq!(node.heard(refused), [""; 0]);
+        // RST_STREAM with REFUSED_STREAM.
+        rig.receive(service.conn, &[0, 0, 4, 3, 0, 0, 0, 0, stream, 0, 0, 0, 7]);
+        node.pump(&mut rig);
+    }
+    assert_eq!(node.heard(refused), ["BadResponse false"]);
+}
+
+#[test]
 fn a_call_that_is_given_up_takes_no_other_with_it() {
     let (mut rig, mut node) = up();
     let calls: Vec<_> = (0..4).map(|_| call(&mut rig, &mut node)).collect();

@@ -33,6 +33,7 @@ fn trickle(rig: &mut Rig<Machine>) -> Option<u64> {
 fn a_success_ends_behind_its_request_and_the_connection_with_it() {
     let mut rig = accepted(&[("Content-Length", "100")]);
     assert_eq!(trickle(&mut rig), None);
+    rig.wait(Limits::default().body_timeout);
     rig.body(b"!", true);
     assert_eq!(rig.out(), "!");
     let closed = Action::Closed(Reason::Closed);
@@ -54,6 +55,25 @@ fn a_success_is_whole_whatever_becomes_of_its_request() {
         );
     }
     assert_eq!(trickle(&mut accepted(&[])), Some(Limits::default().discard_timeout.as_secs()));
+}
+
+#[test]
+fn a_service_that_takes_nothing_of_what_it_has_accepted_is_not_waited_for() {
+    let mut rig = accepted(&[("Content-Length", "100")]);
+    rig.body(b"x", false);
+    rig.wait(Limits::default().linger_timeout);
+    assert_eq!(rig.actions(), [end(), Action::Closed(Reason::Closed)]);
+}
+
+#[test]
+fn a_success_without_a_body_is_held_whole() {
+    let mut rig = Rig::client();
+    rig.ask("PUT", &[("Content-Length", "1")], false);
+    rig.out();
+    rig.feed("HTTP/1.1 204 No Content\r\n\r\n");
+    assert_eq!(rig.actions(), []);
+    rig.body(b"!", true);
+    assert!(matches!(rig.actions()[0], Action::Response { end: true, .. }));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use pico_sim::run::Run;
 const PINNED: [(u64, &str); 5] = [
     (1, "974d2b70e2a8a31a"),
     (7, "32c1f7ea10466497"),
-    (12, "681ca83a5d24a5ea"),
+    (12, "078f7173ee57d790"),
     (500, "3d73929ac4acf116"),
     (3133, "aac5d4ccf7863195"),
 ];

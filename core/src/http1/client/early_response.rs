@@ -48,7 +48,10 @@ impl Machine {
             self.release_end();
             return false;
         }
-        if moved == Moved::Out || conn.timers.get(Timer::Linger).is_none() {
+        if held.until.is_none() && conn.outbox.is_empty() {
+            // The client has promised more, and its node says how long it may take.
+            conn.timers.clear(Timer::Linger);
+        } else if moved == Moved::Out || conn.timers.get(Timer::Linger).is_none() {
             let stalled = conn.clock.now() + conn.limits.linger_timeout;
             conn.timers.set(Timer::Linger, held.until.map_or(stalled, |until| until.min(stalled)));
         }

@@ -346,3 +346,14 @@ fn a_server_that_says_nothing_is_asked_whether_it_is_there() {
     assert_eq!(wait(&mut rig), ([asks()].into(), false));
     assert_eq!(rig.actions(), []);
 }
+
+#[test]
+fn a_server_may_refuse_any_number_of_requests() {
+    let mut rig = Rig::new();
+    for _ in 0..2000 {
+        let stream = rig.ask("GET", &[], true);
+        rig.frames();
+        rig.send(Kind::Reset, 0, stream, &Code::RefusedStream.number().to_be_bytes());
+        assert_eq!(rig.actions(), [failed(stream, Reason::ConnectionLost, false)]);
+    }
+}

@@ -91,6 +91,20 @@ fn a_server_that_leaves_answers_what_was_under_way() {
 }
 
 #[test]
+fn an_early_answer_comes_without_a_reset_also_from_a_server_that_leaves() {
+    let mut rig = Rig::new();
+    rig.head(1, POST, false);
+    rig.input(Input::Drain);
+    rig.send(Kind::Ping, ACK, 0, &LEAVING);
+    rig.frames();
+    rig.respond(1, 403, &[], true);
+    assert_eq!(rig.ended(), []);
+    rig.wait(Limits::default().linger_timeout / 4);
+    assert_eq!(rig.ended(), [reset(1, Code::NoError)]);
+    assert_eq!(rig.actions().last(), Some(&Action::Finish));
+}
+
+#[test]
 fn a_client_that_does_not_hear_is_left_all_the_same() {
     let mut rig = Rig::new();
     rig.input(Input::Drain);

@@ -98,16 +98,25 @@ fn trailers_pass_both_ways_without_what_belongs_into_a_head() {
     assert_eq!(rig.actions(), [data, Action::Trailers(1, fields(&[("x-sum", "1")]))]);
     rig.respond(1, 200, &[], false);
     rig.body(1, b"a", false);
-    rig.input(Input::Trailers(1, fields(&[("Grpc-Status", "0"), ("Host", "a")])));
+    rig.input(Input::Trailers(1, fields(&[("X-Sum", "2"), ("Host", "a")])));
     let frames = rig.frames();
     assert_eq!(
         frames.iter().map(|f| f.kind).collect::<Vec<_>>(),
         [Kind::Headers, Kind::Data, Kind::Headers]
     );
     rig.read(&frames[0]);
-    assert_eq!(rig.read(&frames[2]), [("grpc-status".into(), "0".into())]);
+    assert_eq!(rig.read(&frames[2]), [("x-sum".into(), "2".into())]);
     assert_eq!(frames[2].flags & END_STREAM, END_STREAM);
     assert_eq!(rig.actions().last(), Some(&Action::Finished(1)));
+    // Behind a status of gRPC, names are those of metadata.
+    rig.head(3, GET, true);
+    rig.respond(3, 200, &[], false);
+    let said = [("grpc-status", "0"), ("location", "a"), ("content-length", "1"), ("te", "a")];
+    rig.input(Input::Trailers(3, fields(&said)));
+    let frames = rig.frames();
+    rig.read(&frames[0]);
+    let names: Vec<_> = rig.read(&frames[1]).into_iter().map(|(name, _)| name).collect();
+    assert_eq!(names, ["grpc-status", "location"]);
 }
 
 #[test]

@@ -116,7 +116,9 @@ impl Exchange {
     /// for a reason to call again.
     fn cut(&mut self, reset: Reset) -> Word {
         match &self.call {
-            Some(call) if core::mem::take(&mut self.owes_status) => {
+            Some(call)
+                if core::mem::take(&mut self.owes_status) && call.response() < Response::Ended =>
+            {
                 Word::Trailers(answer::grpc_status(reset.reason, &reset.reason, &call.record.id))
             }
             Some(_) | None => Word::Reset(reset),
