@@ -283,6 +283,8 @@ pub(crate) enum Encoder {
         /// The last byte.
         held: Option<u8>,
     },
+    /// None are, and the last byte of the head is held in the same way.
+    Empty,
     /// In chunks.
     Chunked {
         /// Bytes in the last chunk, to which a few more may be joined while it waits.
@@ -307,6 +309,12 @@ impl Encoder {
         }
     }
 
+    /// The same, for a head that was just put into `out`, and that need not arrive before the body.
+    pub(crate) fn behind_head(body: Body, out: &mut Outbox) -> Self {
+        let held = body == Body::Length(0) && out.amend(1, |tail, last| tail.truncate(last));
+        if held { Self::Empty } else { Self::new(body) }
+    }
+
     /// Frames some of the body, which is all of the rest if that is its `end`:
     /// [`end`](Self::end) must follow then.
     pub(crate) fn data(
@@ -320,6 +328,7 @@ impl Encoder {
         }
         match self {
             Self::Nothing => {}
+            Self::Empty => return Err(Mismatch),
             Self::UntilClose => out.push(bytes),
             Self::Chunked { last } if join(out, *last, &bytes) => *last += bytes.len(),
             Self::Chunked { last } => {
@@ -344,6 +353,7 @@ impl Encoder {
     pub(crate) fn end(&mut self, out: &mut Outbox) -> Result<(), Mismatch> {
         match self {
             Self::Nothing | Self::UntilClose => {}
+            Self::Empty => out.put(b"\n"),
             Self::Chunked { .. } => out.put(b"0\r\n\r\n"),
             Self::Length { left: 0, held } => out.put(held.take().as_slice()),
             Self::Length { .. } => return Err(Mismatch),
@@ -366,6 +376,7 @@ impl Encoder {
             Self::Length { held: Some(_), .. } => 1,
             Self::Length { held: None, .. }
             | Self::Nothing
+            | Self::Empty
             | Self::Chunked { .. }
             | Self::UntilClose => 0,
         }

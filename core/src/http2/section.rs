@@ -231,7 +231,8 @@ impl Section {
         let Some(authority) = authority else { return Ok(()) };
         let named = self.fields.at(authority);
         let differs = |host: &[u8]| !host.eq_ignore_ascii_case(named);
-        if !valid_authority(named) || self.fields.all("host").any(differs) {
+        let twice = self.fields.all("host").nth(1).is_some();
+        if !valid_authority(named) || twice || self.fields.get("host").is_some_and(differs) {
             return Err(Flaw::Malformed);
         }
         self.fields.retain(|name, _| name != b"host");

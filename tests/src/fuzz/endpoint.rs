@@ -25,7 +25,8 @@ pub(super) fn name(data: &[u8]) {
     }
     let target = choices.bytes(60);
     let target = if valid_target(target) { target } else { b"/" };
-    let found = endpoint_of(&RequestHead::new(Method::GET, target, fields));
+    let head = RequestHead::new(Method::GET, target, fields);
+    let found = endpoint_of(&head);
     match (&named[..], &found) {
         ([only], Ok(id)) => assert!(only.eq_ignore_ascii_case(id.as_str().as_bytes())),
         ([_] | [_, _, ..], Err(reason)) => assert_eq!(*reason, Reason::InvalidEndpoint),
@@ -40,6 +41,7 @@ pub(super) fn name(data: &[u8]) {
             assert!(places.into_iter().any(stands), "{id} stands nowhere as a label");
             assert!(!id.as_str().contains('.'), "{id} is more than one label");
         }
+        ([], Err(Reason::BadRequest)) => assert!(head.absolute().is_err()),
         ([], Err(reason)) => {
             assert!(matches!(reason, Reason::MissingEndpoint | Reason::InvalidEndpoint));
         }

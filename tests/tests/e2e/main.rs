@@ -14,6 +14,7 @@ mod harness;
 mod hostile;
 mod http;
 mod http2;
+mod http2_differential;
 mod issuer;
 mod join;
 mod keys;

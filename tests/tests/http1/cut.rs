@@ -90,3 +90,21 @@ fn a_request_that_is_broken_off_never_looks_complete() {
         }
     }
 }
+
+#[test]
+fn a_head_that_announces_no_bytes_is_whole_only_when_none_have_followed() {
+    let empty = [("Content-Length", "0")];
+    for (body, rest) in [(&b""[..], "\n"), (b"a", "")] {
+        let mut rig = Rig::client();
+        rig.ask("POST", &empty, false);
+        assert!(rig.out().ends_with("\r\n\r"));
+        rig.body(body, true);
+        assert_eq!(rig.out(), rest);
+        let mut rig = Rig::server();
+        rig.feed("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+        rig.respond(200, &empty, false);
+        assert!(rig.out().ends_with("\r\n\r"));
+        rig.body(body, true);
+        assert_eq!(rig.out(), rest);
+    }
+}

@@ -52,7 +52,8 @@ impl Machine {
         self.conn.writing = match (upgrade, end) {
             (true, _) if body.is_empty() => Writing::Awaiting,
             (false, true) => Writing::Done,
-            (true, _) | (false, false) => Writing::Body(Encoder::new(body)),
+            _ if self.exchange.awaits_continue => Writing::Body(Encoder::new(body)),
+            _ => Writing::Body(Encoder::behind_head(body, &mut self.conn.outbox)),
         };
     }
 

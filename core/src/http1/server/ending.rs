@@ -86,7 +86,7 @@ impl Machine {
             }
             Writing::Idle
             | Writing::Awaiting
-            | Writing::Body(Encoder::Nothing | Encoder::UntilClose)
+            | Writing::Body(Encoder::Nothing | Encoder::Empty | Encoder::UntilClose)
             | Writing::Done
             | Writing::Raw
             | Writing::RawDone => self.conn.close(reason),

@@ -117,7 +117,7 @@ impl Machine {
             keep,
             &[date, framing, upgrade, connection],
         );
-        self.conn.writing = Writing::Body(Encoder::new(body));
+        self.conn.writing = Writing::Body(Encoder::behind_head(body, &mut self.conn.outbox));
         if end {
             let written = self.conn.write_end(None);
             self.wrote(written);

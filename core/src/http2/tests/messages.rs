@@ -163,7 +163,7 @@ fn changed<'a>(without: &str, more: List<'a>) -> Vec<(&'a str, &'a str)> {
 
 #[test]
 fn a_malformed_request_is_reset_and_a_refused_one_answered() {
-    let reset_by: [(&str, List<'_>); 26] = [
+    let reset_by: [(&str, List<'_>); 27] = [
         ("", &[("X-Upper", "a")]),
         ("", &[("connection", "close")]),
         ("", &[("keep-alive", "a")]),
@@ -181,6 +181,7 @@ fn a_malformed_request_is_reset_and_a_refused_one_answered() {
         ("", &[(":other", "a")]),
         ("", &[(":status", "200")]),
         ("", &[("host", "b")]),
+        ("", &[("host", "a"), ("host", "a")]),
         ("", &[("content-length", "1")]),
         (":method", &[]),
         (":scheme", &[]),

@@ -1,0 +1,33 @@
+//! Drawn exchanges between the versions of HTTP, read at both ends by h2 and h11 for Python.
+
+use pico_sim::e2e::{Pair, Process, Server, behind_time, python_with, skip_without};
+use std::process::Command;
+
+pico_sim::on_each_pair!(what_passes_between_versions_reads_the_same_to_others);
+
+fn what_passes_between_versions_reads_the_same_to_others(on: Pair) {
+    let Some(python) = python_with("h2") else { return skip_without("python3") };
+    let mut command = Command::new(python);
+    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/http2/differential.py"));
+    let mut script = Process::start_with_input("differential.py", &mut command);
+    let near = Server::start(on.server, &["--cluster.node-id", "near"]);
+    let url = format!("http://{}", near.upstream);
+    let _agents = [("h1", "http1"), ("h2", "h2c")].map(|(endpoint, protocol)| {
+        let prefix = format!("{endpoint} listening on ");
+        let service =
+            script.wait_for("a port", |line| line.strip_prefix(prefix.as_str()).map(str::to_owned));
+        let mut args = vec!["agent", "http", endpoint, service.as_str()];
+        args.extend(["--connect.url", url.as_str(), "--service.protocol", protocol]);
+        let mut agent = on.agent.run(&args);
+        agent.wait_for("its status", |line| behind_time(line)?.contains("online").then_some(()));
+        agent
+    });
+    // The clients ask another node. It joins last, so it knows both endpoints once it is ready.
+    let join = near.gossip.to_string();
+    let mut far = Server::start(on.server, &["--cluster.node-id", "far", "--cluster.join", &join]);
+    far.process.wait_for("readiness", |line| line.contains("ready").then_some(()));
+    script.tell(&far.proxy.to_string());
+    let ended = script.wait();
+    println!("{}", ended.stdout.join("\n"));
+    assert_eq!(ended.status.code(), Some(0), "{}", ended.stderr.join("\n"));
+}
