@@ -26,8 +26,11 @@ impl<A: Common> Connection<A> {
 
     /// The client has ended a stream by itself, so that nothing may be said on it any more.
     pub(super) fn stop_lingering(&mut self, id: StreamId) {
-        self.lingering.retain(|(other, _)| *other != id);
+        let Some(at) = self.lingering.iter().position(|(other, _)| *other == id) else { return };
+        self.lingering.remove(at);
         self.time_lingering();
+        // curl 7.88 sees that it is done only when anything more comes.
+        frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &[0; 8]);
     }
 
     /// Resets the stream that has lingered for longest. Returns whether there was one.

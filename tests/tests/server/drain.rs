@@ -4,6 +4,7 @@
 
 use crate::kit::{Agent, Rig};
 use pico_core::host::Port;
+use pico_core::http2::PREFACE;
 use pico_core::note::Note;
 use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
@@ -204,4 +205,27 @@ fn from_the_beginning_of_a_drain_clients_are_told_to_ask_again_elsewhere() {
     let (stream, _) = agent.called(&mut rig);
     agent.respond(&mut rig, stream, &[], true);
     assert!(rig.text(idle).contains("Connection: close\r\n"));
+}
+
+#[test]
+fn a_client_of_http_2_is_sent_away_in_a_pause_or_after_a_while() {
+    const GOAWAY: &str = "\0\0\x08\x07\0\0\0\0\0";
+    let patience = Limits::default().linger_timeout;
+    for (answered, due) in [(true, patience / 8), (false, patience)] {
+        let mut rig = Rig::new(1);
+        let mut agent = Agent::online(&mut rig, 0, "a");
+        rig.drain();
+        let client = rig.accept(0, Port::Proxy);
+        // Empty settings, and GET http://a.b/ on the first stream.
+        let frames = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x01\x05\0\0\0\x01\x82\x86\x84\x01\x03a.b";
+        rig.receive(client, &[PREFACE, frames].concat());
+        let (stream, _) = agent.called(&mut rig);
+        if answered {
+            agent.respond(&mut rig, stream, &[], true);
+        }
+        rig.pass(just_before(due));
+        assert!(!rig.text(client).contains(GOAWAY));
+        rig.pass(Duration::from_millis(1));
+        assert!(rig.text(client).contains(GOAWAY));
+    }
 }

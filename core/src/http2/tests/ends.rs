@@ -44,7 +44,8 @@ fn an_early_answer_goes_out_whole_before_the_rest_is_declined() {
     }
     rig.data(3, b"rest", true);
     rig.send(Kind::Reset, 0, 5, &Code::Cancel.number().to_be_bytes());
-    assert_eq!(rig.ended(), []);
+    let kinds: Vec<Kind> = rig.frames().iter().map(|frame| frame.kind).collect();
+    assert_eq!(kinds[4..], [Kind::Ping, Kind::Ping]);
     rig.wait(Limits::default().linger_timeout / 4);
     assert_eq!(rig.ended(), [reset(1, Code::NoError)]);
     rig.actions();

@@ -7,7 +7,7 @@ use crate::endpoints::EndpointRules;
 use crate::host::{Event, Port};
 use crate::http1::server::Request;
 use crate::http2::{StreamId, server as http2};
-use crate::machine::Machine as _;
+use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
 use crate::reason::Reason;
@@ -32,6 +32,8 @@ pub(in crate::server) struct Http2Connection {
     /// The token of a request that has ended: most clients show one again and again.
     shown: Option<Box<Shown>>,
     client: Client,
+    /// By when the client is told to go elsewhere, if it is yet to be.
+    goaway_by: Option<Instant>,
     closed: bool,
 }
 
@@ -40,7 +42,8 @@ impl Http2Connection {
     pub(super) fn new(client: Client, seed: Seed, begun: &[u8]) -> Self {
         let limits = Arc::clone(&client.settings.limits);
         let http = http2::Machine::new(client.clock.now(), limits, seed);
-        let mut new = Self { http, streams: BTreeMap::new(), shown: None, client, closed: false };
+        let streams = BTreeMap::new();
+        let mut new = Self { http, streams, shown: None, client, goaway_by: None, closed: false };
         if !begun.is_empty() {
             new.tell(http2::Input::Received(begun.into()));
         }
@@ -97,9 +100,26 @@ impl Http2Connection {
         self.streams.insert(stream, new);
         let mut persistence = Persistence::Kept;
         self.with(stream, |one, client| persistence = one.begin(client, request));
-        if persistence == Persistence::Full || self.client.leaving {
+        if persistence == Persistence::Full {
             self.tell(http2::Input::Drain);
         }
+        self.plan_goaway();
+    }
+
+    /// Has the client told soon if the node will stop. Who has just connected asks for something first.
+    fn plan_goaway(&mut self) {
+        if self.client.requests > 0 && core::mem::take(&mut self.client.leaving) {
+            let patience = self.client.settings.limits.linger_timeout;
+            self.goaway_by = Some(self.client.clock.now() + patience);
+        }
+    }
+
+    /// When it is told: in a pause, if it makes one. Browsers give up requests that they were just
+    /// about to send when they hear it.
+    fn goaway_due(&self) -> Option<Instant> {
+        let latest = self.goaway_by?;
+        let pause = self.client.idle_since + self.client.settings.limits.linger_timeout / 8;
+        Some(if self.streams.is_empty() { latest.min(pause) } else { latest })
     }
 
     /// Does something with one exchange, and tells the client what comes of it.
@@ -182,6 +202,11 @@ impl Connection for Http2Connection {
             self.with(stream, |one, client| one.tick(client, owes));
         }
         self.pump();
+        if self.goaway_due().is_some_and(|due| due <= now) {
+            self.goaway_by = None;
+            self.tell(http2::Input::Drain);
+            self.pump();
+        }
     }
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {
@@ -211,12 +236,12 @@ impl Connection for Http2Connection {
     }
 
     fn poll(&mut self) -> Option<Action> {
-        self.client.actions.pop_front()
+        next_action(&mut self.client.actions, false)
     }
 
     fn deadline(&self) -> Option<Instant> {
         let calls = self.streams.values().filter_map(Exchange::deadline);
-        calls.chain(self.http.deadline()).min().filter(|_| !self.closed)
+        calls.chain(self.http.deadline()).chain(self.goaway_due()).min().filter(|_| !self.closed)
     }
 
     fn outbox(&self) -> Option<&Outbox> {
@@ -243,17 +268,18 @@ impl Connection for Http2Connection {
             return;
         }
         match step {
-            Step::Announce => self.client.leaving = true,
+            Step::Announce => {
+                self.client.leaving = true;
+                self.plan_goaway();
+                self.tick(now);
+            }
             Step::Finish | Step::Close => {
                 self.client.admission.drain();
+                self.tell(http2::Input::Drain);
+                self.pump();
             }
-            Step::Leave => return,
+            Step::Leave => {}
         }
-        // Who has just connected asks for something first, and hears then that it is the last.
-        if step > Step::Announce || self.client.requests > 0 {
-            self.tell(http2::Input::Drain);
-        }
-        self.pump();
     }
 
     fn is_closed(&self) -> bool {

@@ -44,7 +44,7 @@ pub(super) struct Client {
     redirect: Option<u16>,
     /// Whether somebody has signed in with a service, for this connection.
     signed_in: bool,
-    /// Whether the node will stop.
+    /// Whether the node will stop; by HTTP/2 only until it is planned when the client hears so.
     leaving: bool,
     /// Since when it has asked for nothing, if it does not now.
     idle_since: Instant,
