@@ -210,14 +210,14 @@ impl Reader<'_> {
     }
 }
 
-/// Puts the values of `${VAR}` and `${VAR:default}` in their places.
+/// Puts the values of `${VAR}`, `${VAR:default}` and a shell's `${VAR:-default}` in their places.
 fn expand(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
     let mut done = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {
         let (inner, after) = after.split_once('}').ok_or("expected } after ${")?;
         let (name, default) = match inner.split_once(':') {
-            Some((name, default)) => (name, Some(default)),
+            Some((name, default)) => (name, Some(default.strip_prefix('-').unwrap_or(default))),
             None => (inner, None),
         };
         done.push_str(before);
@@ -374,6 +374,7 @@ mod tests {
         let text = |source| entries(source)[0].1.clone();
         assert_eq!(text("a: 127.0.0.1:${PORT}"), "127.0.0.1:9000");
         assert_eq!(text("a: ${HOST:localhost}:${PORT:1}"), "localhost:9000");
+        assert_eq!(text("a: ${HOST:-localhost}:${PORT:-1}"), "localhost:9000");
         assert_eq!(text("a: \"${NONE:}\""), "");
     }
 
