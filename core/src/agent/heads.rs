@@ -20,7 +20,7 @@ pub(super) fn prepare(
         rules::accept_trailers(&mut head.fields);
     }
     if let Some(host) = &listener.host {
-        return HostRewrite::request(head, host, listener.wire != Wire::Plain);
+        return HostRewrite::request(head, host, &listener.authority, listener.wire != Wire::Plain);
     }
     if head.fields.get("host").is_none() {
         // A client of HTTP/1.0 may say none, and many services want one.

@@ -14,12 +14,19 @@ pub(super) struct HostRewrite {
     client: Vec<u8>,
     /// The host that the service is told.
     service: String,
+    /// The port at which it is reached, with its colon: it may add that to a name without one.
+    port: Vec<u8>,
 }
 
 impl HostRewrite {
     /// Puts `host` in the place of the one that the client named, wherever the client speaks of
     /// this very origin: what it says of others stays.
-    pub(super) fn request(head: &mut RequestHead, host: &str, tls: bool) -> Option<Box<Self>> {
+    pub(super) fn request(
+        head: &mut RequestHead,
+        host: &str,
+        address: &str,
+        tls: bool,
+    ) -> Option<Box<Self>> {
         let fields = &mut head.fields;
         let client = fields.get("x-forwarded-host").or_else(|| fields.get("host"));
         let client = client.filter(|host| !host.is_empty()).map(<[u8]>::to_vec);
@@ -27,7 +34,8 @@ impl HostRewrite {
         fields.retain(|name, _| !is(name, b"host"));
         fields.push_front(b"Host", host.as_bytes());
         let client = client.filter(|client| scheme.len() + client.len() <= ORIGIN_MAX)?;
-        let rewrite = Self { scheme, client, service: host.into() };
+        let port = split_host(address.as_bytes()).1.to_vec();
+        let rewrite = Self { scheme, client, service: host.into(), port };
         fields.rewrite(|name, value| {
             let speaks = is(name, b"origin") || is(name, b"referer") || is(name, b"destination");
             let (scheme, host, rest) = split_url(value).filter(|_| speaks)?;
@@ -64,10 +72,17 @@ impl HostRewrite {
     /// A URL of the service as the client reaches it.
     fn url(&self, url: &[u8]) -> Option<Vec<u8>> {
         let (_, host, rest) = split_url(url)?;
-        let (host, service) = (bare(host), bare(self.service.as_bytes()));
-        let alias = loopback_port(host).is_some_and(|port| Some(port) == loopback_port(service));
-        (alias || is(host, service))
-            .then(|| [&self.scheme, &b"://"[..], &self.client, rest].concat())
+        let (name, port) = split_host(bare(host));
+        let told = split_host(bare(self.service.as_bytes())).1;
+        let own = self.is_own(name) && (port == told || port == self.port);
+        own.then(|| [&self.scheme, &b"://"[..], &self.client, rest].concat())
+    }
+
+    /// Whether the service is called so: each machine has several names for itself.
+    fn is_own(&self, name: &[u8]) -> bool {
+        let own = split_host(self.service.as_bytes()).0;
+        let is_loopback = |name| LOOPBACK.iter().any(|known| is(name, known));
+        is(name, own) || is_loopback(name) && is_loopback(own)
     }
 
     /// A cookie for the service's own name becomes one for the client's.
@@ -75,12 +90,11 @@ impl HostRewrite {
         let domain = |part: &[u8]| {
             let (name, domain) = part.trim_ascii().split_at_checked(DOMAIN.len())?;
             let domain = domain.strip_prefix(b".").unwrap_or(domain);
-            let own = domain.eq_ignore_ascii_case(name_of(self.service.as_bytes()));
-            (own && name.eq_ignore_ascii_case(DOMAIN)).then_some(())
+            (self.is_own(domain) && is(name, DOMAIN)).then_some(())
         };
         let parts = || value.split(|b| *b == b';');
         parts().skip(1).find_map(domain)?;
-        let rewrite = [b" ", DOMAIN, name_of(&self.client)].concat();
+        let rewrite = [b" ", DOMAIN, split_host(&self.client).0].concat();
         let parts: Vec<&[u8]> =
             parts().map(|part| domain(part).map_or(part, |()| &rewrite[..])).collect();
         Some(parts.join(&b';'))
@@ -97,25 +111,19 @@ fn split_url(url: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     Some((scheme, authority, rest))
 }
 
-/// What follows the host, if that is one of the names that each machine has for itself.
-fn loopback_port(authority: &[u8]) -> Option<&[u8]> {
-    let (name, port) = authority.split_at_checked(name_of(authority).len())?;
-    ["localhost", "127.0.0.1", "[::1]"].iter().any(|own| is(name, own.as_bytes())).then_some(port)
-}
-
 /// A host and port without the port that nobody writes.
 fn bare(authority: &[u8]) -> &[u8] {
     let usual = [&b":80"[..], b":443"];
     usual.iter().find_map(|port| authority.strip_suffix(*port)).unwrap_or(authority)
 }
 
-/// A host without its port.
-fn name_of(authority: &[u8]) -> &[u8] {
-    let colon = authority.iter().rposition(|b| *b == b':');
-    let literal = authority.last() == Some(&b']');
-    colon.filter(|_| !literal).and_then(|at| authority.get(..at)).unwrap_or(authority)
+/// A host, and its port with the colon.
+fn split_host(authority: &[u8]) -> (&[u8], &[u8]) {
+    let colon = authority.iter().rposition(|b| *b == b':').filter(|_| !authority.ends_with(b"]"));
+    authority.split_at(colon.unwrap_or(authority.len()))
 }
 
+const LOOPBACK: [&[u8]; 3] = [b"localhost", b"127.0.0.1", b"[::1]"];
 const DOMAIN: &[u8] = b"domain=";
 /// Bytes of a scheme, the longest name of a host and a port. A response may repeat them many times.
 const ORIGIN_MAX: usize = 5 + 255 + 6;
@@ -135,7 +143,7 @@ mod tests {
             all.push(name.as_bytes(), value.as_bytes());
         }
         let mut head = RequestHead::new(Method::POST, b"/", all);
-        let rewrite = HostRewrite::request(&mut head, "localhost:3000", false);
+        let rewrite = HostRewrite::request(&mut head, "localhost:3000", "127.0.0.1:8080", false);
         (head, rewrite)
     }
 
@@ -180,6 +188,8 @@ mod tests {
         assert_eq!(answered("Location", "//localhost:3000/login"), home);
         assert_eq!(answered("Location", "http://127.0.0.1:3000/login"), home);
         assert_eq!(answered("Location", "http://127.0.0.1/"), "http://127.0.0.1/");
+        assert_eq!(answered("Location", "http://localhost:8080/login"), home);
+        assert_eq!(answered("Set-Cookie", "a=; Domain=127.0.0.1"), "a=; domain=shop.example.com");
         assert_eq!(answered("X-Other", "http://localhost:3000/"), "http://localhost:3000/");
         let own = "http://localhost:3000/login";
         for (name, value) in [

@@ -227,6 +227,9 @@ impl Agent {
         let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
         if let Some(http) = local.and_then(|local| local.http.as_mut()) {
             http.release_end();
+            if fault == Fault::Reset {
+                http.end_refusal();
+            }
         }
         self.drain_local(conn);
         self.note_end(conn);

@@ -67,6 +67,9 @@ pub enum Cause {
     /// It is none of HTTP/2, by which the service was asked.
     #[error("HTTP/2 is expected, which the service does not speak")]
     NoHttp2,
+    /// It is of HTTP/2, by which the service was not asked.
+    #[error("the service speaks HTTP/2 only: say protocol: h2c")]
+    NoHttp1,
     /// It breaks a rule of HTTP/2.
     #[error("a field or a frame is not as HTTP/2 allows, or the head is too large")]
     BadHttp2,
@@ -89,6 +92,10 @@ impl Defect {
     /// What a head breaks the grammar by, which need not be whole.
     pub(super) fn of_head(text: &[u8], fields_max: usize) -> Self {
         let lines = || text.split_inclusive(|byte| *byte == b'\n').enumerate();
+        // SETTINGS, with which each server of HTTP/2 begins.
+        if matches!(text, [0, 0, _, 4, 0, 0, 0, 0, 0, ..]) {
+            return Self::of_all(Cause::NoHttp1);
+        }
         for (at, line) in lines() {
             if let Some(cause) = cause(at, line) {
                 return Self { line: Some(at + 1), word: word(line), cause };
@@ -116,6 +123,9 @@ impl fmt::Display for Defect {
 /// What is wrong with one line, as the parser sees it that has refused the head.
 fn cause(at: usize, line: &[u8]) -> Option<Cause> {
     let mut text = Vec::new();
+    if at == 0 && line.trim_ascii().is_empty() && line.ends_with(b"\n") {
+        return Some(Cause::StatusLine);
+    }
     if at > 0 {
         text.extend_from_slice(b"HTTP/1.1 200 OK\r\n");
     }
@@ -129,9 +139,7 @@ fn cause(at: usize, line: &[u8]) -> Option<Cause> {
     }
     let mut headers = [httparse::EMPTY_HEADER; 1];
     let mut response = httparse::Response::new(&mut headers);
-    let mut config = httparse::ParserConfig::default();
-    config.allow_spaces_after_header_name_in_responses(true);
-    match config.parse_response(&mut response, &text) {
+    match super::head::generous().parse_response(&mut response, &text) {
         Ok(_) => {
             let bad = response.code.is_some_and(|code| StatusCode::from_u16(code).is_err());
             bad.then_some(Cause::StatusLine)
@@ -156,7 +164,9 @@ mod tests {
 
     #[test]
     fn a_defect_names_its_line_and_no_value() {
-        let cases: [(&[u8], &str); 8] = [
+        let cases: [(&[u8], &str); 10] = [
+            (b"\0\0\x06\x04\0\0\0\0\0\0\x03", "the service speaks HTTP/2 only"),
+            (b"\n", "line 1, a status line"),
             (b"SSH-2.0-x\r\n\r\n", "line 1, SSH-2.0-x: a status line like HTTP/1.1 200 OK is"),
             (b"\x15\x03\x03\x00\x02", "line 1, \\x15\\x03\\x03\\x00\\x02: a status line"),
             (b"HTTP/1.1 099 No\r\n\r\n", "line 1, HTTP/1.1: a status line"),

@@ -110,7 +110,7 @@ pub(crate) struct Start {
 }
 
 impl Start {
-    /// Drops one empty line in front of a request line (RFC 9112, section 2.2) and says whether
+    /// Drops one empty line in front of a start line (RFC 9112, section 2.2) and says whether
     /// anything of a head is there. A lone CR is nothing yet.
     pub(crate) fn skip_empty_line(&mut self, input: &mut BytesMut) -> bool {
         if !self.skipped && input.starts_with(b"\r\n") {
@@ -191,9 +191,7 @@ pub(crate) fn parse_response(
     }
     let (status, phrase, version, lines) = with_headers(limits, |headers| {
         let mut response = httparse::Response::new(&mut []);
-        let mut config = httparse::ParserConfig::default();
-        config.allow_spaces_after_header_name_in_responses(true);
-        let parsed = config.parse_response_with_uninit_headers(&mut response, text, headers)?;
+        let parsed = generous().parse_response_with_uninit_headers(&mut response, text, headers)?;
         let (true, Some(code), Some(minor)) =
             (parsed == httparse::Status::Complete(len), response.code, response.version)
         else {
@@ -205,6 +203,14 @@ pub(crate) fn parse_response(
     })?;
     let fields = Fields::from_text(cut(input, len), lines);
     Ok((ResponseHead::from_text(status, phrase, fields), version))
+}
+
+/// What is taken in a response beyond its grammar.
+pub(super) fn generous() -> httparse::ParserConfig {
+    let mut config = httparse::ParserConfig::default();
+    config.allow_spaces_after_header_name_in_responses(true);
+    config.allow_multiple_spaces_in_response_status_delimiters(true);
+    config
 }
 
 /// The lines of a head, where each that goes on with the next is one line with it.

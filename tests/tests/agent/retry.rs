@@ -202,3 +202,18 @@ fn a_second_try_does_not_hide_that_the_first_had_started() {
     node.pump(&mut rig);
     assert_eq!(node.heard(call), ["ServiceUnreachable true"]);
 }
+
+#[test]
+fn a_reset_ends_the_refusal_of_a_body_and_no_other_answer() {
+    for (status, has_body, whole) in [(413, true, true), (200, true, false), (413, false, false)] {
+        let (mut rig, mut node) = up();
+        let call = node.call(&mut rig, "POST", &[], !has_body);
+        let local = rig.dialed(SERVICE);
+        rig.connect(local);
+        rig.receive(local, format!("HTTP/1.0 {status} Any\r\n\r\nno").as_bytes());
+        rig.input(Input::Lost { conn: local, fault: Fault::Reset });
+        node.pump(&mut rig);
+        let heard = node.heard(call);
+        assert_eq!(heard.last().unwrap() == "ConnectionLost true", !whole, "{heard:?}");
+    }
+}

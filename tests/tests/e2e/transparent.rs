@@ -7,7 +7,7 @@ use std::path::PathBuf;
 pico_sim::on_each_pair!(
     a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it,
     an_upgrade_by_post_begins_behind_its_body,
-    an_answer_whose_lines_end_in_lf_arrives,
+    an_answer_of_an_old_device_arrives,
     a_service_that_accepts_first_and_reads_then_gets_the_whole_body,
     a_service_that_hears_its_own_name_sends_clients_where_they_came_from,
 );
@@ -76,13 +76,14 @@ fn a_service_that_accepts_first_and_reads_then_gets_the_whole_body(on: Pair) {
     assert_eq!(client.bytes(2), b"ok");
 }
 
-fn an_answer_whose_lines_end_in_lf_arrives(on: Pair) {
+fn an_answer_of_an_old_device_arrives(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("GET", "/", "a", "");
     let mut local = service.accept();
     local.next_head();
-    local.send("HTTP/1.0 200 OK\nX-Old : device\nContent-Length: 2\n\nok").expect("it is taken");
+    let answer = "\r\nHTTP/1.0  200  OK\nX-Old : device\nContent-Length: 2\n\nok";
+    local.send(answer).expect("it is taken");
     let got = client.response("GET");
     assert_eq!((got.head.get("x-old"), &got.body[..]), (Some("device"), &b"ok"[..]));
 }

@@ -12,7 +12,8 @@
 //! Pico may refuse what h11 takes. It takes what h11 refuses in these cases and no others, and
 //! there a reader of our own stands in (`pico_sim::model::http`):
 //!
-//! - *An empty line before a request line*, which is to be ignored (RFC 9112, section 2.2).
+//! - *An empty line before a request or an answer*, which is to be ignored (RFC 9112, section 2.2).
+//! - *Several blanks in a status line*, which may be taken for one (RFC 9112, section 4).
 //! - *A blank before the `;` of a chunk extension*, which is to be parsed and dropped (RFC 9112,
 //!   section 7.1.1: `BWS`).
 //! - *A blank before the colon, in an answer*, which is to be taken away (RFC 9112, section 5.1).

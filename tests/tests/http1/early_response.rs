@@ -11,12 +11,12 @@ fn accepted(fields: &[(&str, &str)]) -> Rig<Machine> {
     rig.input(Input::Credit(100));
     rig.out();
     rig.feed("HTTP/1.1 202 Accepted\r\nContent-Length: 2\r\n\r\nok");
-    assert_eq!(rig.actions()[1..], [Action::Data { bytes: data("ok"), end: false }]);
+    assert_eq!(rig.actions()[1..], [Action::Data { bytes: data("o"), end: false }]);
     rig
 }
 
 fn end() -> Action {
-    Action::Data { bytes: data(""), end: true }
+    Action::Data { bytes: data("k"), end: true }
 }
 
 /// Sends a byte each second, and says after how many the response has ended.

@@ -7,6 +7,7 @@
 use super::{Action, Machine};
 use crate::http1::body::Encoder;
 use crate::http1::connection::{Moved, Reading, Timer, Writing};
+use crate::http1::framing::Body;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use bytes::BytesMut;
@@ -24,15 +25,16 @@ impl Machine {
     pub(super) fn hold_end(&mut self) {
         let conn = &mut self.conn;
         let (Reading::Done, Writing::Body(encoder)) = (&conn.reading, conn.writing) else { return };
-        if !core::mem::take(&mut self.exchange.accepted) {
-            return;
-        }
+        let Some(body) = self.exchange.accepted.take() else { return };
         // Had it left the body unread, it would take that for the next request.
         self.exchange.persist = false;
+        // Some clients stop sending when they have as many bytes as were announced.
+        let held = usize::from(body != Body::Chunked);
         let action = match conn.actions.back_mut() {
-            Some(Action::Data { bytes, end }) if !bytes.is_empty() => {
+            Some(Action::Data { bytes, end }) if bytes.len() > held => {
                 *end = false;
-                Some(Action::Data { bytes: BytesMut::new(), end: true })
+                let last = BytesMut::from(&bytes.split_off(bytes.len() - held)[..]);
+                Some(Action::Data { bytes: last, end: true })
             }
             _ => conn.actions.pop_back(),
         };
@@ -63,6 +65,17 @@ impl Machine {
         if let Some(held) = self.held_end.take().filter(|_| !self.conn.is_closed()) {
             self.conn.timers.clear(Timer::Linger);
             self.conn.actions.push_back(held.action);
+        }
+    }
+
+    /// The server has reset the connection. So does each that closes without reading the body which it
+    /// has refused: if nothing but the close ends that answer, this does.
+    pub(crate) fn end_refusal(&mut self) {
+        let conn = &mut self.conn;
+        let open = matches!(&conn.reading, Reading::Body(decoder) if decoder.ends_at_close());
+        if self.exchange.refused && open && conn.input.is_empty() {
+            conn.reading = Reading::Done;
+            conn.actions.push_back(Action::Data { bytes: BytesMut::new(), end: true });
         }
     }
 

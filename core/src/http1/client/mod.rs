@@ -11,6 +11,7 @@ mod writing;
 use super::connection::{Connection, Moved, Reading};
 use super::defect::Defect;
 use crate::head::{Fields, RequestHead, ResponseHead};
+use crate::http1::framing::Body;
 use crate::limits::Limits;
 use crate::outbox::{Outbox, unpin};
 use crate::reason::Reason;
@@ -113,6 +114,7 @@ pub struct Machine {
 
 /// What is known about the exchange under way.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 struct Exchange {
     method: Method,
     progress: Progress,
@@ -125,8 +127,12 @@ struct Exchange {
     /// Whether the request says `Expect: 100-continue` and no 100 has come. A server that answers
     /// without may take the body for the next request (RFC 9110, section 10.1.1).
     awaits_continue: bool,
-    /// Whether the response says that what is left of the request is welcome.
-    accepted: bool,
+    /// Whether the request has a body.
+    has_body: bool,
+    /// Whether it has one, and the response is no success.
+    refused: bool,
+    /// How the response ends, if it says that what is left of the request is welcome.
+    accepted: Option<Body>,
 }
 
 /// How far an exchange has come, as the server may have seen it.
@@ -277,7 +283,9 @@ impl Default for Exchange {
             offered: Vec::new(),
             persist: true,
             awaits_continue: false,
-            accepted: false,
+            has_body: false,
+            refused: false,
+            accepted: None,
         }
     }
 }

@@ -28,7 +28,10 @@ impl Machine {
     pub(super) fn read(&mut self) {
         while match self.conn.reading {
             Reading::Idle => self.read_idle(),
-            Reading::Head(_) => !self.switches_early() && self.read_head(),
+            Reading::Head(ref mut start) => {
+                start.skip_empty_line(&mut self.conn.input);
+                !self.switches_early() && self.read_head()
+            }
             Reading::Body(_) => self.conn.read_body().unwrap_or_else(|broken| {
                 self.refuse(Defect::of_all(match broken {
                     Broken::Flawed(_) => Cause::Chunk,
@@ -139,7 +142,9 @@ impl Machine {
         let clear =
             body != framing::Body::UntilClose && !self.exchange.awaits_continue && !doubtful;
         self.exchange.persist &= lasting && clear;
-        self.exchange.accepted = self.exchange.persist && head.status.is_success();
+        let success = head.status.is_success();
+        self.exchange.accepted = (self.exchange.persist && success).then_some(body);
+        self.exchange.refused = self.exchange.has_body && !success;
         self.conn.reading = Reading::behind_head(body, &head.fields, Padding::Skipped);
         self.conn.actions.push_back(Action::Response { head, end: body.is_empty() });
     }

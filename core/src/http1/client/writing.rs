@@ -17,6 +17,7 @@ impl Machine {
         }
         self.exchange = Exchange {
             method: head.method.clone(),
+            has_body: !end,
             awaits_continue: !end && head.fields.has_token("expect", "100-continue"),
             ..Exchange::default()
         };

@@ -43,7 +43,8 @@ pub fn request(asked: &Message, served: &Message) -> Result<(), String> {
 pub fn response(said: &Message, got: &Message) -> Result<(), String> {
     same("the status", &said.first[0], &got.first[0])?;
     let phrase: &[u8] = if said.first[1].is_ascii() { &said.first[1] } else { &[] };
-    same("the phrase", phrase, &got.first[1])?;
+    let blanks = phrase.iter().take_while(|byte| **byte == b' ').count();
+    same("the phrase", &phrase[blanks..], &got.first[1])?;
     let dated = !all(&said.fields, "date").is_empty();
     let keeps = |name: &str| {
         let added = name == "via" || name == "content-length" || name == "date" && !dated;

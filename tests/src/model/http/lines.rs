@@ -91,6 +91,12 @@ fn field(line: &[u8]) -> Option<Field> {
     (is_token(name) && value.iter().copied().all(is_text)).then(|| (name.to_vec(), value.to_vec()))
 }
 
+/// What stands before the first blank, and what behind all that follow it.
+pub(super) fn word(line: &[u8]) -> (&[u8], &[u8]) {
+    let (word, rest) = line.split_at(line.iter().take_while(|byte| **byte != b' ').count());
+    (word, &rest[rest.iter().take_while(|byte| **byte == b' ').count()..])
+}
+
 /// The size that a line, with its end, gives to the chunk behind it.
 pub(super) fn chunk_size(line: &[u8], lenient: bool) -> Option<u64> {
     let mut line = line.strip_suffix(b"\r\n")?;

@@ -119,6 +119,7 @@ pub fn responses(text: &[u8], method: &str, upgrade: bool, fin: bool, limits: &L
     let mut reading = Reading { messages: Vec::new(), end: End::Over };
     let mut rest = text;
     loop {
+        rest = rest.strip_prefix(b"\r\n").unwrap_or(rest);
         let read = section(rest, limits, Reason::BadResponse, true);
         let section = match read {
             Ok(section) => section,
@@ -231,10 +232,8 @@ fn response(
     let mut flaws = Flaws::new();
     let mut fields = section.fields(1, limits, &mut flaws, Reason::BadResponse);
     let line = section.all.first().ok_or(())?;
-    let mut words = line.splitn(3, |byte| *byte == b' ');
-    let (version, status) = (words.next().ok_or(())?, words.next().ok_or(())?);
-    // A response without a phrase may come without the blank before it.
-    let phrase = words.next().unwrap_or_default();
+    let (version, rest) = lines::word(line);
+    let (status, phrase) = lines::word(rest);
     let old = version == b"HTTP/1.0";
     let says = |name: &str| !framing::all(&fields, name).is_empty();
     let doubtful = says("content-length") && says("transfer-encoding");

@@ -18,7 +18,17 @@ struct Difference {
     is_in: fn(&[u8]) -> bool,
 }
 
-const DIFFERENCES: [Difference; 8] = [
+const DIFFERENCES: [Difference; 10] = [
+    Difference {
+        name: "an empty line before an answer",
+        error: "no response line received",
+        is_in: |text| text.starts_with(b"\r\n") || says(text, b"\n\r\n\r\n"),
+    },
+    Difference {
+        name: "several blanks in a status line",
+        error: "illegal status line",
+        is_in: |text| says(text, b"http/1.1  "),
+    },
     Difference {
         name: "a blank before the colon, in an answer",
         error: "illegal header line",
