@@ -291,8 +291,15 @@ impl Machine {
         head.fields.retain(|name, _| !rules::seems_to_frame(name));
         stream.answered = true;
         (stream.patience, stream.waits_in) = (stall, now);
-        stream.incoming.begin(length, end).map_err(|_| Flaw::Malformed)?;
-        self.conn.actions.push_back(Action::Response { stream: id, head, end });
+        // By gRPC the end of a response is the end of the call.
+        let reads_on = head.status.is_success() && !super::is_grpc(&head.fields);
+        let held = reads_on && !stream.outgoing.is_told();
+        stream.incoming.hold_end(held);
+        stream.incoming.begin(length, end && !held).map_err(|_| Flaw::Malformed)?;
+        if end && held {
+            stream.incoming.finish(None).map_err(|_| Flaw::Malformed)?;
+        }
+        self.conn.actions.push_back(Action::Response { stream: id, head, end: end && !held });
         if end {
             self.conn.heard_all(id);
         }
@@ -370,7 +377,7 @@ impl crate::Machine for Machine {
             let reason = match late {
                 Late::Sending if answered => Reason::BodyTimeout,
                 Late::Sending => Reason::UpstreamTimeout,
-                Late::Taking => Reason::WriteTimeout,
+                Late::Taking | Late::Ending => Reason::WriteTimeout,
             };
             self.conn.reset(id, Code::Cancel);
             self.conn.fail(id, reason, true);

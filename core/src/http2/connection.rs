@@ -27,6 +27,7 @@ use crate::timers::{Agenda, Timers};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use bytes::BytesMut;
+use core::time::Duration;
 
 /// One end of a connection, whose machine asks for `A`.
 #[derive(Debug)]
@@ -58,8 +59,6 @@ pub(super) struct Connection<A> {
     pub(super) canceled: BTreeSet<StreamId>,
     /// Streams that we have reset, on which the peer may have gone on meanwhile.
     pub(super) ignored: VecDeque<StreamId>,
-    /// Streams that are answered, and when their clients will be told to stop.
-    pub(super) lingering: VecDeque<(StreamId, Instant)>,
     /// The last stream that was opened.
     pub(super) last: StreamId,
     /// Bytes that the peer may send on all streams together.
@@ -119,7 +118,6 @@ impl<A: Common> Connection<A> {
             streams: BTreeMap::new(),
             canceled: BTreeSet::new(),
             ignored: VecDeque::new(),
-            lingering: VecDeque::new(),
             last: 0,
             window: WINDOW,
             streams_max: STREAMS_MAX,
@@ -200,6 +198,10 @@ impl<A: Common> Connection<A> {
         if !stream.outgoing.waits() {
             stream.waits_out = now;
         }
+        if let Some(patience) = &mut stream.lingers {
+            // Who goes on behind an answer does not wait for its end.
+            *patience = Duration::MAX;
+        }
         if stream.outgoing.bodiless && !bytes.is_empty() {
             push_taken(&mut self.actions, id, bytes.len());
         }
@@ -276,32 +278,6 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// All of our half is on its way. What the peer still sends of a request that is answered is of
-    /// no interest. Who calls by gRPC expects to hear so at once.
-    pub(super) fn said_all(&mut self, id: StreamId) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
-        if self.side == Side::Server && stream.upgrade != Upgrade::Granted {
-            stream.incoming.discard();
-            if stream.incoming.is_open() && stream.is_grpc {
-                self.reset(id, Code::NoError);
-            } else if stream.incoming.is_open() {
-                let more = stream.incoming.grantable();
-                self.linger(id, more);
-            }
-        }
-    }
-
-    /// The peer's half is complete. Who has answered a request takes no more of it.
-    pub(super) fn heard_all(&mut self, id: StreamId) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
-        if self.side == Side::Client && !stream.outgoing.is_told() {
-            stream.outgoing.discard();
-            stream.progress = Progress::Gone;
-            self.reset(id, Code::NoError);
-        }
-        self.deliver(id);
-    }
-
     /// A trailer section has come, which ends a body.
     pub(super) fn take_trailers(
         &mut self,
@@ -346,7 +322,7 @@ impl<A: Common> Connection<A> {
 
     /// Ends a stream on which both have said all, and all has gone out.
     fn check_over(&mut self, id: StreamId) {
-        let over = |stream: &Stream| stream.progress == Progress::Gone && stream.incoming.is_told();
+        let over = |stream: &Stream| stream.progress == Progress::Gone && stream.is_told();
         if self.streams.get(&id).is_some_and(over) {
             if self.forget(id).is_some_and(|stream| !stream.refused) {
                 self.resets.earn(1);

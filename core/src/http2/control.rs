@@ -158,10 +158,10 @@ impl<A: Common> Connection<A> {
             return Err(Code::Protocol);
         }
         self.pending_resets.forget(id);
-        self.stop_lingering(id);
         let refused = frame::number(payload) == Code::RefusedStream.number();
         // A server cannot end more streams than we open.
         let is_ours = self.side == Side::Client && self.streams.contains_key(&id);
+        self.stop_lingering(id);
         self.fail(id, self.gone(), !refused);
         if is_ours { Ok(()) } else { self.spend_reset() }
     }

@@ -1,53 +1,85 @@
-//! Requests that are answered before their end.
+//! Streams that *linger*: their response is complete, and their request is not.
 //!
-//! Their clients are told to stop by a reset (RFC 9113, section 8.1). Some lose the answer if that
-//! comes with it, and others read only when they have sent all. So what still comes is welcome for a
-//! moment, and is thrown away.
+//! A server tells the client to stop by a reset (RFC 9113, section 8.1). Some clients lose the answer
+//! if that comes with it, and others read only when they have sent all. So what still comes is welcome
+//! for a moment, and is thrown away.
+//!
+//! A server that answers with a success and sends no reset may well read the body afterwards. For all
+//! others on the way the end of a response is the end of its exchange, so they hear of it only when the
+//! body is through.
 
 use super::StreamId;
 use super::actions::Common;
-use super::connection::Connection;
-use super::ending::Timer;
+use super::connection::{Connection, Side};
 use super::frame::{self, Code, Kind};
+use super::stream::{Progress, Upgrade};
+use core::time::Duration;
 
 impl<A: Common> Connection<A> {
-    /// A stream is answered in full, and its client may send so many `more` bytes for nobody.
-    pub(super) fn linger(&mut self, id: StreamId, more: u32) {
-        if self.lingering.len() >= LINGERING_MAX {
-            self.decline();
+    /// All of our half is on its way.
+    pub(super) fn said_all(&mut self, id: StreamId) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if self.side == Side::Client {
+            stream.lingers = None;
+            stream.incoming.hold_end(false);
+            return self.deliver(id);
         }
-        self.ignore(id);
-        if more > 0 {
-            frame::put(&mut self.sender.outbox, Kind::WindowUpdate, 0, id, &more.to_be_bytes());
+        if stream.upgrade == Upgrade::Granted {
+            return;
         }
-        self.lingering.push_back((id, self.clock.now() + self.limits.linger_timeout / 4));
-        self.time_lingering();
+        stream.incoming.discard();
+        if stream.incoming.is_open() && stream.is_grpc {
+            // Such clients expect to hear it at once.
+            self.reset(id, Code::NoError);
+        } else if stream.incoming.is_open() {
+            let more = stream.incoming.open_wide();
+            if more > 0 {
+                frame::put(&mut self.sender.outbox, Kind::WindowUpdate, 0, id, &more.to_be_bytes());
+            }
+            self.linger(id, self.limits.linger_timeout / 4);
+        }
     }
 
-    /// The client has ended a stream by itself, so that nothing may be said on it any more.
+    /// The peer's half is complete.
+    pub(super) fn heard_all(&mut self, id: StreamId) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        match self.side {
+            Side::Server if stream.lingers.take().is_some() => {
+                // curl 7.88 sees that it is done only when anything more comes.
+                frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &[0; 8]);
+            }
+            Side::Client if stream.incoming.holds_end() => {
+                self.linger(id, self.limits.linger_timeout);
+            }
+            Side::Client if !stream.outgoing.is_told() => {
+                stream.outgoing.discard();
+                stream.progress = Progress::Gone;
+                // Some take one without an error for the end of the body.
+                self.reset(id, Code::Cancel);
+            }
+            Side::Client | Side::Server => {}
+        }
+        self.deliver(id);
+    }
+
+    /// If a stream lingers, nothing more comes of its request. Its response is whole all the same.
     pub(super) fn stop_lingering(&mut self, id: StreamId) {
-        let Some(at) = self.lingering.iter().position(|(other, _)| *other == id) else { return };
-        self.lingering.remove(at);
-        self.time_lingering();
-        // curl 7.88 sees that it is done only when anything more comes.
-        frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &[0; 8]);
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if stream.lingers.take().is_none() {
+            return;
+        }
+        if self.side == Side::Client {
+            stream.outgoing.discard();
+            stream.progress = Progress::Gone;
+            stream.incoming.hold_end(false);
+        }
+        self.deliver(id);
     }
 
-    /// Resets the stream that has lingered for longest. Returns whether there was one.
-    pub(super) fn decline(&mut self) -> bool {
-        let Some((id, _)) = self.lingering.pop_front() else { return false };
-        self.reset(id, Code::NoError);
-        self.time_lingering();
-        true
-    }
-
-    fn time_lingering(&mut self) {
-        match self.lingering.front() {
-            Some((_, until)) => self.timers.set(Timer::Decline, *until),
-            None => self.timers.clear(Timer::Decline),
+    fn linger(&mut self, id: StreamId, span: Duration) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            (stream.lingers, stream.waits_out) = (Some(span), self.clock.now());
+            self.watch(id);
         }
     }
 }
-
-/// Streams that linger at once: each takes one of the places that its client has.
-const LINGERING_MAX: usize = 16;

@@ -49,8 +49,6 @@ pub(super) enum Timer {
     Linger,
     /// The server, to say anything after a request.
     Silence,
-    /// The client, to end a request that is answered.
-    Decline,
 }
 
 impl<A: Common> Connection<A> {
@@ -58,6 +56,7 @@ impl<A: Common> Connection<A> {
     pub(super) fn reset(&mut self, id: StreamId, code: Code) {
         self.sender.reset(id, code);
         self.ignore(id);
+        self.stop_lingering(id);
         if self.side == Side::Client && !self.pending_resets.spend(self.clock.now()) {
             // Some servers would end the connection for this, and others' requests with it.
             self.drain();
@@ -103,6 +102,10 @@ impl<A: Common> Connection<A> {
 
     /// Does so for all on which something is missing.
     fn fail_all(&mut self, reason: Reason, missing: impl Fn(&Stream) -> bool) {
+        let all: Vec<StreamId> = self.streams.keys().copied().collect();
+        for id in all {
+            self.stop_lingering(id);
+        }
         let (sealed, unsent) = (self.sender.sealed(), Progress::Unsent);
         let missing = self.streams.iter().filter(|(_, stream)| missing(stream));
         let missing =
@@ -116,7 +119,6 @@ impl<A: Common> Connection<A> {
     /// The peer has broken the rules of the connection: it hears how, and nothing else.
     pub(super) fn refuse(&mut self, code: Code) {
         self.put_goaway(self.last, code);
-        self.lingering.clear();
         let reason = self.blame(code);
         self.fail_all(reason, |stream| !stream.is_over());
         self.finish(reason);
@@ -141,7 +143,6 @@ impl<A: Common> Connection<A> {
     /// the peer has heard it.
     fn finish(&mut self, reason: Reason) {
         if !matches!(self.life, Life::Closing(_) | Life::Closed) {
-            while self.decline() {}
             self.life = Life::Closing(reason);
             self.reading = Reading::Discard;
             self.block = None;
@@ -198,8 +199,7 @@ impl<A: Common> Connection<A> {
     /// Whether we leave, and there is nothing left that the peer could say. Asked before each frame:
     /// what comes of the next must not depend on how it came.
     pub(super) fn has_said_all(&self) -> bool {
-        let told = |stream: &Stream| stream.outgoing.is_told() && stream.incoming.is_told();
-        self.life == Life::Leaving && self.lingering.is_empty() && self.streams.values().all(told)
+        self.life == Life::Leaving && self.streams.values().all(Stream::is_told)
     }
 
     /// What is told of what a peer has left behind: a client has given its request up.
@@ -243,7 +243,7 @@ impl<A: Common> Connection<A> {
         let quiet = self.streams.is_empty() && self.sender.outbox.is_empty();
         match self.life {
             Life::Closed => return,
-            Life::Leaving if self.streams.is_empty() && self.lingering.is_empty() => {
+            Life::Leaving if self.streams.is_empty() => {
                 if self.side == Side::Client && !self.eof {
                     self.put_goaway(0, Code::NoError);
                 }
@@ -288,7 +288,7 @@ impl<A: Common> Connection<A> {
         let serves = self.side == Side::Server;
         let idle = open && serves && self.streams.is_empty();
         self.time(Timer::Idle, idle, false, limits.idle_timeout);
-        let half = open && serves && self.eof;
+        let half = open && serves && self.eof && !waits;
         let any = matches!(moved, Moved::Out | Moved::Said);
         self.time(Timer::HalfClose, half, any, limits.half_close_timeout);
     }
@@ -344,7 +344,6 @@ impl<A: Common> Connection<A> {
             Timer::Write => self.lose(Reason::WriteTimeout),
             Timer::Warned => self.leave(),
             Timer::Silence => self.doubt(),
-            Timer::Decline => _ = self.decline(),
             Timer::HalfClose => self.lose(Reason::ConnectionLost),
             Timer::Linger => {
                 let reason =

@@ -2,7 +2,7 @@
 
 use super::frame::{Code, MAX_31, PAYLOAD_MAX};
 use crate::head::Fields;
-use crate::outbox::{COPY_MAX, enqueue, split_front};
+use crate::outbox::{COPY_MAX, enqueue, split_front, unpin};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
@@ -36,6 +36,8 @@ pub(super) struct Incoming {
     paused: bool,
     /// Whether nobody wants what still comes.
     dropped: bool,
+    /// Whether its end is not passed on yet, nor the last byte of an announced length.
+    holds_end: bool,
 }
 
 /// A piece of a body, or its end.
@@ -58,6 +60,7 @@ impl Incoming {
             end,
             paused: false,
             dropped: false,
+            holds_end: false,
         }
     }
 
@@ -79,6 +82,15 @@ impl Incoming {
     /// Holds everything back, or passes it on from now on.
     pub(super) fn pause(&mut self, paused: bool) {
         self.paused = paused;
+    }
+
+    /// Holds its end back, or passes that on from now on.
+    pub(super) fn hold_end(&mut self, held: bool) {
+        self.holds_end = held;
+    }
+
+    pub(super) fn holds_end(&self) -> bool {
+        self.holds_end
     }
 
     /// Passes nothing on any more, whatever still comes.
@@ -134,14 +146,18 @@ impl Incoming {
 
     /// What can be passed on, within credit.
     pub(super) fn take(&mut self) -> Option<Piece> {
-        let count = self.held.len().min(self.allowed());
+        let last = usize::from(self.holds_end && self.lacking == Some(0));
+        let count = self.held.len().saturating_sub(last).min(self.allowed());
         if self.paused || self.dropped || count == 0 && !self.held.is_empty() {
             return None;
         }
         self.credit -= count;
         let bytes = split_front(&mut self.held, count);
-        if !self.held.is_empty() {
-            return Some(Piece::Data(bytes, false));
+        if self.holds_end {
+            unpin(&mut self.held);
+        }
+        if !self.held.is_empty() || self.holds_end {
+            return (count > 0).then_some(Piece::Data(bytes, false));
         }
         match core::mem::replace(&mut self.end, End::Told) {
             End::Plain => Some(Piece::Data(bytes, true)),
@@ -173,10 +189,12 @@ impl Incoming {
         u32::try_from(more).unwrap_or(MAX_31)
     }
 
-    /// By how much the window could grow.
-    pub(super) fn grantable(&self) -> u32 {
+    /// Lets the peer send whatever it has, and says how much more that is.
+    pub(super) fn open_wide(&mut self) -> u32 {
         // Half of what is allowed: the peer may have yet to add what our settings say.
-        (MAX_31 / 2).saturating_sub(u32::try_from(self.window).unwrap_or(MAX_31))
+        let more = (MAX_31 / 2).saturating_sub(u32::try_from(self.window).unwrap_or(MAX_31));
+        self.window += usize::try_from(more).unwrap_or_default();
+        more
     }
 
     /// Whether its head has yet to come.

@@ -193,9 +193,6 @@ impl<A: Common> Connection<A> {
     fn data_stream(&mut self, head: Head, padding: usize) -> Result<Option<StreamId>, Code> {
         let id = head.stream;
         if self.ignored.contains(&id) {
-            if head.has(END_STREAM) {
-                self.stop_lingering(id);
-            }
             return Ok(None);
         }
         let Some(stream) = self.live(id) else {
@@ -277,9 +274,6 @@ impl<A: Common> Connection<A> {
     /// A DATA frame is complete.
     fn end_data(&mut self, data: Data) -> Result<(), Code> {
         let Some(id) = data.stream else { return Ok(()) };
-        if data.end {
-            self.stop_lingering(id);
-        }
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
         if data.end
             && stream.incoming.is_open()
@@ -357,9 +351,6 @@ impl<A: Common> Connection<A> {
         let read = self.decoder.decode(block, |name, value| section.add(name, value, limits));
         read.map_err(|_| Code::Compression)?;
         if self.ignored.contains(&stream) {
-            if end {
-                self.stop_lingering(stream);
-            }
             return Ok(Step::More);
         }
         if self.live(stream).is_none() {

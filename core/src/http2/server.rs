@@ -407,6 +407,7 @@ impl crate::Machine for Machine {
         while let Some((id, late)) = self.conn.next_late() {
             match late {
                 Late::Sending => self.refuse(id, Reason::BodyTimeout),
+                Late::Ending => self.conn.reset(id, Code::NoError),
                 Late::Taking => {
                     self.conn.reset(id, Code::Cancel);
                     self.conn.fail(id, Reason::WriteTimeout, true);

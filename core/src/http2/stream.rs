@@ -25,6 +25,9 @@ pub(super) struct Stream {
     /// How long the peer may take to go on, and how much longer if it waits for permission.
     pub(super) patience: Duration,
     pub(super) permission: Duration,
+    /// If the response is complete and the request is not: how long that is waited for, behind the
+    /// last that went out.
+    pub(super) lingers: Option<Duration>,
     /// Since when the peer is waited for, to send something or to take something.
     pub(super) waits_in: Instant,
     pub(super) waits_out: Instant,
@@ -61,6 +64,7 @@ impl Stream {
             progress: Progress::Unsent,
             patience: Duration::MAX,
             permission: Duration::ZERO,
+            lingers: None,
             waits_in: now,
             waits_out: now,
         }
@@ -69,7 +73,12 @@ impl Stream {
     /// Whether the protocol knows it no more: both have said all, though some of that may still
     /// wait here.
     pub(super) fn is_over(&self) -> bool {
-        self.outgoing.is_told() && (self.incoming.is_told() || self.incoming.has_ended())
+        self.is_told() || self.outgoing.is_told() && self.incoming.has_ended()
+    }
+
+    /// Whether all was passed on, both ways, and nothing more is waited for.
+    pub(super) fn is_told(&self) -> bool {
+        self.outgoing.is_told() && self.incoming.is_told() && self.lingers.is_none()
     }
 
     /// When the peer will have been waited for too long, if it is waited for, and for what.
@@ -80,7 +89,8 @@ impl Stream {
         let patience = self.patience.saturating_add(self.permission);
         let sends = wanted.then(|| (self.waits_in + patience, Late::Sending));
         let takes = self.outgoing.waits().then(|| (self.waits_out + write_timeout, Late::Taking));
-        sends.into_iter().chain(takes).min()
+        let ends = self.lingers.map(|span| (self.waits_out + span, Late::Ending));
+        sends.into_iter().chain(takes).chain(ends).min()
     }
 }
 
@@ -89,4 +99,6 @@ impl Stream {
 pub(super) enum Late {
     Sending,
     Taking,
+    /// To end a request that is answered.
+    Ending,
 }

@@ -157,7 +157,7 @@ fn what_a_server_has_refused_was_not_started() {
         [failed(1, lost, false), failed(3, lost, true), failed(7, lost, false)]
     );
     assert!(rig.machine.is_leaving() && rig.machine.next_stream().is_none());
-    rig.respond(5, &[(":status", "200")], true);
+    rig.respond(5, &[(":status", "404")], true);
     let actions = rig.actions();
     assert_eq!(actions[1..], [Action::Finished(5), Action::Finish]);
     // What has not left the outbox was not either.
@@ -175,10 +175,42 @@ fn an_early_answer_ends_the_request() {
     rig.respond(1, &[(":status", "403")], true);
     assert_eq!(rig.actions()[1..], [Action::Finished(1)]);
     let frames = rig.frames();
-    assert_eq!((frames[0].kind, number(&frames[0].payload)), (Kind::Reset, 0));
+    assert_eq!((frames[0].kind, number(&frames[0].payload)), (Kind::Reset, 8));
     rig.input(Input::Data { stream: 1, bytes: b"rest"[..].into(), end: true });
     rig.send(Kind::Reset, 0, 1, &[0; 4]);
     assert_eq!((rig.frames(), rig.actions()), (Vec::new(), Vec::new()));
+}
+
+#[test]
+fn an_early_success_ends_behind_its_request() {
+    let data = |text: &[u8], end| Action::Data { stream: 1, bytes: text.into(), end };
+    let accepted = |fields| {
+        let mut rig = Rig::new();
+        rig.ask("PUT", fields, false);
+        rig.input(Input::Credit(1, 100));
+        rig.frames();
+        rig.respond(1, &[(":status", "202"), ("content-length", "2")], false);
+        rig.send(Kind::Data, END_STREAM, 1, b"ok");
+        assert_eq!(rig.actions()[1..], [data(b"o", false)]);
+        rig
+    };
+    let mut rig = accepted(&[("content-length", "4")]);
+    rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
+    rig.machine.tick(rig.now + Limits::default().discard_timeout);
+    rig.input(Input::Data { stream: 1, bytes: b"te"[..].into(), end: true });
+    assert_eq!(rig.frames()[1].payload, b"te");
+    assert_eq!(rig.actions(), [data(b"k", true), Action::Taken(1, 4), Action::Finished(1)]);
+    // It is whole also if the server wants no more, or the client waits for its end.
+    let ends: [fn(&mut Rig); 3] = [
+        |rig| rig.send(Kind::Reset, 0, 1, &[0; 4]),
+        |rig| rig.input(Input::Lost),
+        |rig| rig.machine.tick(rig.now + Limits::default().linger_timeout),
+    ];
+    for end in ends {
+        let mut rig = accepted(&[]);
+        end(&mut rig);
+        assert_eq!(rig.actions()[..2], [data(b"k", true), Action::Finished(1)]);
+    }
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn an_early_answer_goes_out_whole_before_the_rest_is_declined() {
     let kinds: Vec<Kind> = frames.iter().map(|frame| frame.kind).collect();
     assert_eq!(kinds, [Kind::Headers, Kind::Data, Kind::WindowUpdate]);
     assert_eq!(frames[1].flags, END_STREAM);
-    assert_eq!(rig.actions()[1..], [Action::Taken(1, 2), Action::Finished(1)]);
+    assert_eq!(rig.actions()[1..], [Action::Taken(1, 2)]);
     rig.data(1, b"more", false);
     // These end by themselves.
     for stream in [3, 5] {
@@ -45,24 +45,37 @@ fn an_early_answer_goes_out_whole_before_the_rest_is_declined() {
     rig.data(3, b"rest", true);
     rig.send(Kind::Reset, 0, 5, &Code::Cancel.number().to_be_bytes());
     let kinds: Vec<Kind> = rig.frames().iter().map(|frame| frame.kind).collect();
-    assert_eq!(kinds[4..], [Kind::Ping, Kind::Ping]);
+    assert_eq!(kinds[4..], [Kind::Ping]);
     rig.wait(Limits::default().linger_timeout / 4);
     assert_eq!(rig.ended(), [reset(1, Code::NoError)]);
-    rig.actions();
+    assert_eq!(rig.actions()[2..], [3, 5, 1].map(Action::Finished));
     rig.data(1, b"rest", true);
     assert_eq!((rig.frames(), rig.actions()), (Vec::new(), Vec::new()));
 }
 
 #[test]
-fn few_streams_linger_and_no_call_by_grpc_does() {
-    let mut rig = Rig::new();
-    for stream in (1..).step_by(2).take(17) {
-        rig.head(stream, POST, false);
-        rig.respond(stream, 403, &[], true);
+fn a_stream_that_lingers_is_held_to_the_rules_and_no_call_by_grpc_does() {
+    let wrongs: [(fn(&mut Rig), Code); 5] = [
+        (|rig| rig.send(Kind::WindowUpdate, 0, 1, &[0; 4]), Code::Protocol),
+        (|rig| rig.send(Kind::WindowUpdate, 0, 1, &[0x7f, 0xff, 0xff, 0xff]), Code::FlowControl),
+        (|rig| rig.data(1, b"too long", true), Code::Protocol),
+        (|rig| rig.head(1, &[(":method", "GET")], true), Code::Protocol),
+        (|rig| rig.head(1, &[("x-sum", "1")], false), Code::Protocol),
+    ];
+    for (wrong, code) in wrongs {
+        let mut rig = Rig::new();
+        rig.head(1, &[POST, &[("content-length", "1")]].concat(), false);
+        rig.respond(1, 403, &[], true);
+        rig.frames();
+        wrong(&mut rig);
+        rig.wait(Limits::default().linger_timeout);
+        assert_eq!(rig.ended(), [reset(1, code)]);
+        assert_eq!(rig.actions()[1..], [Action::Finished(1)]);
     }
-    rig.head(99, &[POST, &[("content-type", "application/grpc")]].concat(), false);
-    rig.respond(99, 200, &[], true);
-    assert_eq!(rig.ended(), [reset(1, Code::NoError), reset(99, Code::NoError)]);
+    let mut rig = Rig::new();
+    rig.head(1, &[POST, &[("content-type", "application/grpc")]].concat(), false);
+    rig.respond(1, 200, &[], true);
+    assert_eq!(rig.ended(), [reset(1, Code::NoError)]);
 }
 
 #[test]
