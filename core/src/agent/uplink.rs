@@ -243,9 +243,8 @@ impl Agent {
         let (at, status, token) = (uplink.registration, refusal.status, uplink.token);
         self.remove(conn);
         let code = code_in(&refusal.body);
-        // Without a code it is not a node's word, but that of a proxy before it, which may be wrong
-        // for a moment.
-        let lasts = Refusal::lasts(status) && !code.is_empty();
+        // What is not a node's word is that of a proxy before it, which may be wrong for a moment.
+        let lasts = Refusal::lasts(status) && is_of_node(&code, &refusal.body);
         // Where others did understand us, one that does not may speak TLS by now, and be alone in it.
         let lasts = lasts && !(self.served && code == Reason::BadRequest.told().code);
         // Another token may be taken, and cover more.
@@ -419,6 +418,12 @@ impl Agent {
     pub(super) fn uplink_mut(&mut self, conn: ConnId) -> Option<&mut Uplink> {
         self.conns.get_mut(conn).and_then(Conn::uplink_mut)
     }
+}
+
+/// Whether a refusal is a node's: gateways have codes too, and a newer node some that we do not know.
+fn is_of_node(code: &str, body: &[u8]) -> bool {
+    let known = Reason::ALL.iter().any(|reason| reason.told().code == code);
+    known || !code.is_empty() && memchr::memmem::find(body, b"\"request_id\"").is_some()
 }
 
 /// The value of `"code"` in a JSON object, or nothing: for people, so a glance suffices.

@@ -22,7 +22,7 @@ const PIECES: [&[u8]; 12] = [
     b"HTTP/1.0 200 OK\r\n\r\nuntil the end",
     b"HTTP/1.1 101 Switching\r\nConnection: upgrade\r\nUpgrade: echo\r\n\r\nraw",
     b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
-    b"HTTP/1.1 401 No\r\nContent-Length: 13\r\n\r\n{\"code\":\"no\"}",
+    b"HTTP/1.1 401 No\r\nContent-Length: 20\r\n\r\n{\"code\":\"forbidden\"}",
     b"HTTP/1.1 503 Later\r\nKeep-Alive: timeout=3\r\nContent-Length: 0\r\n\r\n",
     b"\x82\xff\x00 nonsense",
 ];

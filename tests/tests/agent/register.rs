@@ -97,6 +97,16 @@ fn a_refusal_without_a_code_is_no_nodes_word_and_not_final() {
 }
 
 #[test]
+fn the_code_of_a_gateway_is_no_nodes_word() {
+    for (more, ends) in [("message", false), ("request_id", true)] {
+        let mut rig = Rig::new(settings(&["a"]));
+        let body = format!("{{\"code\":\"invalid_token\",\"{more}\":\"\"}}");
+        rig.answer(&format!("HTTP/1.1 401 No\r\nContent-Length: {}\r\n\r\n{body}", body.len()));
+        assert_eq!(rig.done, ends);
+    }
+}
+
+#[test]
 fn one_refused_listener_does_not_end_the_others() {
     let mut rig = Rig::new(settings(&["a", "b"]));
     rig.answer("HTTP/1.1 403 No\r\nContent-Length: 20\r\n\r\n{\"code\":\"forbidden\"}");
