@@ -194,13 +194,20 @@ fn public(endpoint: EndpointId) -> Result<EndpointId, Reason> {
 }
 
 /// Whether a connection by this port is taken beside so many others. Returns whether it is one too
-/// many, and so to be told that. Operators always get in, to see why nobody else does.
-pub(super) fn connection(others: usize, port: Port, limits: &Limits) -> Result<bool, Reason> {
+/// many, and so to be told that. Operators always get in, to see why nobody else does; and some
+/// agents do where `callers` have taken all, whom nobody might serve else.
+pub(super) fn connection(
+    others: usize,
+    callers: usize,
+    port: Port,
+    limits: &Limits,
+) -> Result<bool, Reason> {
     let most = limits.connections.saturating_add(RESERVE);
     if others >= most && port != Port::Admin {
         return Err(Reason::Overloaded);
     }
-    Ok(others >= limits.connections)
+    let spare = if port == Port::Upstream { callers.min(RESERVE / 2) } else { 0 };
+    Ok(others >= limits.connections.saturating_add(spare))
 }
 
 /// Connections above the limit that are told so instead of being dropped without a word.

@@ -109,3 +109,14 @@ fn a_request_for_an_endpoint_that_has_such_paths_itself_reaches_it() {
         assert!(rig.text(client).starts_with("HTTP/1.1 200 "));
     }
 }
+
+#[test]
+fn an_agent_gets_into_a_node_that_stalled_clients_have_filled() {
+    let limits = pico_core::Limits { connections: 2, ..Default::default() };
+    let settings = pico_core::server::Settings { limits: limits.into(), ..Default::default() };
+    let mut rig = Rig::with(1, settings);
+    let stalled = [(); 2].map(|()| rig.ask(0, "GET /p HTTP/1.1\r\n"));
+    let mut agent = Agent::online(&mut rig, 0, "a");
+    rig.receive(stalled[0], b"Host: a.x\r\n\r\n");
+    assert_eq!(agent.called(&mut rig).1.target(), b"/p");
+}

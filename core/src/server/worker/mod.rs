@@ -137,7 +137,8 @@ impl Worker {
         if self.conns.len() >= self.settings.limits.connections {
             self.evict_idle();
         }
-        let full = match admit::connection(self.conns.len(), port, &self.settings.limits) {
+        let limits = &self.settings.limits;
+        let full = match admit::connection(self.conns.len(), self.callers, port, limits) {
             Ok(full) => full,
             Err(reason) => {
                 self.tally.ports.of(port).dropped += 1;
