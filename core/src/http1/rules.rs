@@ -1,7 +1,7 @@
 //! What an intermediary must and must not forward (RFC 9110, section 7.6).
 
 pub(crate) use crate::head::same_name as is;
-use crate::head::{Fields, elements, valid_name};
+use crate::head::{Fields, ResponseHead, elements, valid_name};
 use alloc::vec::Vec;
 use http::StatusCode;
 
@@ -57,12 +57,20 @@ pub(crate) fn keeps_trailers(fields: &Fields) -> bool {
 /// Whether a request signs in the connection that it is sent on, and not only itself: with NTLM and
 /// Negotiate (RFC 4559, section 6) a server may answer whatever comes there next as the same user.
 pub(crate) fn signs_in_connection(fields: &Fields) -> bool {
-    let signs_in = |value: &[u8]| {
-        let scheme = value.split(u8::is_ascii_whitespace).next().unwrap_or_default();
-        is(scheme, b"ntlm") || is(scheme, b"negotiate")
-    };
     let mut values = fields.all("authorization").chain(fields.all("proxy-authorization"));
-    values.any(|list| elements(list).any(signs_in))
+    values.any(|list| elements(list).any(is_of_connection))
+}
+
+/// Whether a response is the next step of that, to be answered on the same connection.
+pub(crate) fn is_challenge(head: &ResponseHead) -> bool {
+    let mut schemes = head.fields.all("www-authenticate").flat_map(elements);
+    head.status == StatusCode::UNAUTHORIZED
+        && schemes.any(|scheme| is_of_connection(scheme) && scheme.contains(&b' '))
+}
+
+fn is_of_connection(credentials: &[u8]) -> bool {
+    let scheme = credentials.split(u8::is_ascii_whitespace).next().unwrap_or_default();
+    is(scheme, b"ntlm") || is(scheme, b"negotiate")
 }
 
 /// The fields that `Connection` names, its options and the protected ones aside, in lower case and

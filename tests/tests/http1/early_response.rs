@@ -54,7 +54,7 @@ fn a_success_is_whole_whatever_becomes_of_its_request() {
             "{actions:?}"
         );
     }
-    assert_eq!(trickle(&mut accepted(&[])), Some(Limits::default().discard_timeout.as_secs()));
+    assert_eq!(trickle(&mut accepted(&[])), None);
 }
 
 #[test]
@@ -74,6 +74,24 @@ fn a_success_without_a_body_is_held_whole() {
     assert_eq!(rig.actions(), []);
     rig.body(b"!", true);
     assert!(matches!(rig.actions()[0], Action::Response { end: true, .. }));
+}
+
+#[test]
+fn a_challenge_ends_behind_its_request_and_keeps_the_connection() {
+    let challenge = [("WWW-Authenticate", "NTLM TlRM"), ("Content-Length", "0")];
+    let mut rig = Rig::client();
+    rig.ask("POST", &[("Content-Length", "1")], false);
+    rig.out();
+    rig.feed("HTTP/1.1 401 No\r\nWWW-Authenticate: NTLM TlRM\r\nContent-Length: 0\r\n\r\n");
+    rig.body(b"!", true);
+    rig.out();
+    assert_eq!(rig.actions().last(), Some(&Action::Idle));
+    for (fields, kept) in [(&challenge[..], true), (&[("WWW-Authenticate", "NTLM")], false)] {
+        let mut rig = Rig::server();
+        rig.feed("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n");
+        rig.respond(401, fields, false);
+        assert_eq!(rig.out().contains("Connection: close"), !kept);
+    }
 }
 
 #[test]

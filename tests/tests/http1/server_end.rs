@@ -261,6 +261,17 @@ fn a_response_that_moves_survives_a_fin_and_a_silent_one_does_not() {
 }
 
 #[test]
+fn a_client_may_read_slowly_behind_its_fin() {
+    let mut rig = after(GET);
+    rig.input(Input::Eof);
+    rig.respond(200, &[], false);
+    rig.body(b"slow", false);
+    rig.wait(Duration::from_mins(1));
+    rig.out();
+    assert_eq!(rig.actions(), [Action::Taken(4)]);
+}
+
+#[test]
 fn a_complete_response_after_a_fin_closes_the_connection() {
     let mut rig = after(GET);
     rig.input(Input::Eof);

@@ -5,10 +5,8 @@
 //! its exchange, so they hear of it only when the body is through.
 
 use super::{Action, Machine};
-use crate::http1::body::Encoder;
 use crate::http1::connection::{Moved, Reading, Timer, Writing};
 use crate::http1::framing::Body;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use bytes::BytesMut;
 
@@ -16,18 +14,19 @@ use bytes::BytesMut;
 #[derive(Debug)]
 pub(super) struct HeldEnd {
     action: Action,
-    /// For how long at most, if the request may have no end.
-    until: Option<Instant>,
+    /// Whether the request has gone on since: its client does not wait for this.
+    sends_on: bool,
 }
 
 impl Machine {
     /// Takes back the last action, if that has just ended a response to a body that is still welcome.
     pub(super) fn hold_end(&mut self) {
         let conn = &mut self.conn;
-        let (Reading::Done, Writing::Body(encoder)) = (&conn.reading, conn.writing) else { return };
+        let (Reading::Done, Writing::Body(_)) = (&conn.reading, conn.writing) else { return };
         let Some(body) = self.exchange.accepted.take() else { return };
-        // Had it left the body unread, it would take that for the next request.
-        self.exchange.persist = false;
+        // Had it left the body unread, it would take that for the next request. That of who signs in is
+        // his own, and he needs the connection.
+        self.exchange.persist = self.exchange.refused;
         // Some clients stop sending when they have as many bytes as were announced.
         let held = usize::from(body != Body::Chunked);
         let action = match conn.actions.back_mut() {
@@ -38,25 +37,20 @@ impl Machine {
             }
             _ => conn.actions.pop_back(),
         };
-        let endless = matches!(encoder, Encoder::Chunked { .. });
-        let until = endless.then(|| conn.clock.now() + conn.limits.discard_timeout);
-        self.held_end = action.map(|action| Box::new(HeldEnd { action, until }));
+        self.held_end = action.map(|action| Box::new(HeldEnd { action, sends_on: false }));
     }
 
     /// Whether an end goes on waiting, which it does while the server only listens.
     pub(super) fn keep_holding(&mut self, moved: Moved) -> bool {
-        let (Some(held), conn) = (&self.held_end, &mut self.conn) else { return false };
+        let (Some(held), conn) = (&mut self.held_end, &mut self.conn) else { return false };
         if !matches!(conn.writing, Writing::Body(_)) || conn.eof || !conn.input.is_empty() {
             self.release_end();
             return false;
         }
-        if held.until.is_none() && conn.outbox.is_empty() {
-            // The client has promised more, and its node says how long it may take.
-            conn.timers.clear(Timer::Linger);
-        } else if moved == Moved::Out || conn.timers.get(Timer::Linger).is_none() {
-            let stalled = conn.clock.now() + conn.limits.linger_timeout;
-            conn.timers.set(Timer::Linger, held.until.map_or(stalled, |until| until.min(stalled)));
-        }
+        held.sends_on |= moved == Moved::Said;
+        // How long a client may pause is for its node to say.
+        let waits = !held.sends_on || !conn.outbox.is_empty();
+        conn.time(Timer::Linger, waits, moved == Moved::Out, conn.limits.linger_timeout);
         true
     }
 

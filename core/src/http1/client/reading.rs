@@ -143,7 +143,8 @@ impl Machine {
             body != framing::Body::UntilClose && !self.exchange.awaits_continue && !doubtful;
         self.exchange.persist &= lasting && clear;
         let success = head.status.is_success();
-        self.exchange.accepted = (self.exchange.persist && success).then_some(body);
+        let reads_on = self.exchange.persist && (success || rules::is_challenge(&head));
+        self.exchange.accepted = reads_on.then_some(body);
         self.exchange.refused = self.exchange.has_body && !success;
         self.conn.reading = Reading::behind_head(body, &head.fields, Padding::Skipped);
         self.conn.actions.push_back(Action::Response { head, end: body.is_empty() });

@@ -197,9 +197,11 @@ impl Machine {
         conn.time(Timer::Body, conn.wants_body(), moved == Moved::In, patience);
         let write = !conn.outbox.is_empty();
         conn.time(Timer::Write, write, moved == Moved::Out, conn.limits.write_timeout);
-        // Once the response is complete there is nothing to cancel: how long the client may take
-        // to read it is for the time-out of writing to say.
-        let half = conn.eof && matches!(conn.writing, Writing::Awaiting | Writing::Body(_));
+        // Once the response is complete there is nothing to cancel. While some of it waits, the client
+        // is there, or it would have reset the connection: how long it may take to read is for the
+        // time-out of writing to say.
+        let open = matches!(conn.writing, Writing::Awaiting | Writing::Body(_));
+        let half = conn.eof && open && !write;
         let any = matches!(moved, Moved::Out | Moved::Said);
         conn.time(Timer::HalfClose, half, any, conn.limits.half_close_timeout);
     }

@@ -93,7 +93,7 @@ impl Machine {
             (Body::Chunked, _) => b"Transfer-Encoding: chunked\r\n",
             (Body::None | Body::UntilClose | Body::Length(_), _) => b"",
         };
-        self.decide_persistence(head.status, body, end);
+        self.decide_persistence(head, body, end);
         let connection: &[u8] = match (self.exchange.persist, old) {
             (false, _) => b"Connection: close\r\n",
             (true, true) => b"Connection: keep-alive\r\n",
@@ -125,14 +125,17 @@ impl Machine {
     }
 
     /// A final response begins: decides whether another request may follow it.
-    fn decide_persistence(&mut self, status: StatusCode, body: Body, end: bool) {
+    fn decide_persistence(&mut self, head: &ResponseHead, body: Body, end: bool) {
         // What was offered is refused: behind the request's body comes the next request.
         self.exchange.offers = false;
         if matches!(self.conn.reading, Reading::Offer) {
             self.conn.reading = Reading::Done;
         }
         let early = match self.conn.reading {
-            Reading::Body(_) => end || status.is_client_error() || status.is_server_error(),
+            Reading::Body(_) => {
+                let fails = head.status.is_client_error() || head.status.is_server_error();
+                end || fails && !rules::is_challenge(head)
+            }
             Reading::Discard => true,
             Reading::Idle
             | Reading::Head(_)
