@@ -6,7 +6,7 @@
 
 use super::Node;
 use crate::host::{Action, Address};
-use crate::routing::{Change, EndpointId, Routes};
+use crate::routing::{Change, EndpointId, Failure, Routes};
 use crate::server::letter::{Letter, PendingCall};
 use crate::time::Instant;
 use alloc::boxed::Box;
@@ -40,7 +40,10 @@ impl PendingCalls {
         if self.calls.len() >= CALLS_MAX || served && !again {
             return Err(call);
         }
-        let gone = self.gone.get(&call.endpoint).map(|since| *since + COMING_BACK);
+        // The last node that was known to serve has just said that it does not.
+        let stale = call.tried.is_some_and(|tried| tried.failure == Failure::Stale);
+        let gone = self.gone.get(&call.endpoint).copied().or(stale.then_some(now));
+        let gone = gone.map(|since| since + COMING_BACK);
         let others = [gone, self.catching_up].into_iter().flatten().filter(|_| !again);
         let until = others.fold(now + NEWS, Instant::max);
         let place = self.calls.iter().position(|(other, _)| *other > until);
@@ -55,6 +58,11 @@ impl PendingCalls {
             self.gone.remove(endpoint);
         } else if self.gone.len() < GONE_MAX {
             self.gone.insert(endpoint.clone(), now);
+            // Whoever has failed there a moment before has as long as those who come now.
+            for (until, _) in self.calls.iter_mut().filter(|(_, call)| call.endpoint == *endpoint) {
+                *until = (now + COMING_BACK).max(*until);
+            }
+            self.calls.make_contiguous().sort_by_key(|(until, _)| *until);
         }
     }
 
@@ -141,7 +149,7 @@ mod tests {
     use super::*;
     use crate::head::{Fields, RequestHead};
     use crate::id::{Boot, ConnIds, Side, WorkerId};
-    use crate::routing::{Failure, Place, Tried, Upstream};
+    use crate::routing::{Place, Tried, Upstream};
     use crate::server::letter::CallId;
     use http::Method;
 
@@ -163,6 +171,12 @@ mod tests {
             };
             assert!(pending.hold(Instant::ZERO, Box::new(call), &routes).is_ok(), "{failure:?}");
             assert_eq!(pending.over(Instant::ZERO, &routes).len(), 0);
+            let patience = if failure == Failure::Stale { COMING_BACK } else { NEWS };
+            assert_eq!(pending.deadline(), Some(Instant::ZERO + patience));
+            let leaves = Change::Remove(endpoint.clone(), first);
+            routes.apply(&leaves);
+            pending.changed(Instant::ZERO, &leaves, &routes);
+            assert_eq!(pending.deadline(), Some(Instant::ZERO + COMING_BACK));
             routes.apply(&serves(second));
             assert_eq!(pending.over(Instant::ZERO, &routes).len(), 1);
         }
