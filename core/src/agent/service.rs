@@ -224,10 +224,12 @@ impl Agent {
 
     /// The driver has lost a connection to a service.
     pub(super) fn local_lost(&mut self, conn: ConnId, fault: Fault) {
+        // Under TLS anybody on the way may have made it up.
+        let is_reset = fault == Fault::Reset && self.conns.get(conn).is_some_and(Conn::is_plain);
         let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
         if let Some(http) = local.and_then(|local| local.http.as_mut()) {
             http.release_end();
-            if fault == Fault::Reset {
+            if is_reset {
                 http.end_refusal();
             }
         }

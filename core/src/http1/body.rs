@@ -311,7 +311,7 @@ impl Encoder {
 
     /// The same, for a head that was just put into `out`, and that need not arrive before the body.
     pub(crate) fn behind_head(body: Body, out: &mut Outbox) -> Self {
-        let held = body == Body::Length(0) && out.amend(1, |tail, last| tail.truncate(last));
+        let held = body == Body::Length(0) && out.amend(1, BytesMut::truncate);
         if held { Self::Empty } else { Self::new(body) }
     }
 

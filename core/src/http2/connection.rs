@@ -27,7 +27,6 @@ use crate::timers::{Agenda, Timers};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use bytes::BytesMut;
-use core::time::Duration;
 
 /// One end of a connection, whose machine asks for `A`.
 #[derive(Debug)]
@@ -198,9 +197,9 @@ impl<A: Common> Connection<A> {
         if !stream.outgoing.waits() {
             stream.waits_out = now;
         }
-        if let Some(patience) = &mut stream.lingers {
-            // Who goes on behind an answer does not wait for its end.
-            *patience = Duration::MAX;
+        if stream.lingers.is_some() && now >= stream.waits_in + self.limits.linger_timeout / 2 {
+            // Who goes on for longer than was on its way does not wait for the end of the answer.
+            stream.lingers = Some(self.limits.discard_timeout);
         }
         if stream.outgoing.bodiless && !bytes.is_empty() {
             push_taken(&mut self.actions, id, bytes.len());

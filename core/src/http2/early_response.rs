@@ -47,6 +47,7 @@ impl<A: Common> Connection<A> {
             Side::Server if stream.lingers.take().is_some() => {
                 // curl 7.88 sees that it is done only when anything more comes.
                 frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &[0; 8]);
+                self.frames.earn(1);
             }
             Side::Client if stream.incoming.holds_end() => {
                 self.linger(id, self.limits.linger_timeout);
@@ -78,7 +79,8 @@ impl<A: Common> Connection<A> {
 
     fn linger(&mut self, id: StreamId, span: Duration) {
         if let Some(stream) = self.streams.get_mut(&id) {
-            (stream.lingers, stream.waits_out) = (Some(span), self.clock.now());
+            let now = self.clock.now();
+            (stream.lingers, stream.waits_in, stream.waits_out) = (Some(span), now, now);
             self.watch(id);
         }
     }

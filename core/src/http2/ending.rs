@@ -305,7 +305,7 @@ impl<A: Common> Connection<A> {
     /// Notes by when the peer has to go on with a stream.
     pub(super) fn watch(&mut self, id: StreamId) {
         let stream = self.streams.get(&id);
-        let late = stream.and_then(|stream| stream.deadline(self.limits.write_timeout));
+        let late = stream.and_then(|stream| stream.deadline(&self.limits));
         self.agenda.want(id, late.map(|(at, _)| at));
     }
 
@@ -318,7 +318,7 @@ impl<A: Common> Connection<A> {
                 // It is held up by others, and not by the peer's window.
                 stream.waits_out = now;
             }
-            match stream.deadline(self.limits.write_timeout) {
+            match stream.deadline(&self.limits) {
                 Some((at, late)) if at <= now => return Some((id, late)),
                 _ => self.watch(id),
             }

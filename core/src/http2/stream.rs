@@ -1,6 +1,7 @@
 //! One stream: a request and its response.
 
 use super::flow::{Incoming, Outgoing};
+use crate::limits::Limits;
 use crate::time::Instant;
 use core::time::Duration;
 
@@ -82,13 +83,15 @@ impl Stream {
     }
 
     /// When the peer will have been waited for too long, if it is waited for, and for what.
-    pub(super) fn deadline(&self, write_timeout: Duration) -> Option<(Instant, Late)> {
+    pub(super) fn deadline(&self, limits: &Limits) -> Option<(Instant, Late)> {
         // A response is due once its request has gone.
         let due = self.incoming.is_expected() && self.progress == Progress::Gone;
         let wanted = self.incoming.is_wanted() || due;
         let patience = self.patience.saturating_add(self.permission);
         let sends = wanted.then(|| (self.waits_in + patience, Late::Sending));
-        let takes = self.outgoing.waits().then(|| (self.waits_out + write_timeout, Late::Taking));
+        let span =
+            if self.lingers.is_some() { limits.linger_timeout } else { limits.write_timeout };
+        let takes = self.outgoing.waits().then(|| (self.waits_out + span, Late::Taking));
         let ends = self.lingers.map(|span| (self.waits_out + span, Late::Ending));
         sends.into_iter().chain(takes).chain(ends).min()
     }

@@ -297,6 +297,7 @@ fn responses_that_cannot_be_read_fail() {
         "HTTP/1.1 20 OK\r\n\r\n",
         "HTTP/1.1 099 OK\r\n\r\n",
         "\r\n\r\nHTTP/1.1 200 OK\r\n\r\n",
+        "\r\n\nHTTP/1.1 200 OK\r\n\r\n",
         "HTTP/1.1 200 OK\r\nA: \0\r\n\r\n",
         "HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
         "HTTP/1.1 200 OK\r\n A: b\r\n\r\n",

@@ -33,7 +33,7 @@ fn trickle(rig: &mut Rig<Machine>) -> Option<u64> {
 fn a_success_ends_behind_its_request_and_the_connection_with_it() {
     let mut rig = accepted(&[("Content-Length", "100")]);
     assert_eq!(trickle(&mut rig), None);
-    rig.wait(Limits::default().body_timeout);
+    rig.wait(Limits::default().discard_timeout / 2);
     rig.body(b"!", true);
     assert_eq!(rig.out(), "!");
     let closed = Action::Closed(Reason::Closed);
@@ -58,11 +58,17 @@ fn a_success_is_whole_whatever_becomes_of_its_request() {
 }
 
 #[test]
-fn a_service_that_takes_nothing_of_what_it_has_accepted_is_not_waited_for() {
-    let mut rig = accepted(&[("Content-Length", "100")]);
-    rig.body(b"x", false);
-    rig.wait(Limits::default().linger_timeout);
-    assert_eq!(rig.actions(), [end(), Action::Closed(Reason::Closed)]);
+fn neither_a_service_that_takes_nothing_nor_a_client_that_stops_is_waited_for() {
+    for takes in [false, true] {
+        let mut rig = accepted(&[("Content-Length", "100")]);
+        rig.body(b"x", false);
+        if takes {
+            rig.out();
+            rig.actions();
+        }
+        rig.wait(Limits::default().linger_timeout);
+        assert_eq!(rig.actions(), [end(), Action::Closed(Reason::Closed)]);
+    }
 }
 
 #[test]

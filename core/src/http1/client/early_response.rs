@@ -7,6 +7,8 @@
 use super::{Action, Machine};
 use crate::http1::connection::{Moved, Reading, Timer, Writing};
 use crate::http1::framing::Body;
+use crate::limits::Limits;
+use crate::time::Instant;
 use alloc::boxed::Box;
 use bytes::BytesMut;
 
@@ -14,7 +16,8 @@ use bytes::BytesMut;
 #[derive(Debug)]
 pub(super) struct HeldEnd {
     action: Action,
-    /// Whether the request has gone on since: its client does not wait for this.
+    since: Instant,
+    /// Whether the request has gone on for longer than was on its way: its client does not wait for this.
     sends_on: bool,
 }
 
@@ -37,7 +40,8 @@ impl Machine {
             }
             _ => conn.actions.pop_back(),
         };
-        self.held_end = action.map(|action| Box::new(HeldEnd { action, sends_on: false }));
+        let since = conn.clock.now();
+        self.held_end = action.map(|action| Box::new(HeldEnd { action, since, sends_on: false }));
     }
 
     /// Whether an end goes on waiting, which it does while the server only listens.
@@ -47,10 +51,12 @@ impl Machine {
             self.release_end();
             return false;
         }
-        held.sends_on |= moved == Moved::Said;
-        // How long a client may pause is for its node to say.
-        let waits = !held.sends_on || !conn.outbox.is_empty();
-        conn.time(Timer::Linger, waits, moved == Moved::Out, conn.limits.linger_timeout);
+        let Limits { linger_timeout, discard_timeout, .. } = *conn.limits;
+        held.sends_on |=
+            moved == Moved::Said && conn.clock.now() >= held.since + linger_timeout / 2;
+        let pauses = held.sends_on && conn.outbox.is_empty();
+        let patience = if pauses { discard_timeout } else { linger_timeout };
+        conn.time(Timer::Linger, true, matches!(moved, Moved::Out | Moved::Said), patience);
         true
     }
 

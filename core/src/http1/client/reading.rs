@@ -29,8 +29,8 @@ impl Machine {
         while match self.conn.reading {
             Reading::Idle => self.read_idle(),
             Reading::Head(ref mut start) => {
-                start.skip_empty_line(&mut self.conn.input);
-                !self.switches_early() && self.read_head()
+                let begun = start.skip_empty_line(&mut self.conn.input);
+                (begun || self.conn.eof) && !self.switches_early() && self.read_head()
             }
             Reading::Body(_) => self.conn.read_body().unwrap_or_else(|broken| {
                 self.refuse(Defect::of_all(match broken {

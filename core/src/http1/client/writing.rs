@@ -17,7 +17,6 @@ impl Machine {
         }
         self.exchange = Exchange {
             method: head.method.clone(),
-            has_body: !end,
             awaits_continue: !end && head.fields.has_token("expect", "100-continue"),
             ..Exchange::default()
         };
@@ -34,6 +33,7 @@ impl Machine {
             Ok(None) => Body::Chunked,
             Ok(Some(_)) | Err(_) => return self.fail(Reason::BadFraming),
         };
+        self.exchange.has_body = !body.is_empty();
         let framing: &[u8] =
             if body == Body::Chunked { b"Transfer-Encoding: chunked\r\n" } else { b"" };
         // A request of HTTP/1.0 may have come without (RFC 9112, section 3.2).

@@ -77,7 +77,6 @@ impl Machine {
     }
 
     fn respond_finally(&mut self, head: &ResponseHead, end: bool) {
-        self.ask_for_body();
         let bodiless = framing::is_bodiless(head.status, &self.exchange.method);
         let length = framing::content_length(&head.fields).ok().flatten();
         let old = self.exchange.version == Version::HTTP_10;
@@ -94,6 +93,7 @@ impl Machine {
             (Body::None | Body::UntilClose | Body::Length(_), _) => b"",
         };
         self.decide_persistence(head, body, end);
+        self.ask_for_body();
         let connection: &[u8] = match (self.exchange.persist, old) {
             (false, _) => b"Connection: close\r\n",
             (true, true) => b"Connection: keep-alive\r\n",
@@ -134,7 +134,7 @@ impl Machine {
         let early = match self.conn.reading {
             Reading::Body(_) => {
                 let fails = head.status.is_client_error() || head.status.is_server_error();
-                end || fails && !rules::is_challenge(head)
+                end || fails && (self.exchange.expects || !rules::is_challenge(head))
             }
             Reading::Discard => true,
             Reading::Idle

@@ -195,13 +195,20 @@ fn an_early_success_ends_behind_its_request() {
         rig
     };
     let mut rig = accepted(&[("content-length", "4")]);
+    rig.now = rig.now + Limits::default().linger_timeout / 2;
     rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
-    rig.machine.tick(rig.now + Limits::default().discard_timeout);
+    rig.machine.tick(rig.now + Limits::default().discard_timeout / 2);
     rig.input(Input::Data { stream: 1, bytes: b"te"[..].into(), end: true });
     assert_eq!(rig.frames()[1].payload, b"te");
     assert_eq!(rig.actions(), [data(b"k", true), Action::Taken(1, 4), Action::Finished(1)]);
-    // It is whole also if the server wants no more, or the client waits for its end.
-    let ends: [fn(&mut Rig); 3] = [
+    // It is whole also if the server takes no more, or the client waits for its end.
+    let ends: [fn(&mut Rig); 4] = [
+        |rig| {
+            rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
+            rig.now = rig.now + Limits::default().linger_timeout / 2;
+            rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
+            rig.machine.tick(rig.now + Limits::default().linger_timeout);
+        },
         |rig| rig.send(Kind::Reset, 0, 1, &[0; 4]),
         |rig| rig.input(Input::Lost),
         |rig| rig.machine.tick(rig.now + Limits::default().linger_timeout),

@@ -58,9 +58,11 @@ impl PendingCalls {
             self.gone.remove(endpoint);
         } else if self.gone.len() < GONE_MAX {
             self.gone.insert(endpoint.clone(), now);
-            // Whoever has failed there a moment before has as long as those who come now.
-            for (until, _) in self.calls.iter_mut().filter(|(_, call)| call.endpoint == *endpoint) {
-                *until = (now + COMING_BACK).max(*until);
+            // Whoever has failed there a moment before is as those who come now: it may be back there too.
+            for (until, call) in &mut self.calls {
+                if call.endpoint == *endpoint && call.tried.take().is_some() {
+                    *until = (now + COMING_BACK).max(*until);
+                }
             }
             self.calls.make_contiguous().sort_by_key(|(until, _)| *until);
         }
@@ -177,7 +179,7 @@ mod tests {
             routes.apply(&leaves);
             pending.changed(Instant::ZERO, &leaves, &routes);
             assert_eq!(pending.deadline(), Some(Instant::ZERO + COMING_BACK));
-            routes.apply(&serves(second));
+            routes.apply(&serves(if failure == Failure::Stale { first } else { second }));
             assert_eq!(pending.over(Instant::ZERO, &routes).len(), 1);
         }
     }
