@@ -55,7 +55,8 @@ fn an_early_answer_goes_out_whole_before_the_rest_is_declined() {
 
 #[test]
 fn a_stream_that_lingers_is_held_to_the_rules_and_no_call_by_grpc_does() {
-    let wrongs: [(fn(&mut Rig), Code); 5] = [
+    type Wrong = fn(&mut Rig);
+    let wrongs: [(Wrong, Code); 5] = [
         (|rig| rig.send(Kind::WindowUpdate, 0, 1, &[0; 4]), Code::Protocol),
         (|rig| rig.send(Kind::WindowUpdate, 0, 1, &[0x7f, 0xff, 0xff, 0xff]), Code::FlowControl),
         (|rig| rig.data(1, b"too long", true), Code::Protocol),
