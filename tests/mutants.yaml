@@ -157,8 +157,8 @@
   killed-by: { tests: [http1::framing] }
 - name: an-early-error-does-not-say-close
   file: core/src/http1/server/writing.rs
-  find: Reading::Body(_) => end || status.is_client_error() || status.is_server_error(),
-  replace: Reading::Body(_) => end && status.is_server_error(),
+  find: end || fails && (self.exchange.expects || !rules::is_challenge(head))
+  replace: end && fails
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: a-connection-that-shall-close-is-kept
   file: core/src/http1/framing.rs
