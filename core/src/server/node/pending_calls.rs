@@ -36,7 +36,8 @@ impl PendingCalls {
     ) -> Result<(), Box<PendingCall>> {
         let served = is_served(&call, routes);
         // Whoever has just woken may not have reached a node that is well.
-        let again = served && self.catching_up.is_some() && call.tried.is_some();
+        let known = !routes.get(&call.endpoint).is_empty();
+        let again = known && self.catching_up.is_some() && call.tried.is_some();
         if self.calls.len() >= CALLS_MAX || served && !again {
             return Err(call);
         }
@@ -171,6 +172,11 @@ mod tests {
                 head: RequestHead::new(Method::GET, b"/", Fields::new()),
                 end: true,
             };
+            // A node that has stood still asks the same one again.
+            let (mut woken, late) = (PendingCalls::default(), Instant::ZERO + SUSPENDED * 2);
+            woken.tick(late, Some(Instant::ZERO));
+            assert!(woken.hold(late, Box::new(call.clone()), &routes).is_ok());
+            assert_eq!(woken.over(late + NEWS, &routes)[0].tried, None);
             assert!(pending.hold(Instant::ZERO, Box::new(call), &routes).is_ok(), "{failure:?}");
             assert_eq!(pending.over(Instant::ZERO, &routes).len(), 0);
             let patience = if failure == Failure::Stale { COMING_BACK } else { NEWS };
