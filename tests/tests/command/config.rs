@@ -19,6 +19,7 @@ pico_sim::on_each_runtime!(
     listeners_that_cannot_be_meant_are_mistakes,
     a_part_of_the_log_that_the_process_lacks_is_a_mistake,
     a_key_that_is_given_twice_hides_no_other_mistake,
+    a_key_whose_variable_is_empty_has_its_default,
     what_is_not_yaml_is_told_in_one_sentence_with_its_place,
     a_cluster_s_name_is_no_longer_than_what_nodes_say_of_it,
     a_password_in_a_url_is_repeated_to_nobody,
@@ -82,6 +83,16 @@ fn a_file_is_checked_for_the_process_that_its_keys_are_for(on: &'static Runtime)
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(told.starts_with("pico: cannot read /nowhere/pico.yaml: "), "{told}");
     assert_eq!((told.lines().count(), output.status.code()), (1, Some(2)));
+}
+
+fn a_key_whose_variable_is_empty_has_its_default(on: &'static Runtime) {
+    let unset = file(on, "unset.yaml", "proxy.timeout.head: ${NO_TIME:}\n");
+    let shown = pico(on, &["config", "show", "server", "--config", &unset]).stdout;
+    let shown = String::from_utf8(shown).unwrap();
+    let line = shown.lines().find(|line| line.starts_with("proxy.timeout.head")).unwrap();
+    assert!(line.contains("10s") && line.contains("default"), "{line}");
+    let empty = file(on, "empty.yaml", "proxy.timeout.head: \"\"\n");
+    assert_eq!(pico(on, &["config", "check", &empty]).status.code(), Some(2));
 }
 
 fn what_is_shown_says_who_said_so_and_no_secret(on: &'static Runtime) {

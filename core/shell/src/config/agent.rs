@@ -334,6 +334,7 @@ fn item_listener(
         match entry.name.as_str() {
             "endpoint" => endpoint = Some(entry),
             "addr" => addr = Some(entry),
+            "host-header" | "protocol" if entry.unset => {}
             "host-header" => host_header = Some(entry),
             "access.methods" | "access.paths" | "access.networks" | "access.users-file" => {}
             "protocol" => match Spoken::parse(&entry.text) {

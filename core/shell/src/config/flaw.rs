@@ -1,7 +1,7 @@
 //! What is wrong with a file that is not YAML, or not the YAML of a configuration, in words.
 
 use serde_saphyr::Error;
-use std::net::SocketAddr;
+use std::net::Ipv6Addr;
 
 /// What is wrong, for somebody who does not know what reads the file. The place is told beside it.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most cannot come of what is read here")]
@@ -25,12 +25,17 @@ pub(crate) fn told(error: &Error) -> String {
     }
 }
 
-/// What to write where a line has an IPv6 address without quotes: YAML takes its brackets for a
-/// list.
-pub(super) fn address(line: &str) -> Option<String> {
-    let value = line.split_once(": ")?.1.trim();
-    let address = value.parse::<SocketAddr>().ok()?;
-    Some(format!("an address in brackets has to stand in quotes: \"{address}\""))
+/// What to write where the value of a line lacks quotes: YAML takes the brackets of an IPv6 address for a
+/// list, and the `*` of a host for an alias.
+pub(super) fn unquoted(line: &str) -> Option<String> {
+    let (_, value) = line.split_once(": ").or_else(|| line.split_once("- "))?;
+    let value = value.split(" #").next()?.trim();
+    if value.starts_with("*.") || value == "*" {
+        return Some(format!("a value that begins with * has to stand in quotes: \"{value}\""));
+    }
+    let bare = value.strip_prefix('[').and_then(|rest| rest.split_once("]:"));
+    bare?.0.parse::<Ipv6Addr>().ok()?;
+    Some(format!("an address in brackets has to stand in quotes: \"{value}\""))
 }
 
 /// What a parser found, in its words, turned into ours.

@@ -165,8 +165,11 @@ impl<S> Keys<S> {
                 wrong.push((entry.at, format!("{name}: {why}")));
                 continue;
             }
-            if let Err(why) = (key.set)(settings, &entry.text) {
-                wrong.push((entry.at, format!("{name}: {why}")));
+            match (key.set)(settings, &entry.text) {
+                Ok(()) => {}
+                // An empty variable is as good as none.
+                Err(_) if entry.unset && !key.default.is_empty() => continue,
+                Err(why) => wrong.push((entry.at, format!("{name}: {why}"))),
             }
             let given = layers.given.entry(key.name).or_default();
             given.texts.push(entry.text.clone());

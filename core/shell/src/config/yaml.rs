@@ -34,6 +34,8 @@ pub(super) struct Entry {
     pub(super) at: At,
     /// Whether the value is an item of a list.
     pub(super) listed: bool,
+    /// Whether it consists of variables that are empty.
+    pub(super) unset: bool,
 }
 
 /// A place in a file: line and column, both from 1.
@@ -69,7 +71,7 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
         serde_saphyr::from_str_with_options(source, options).map_err(|error| {
             let at = error.location().map_or(At(1, 1), At::from);
             let line = source.lines().nth(usize::try_from(at.0 - 1).unwrap_or(usize::MAX));
-            (at, flaw::address(line.unwrap_or_default()).unwrap_or_else(|| flaw::told(&error)))
+            (at, flaw::unquoted(line.unwrap_or_default()).unwrap_or_else(|| flaw::told(&error)))
         })?;
     let mut reader = Reader { source, env, document: Document::default(), item: false };
     match &root.value {
@@ -156,7 +158,11 @@ impl Reader<'_> {
             Ok(text) if text.is_empty() && restricts(name) => {
                 self.document.wrong.push((at, format!("{name}: {ANY}")));
             }
-            Ok(text) => entries.push(Entry { name: name.to_owned(), text, key, at, listed }),
+            Ok(text) => {
+                let unset =
+                    text.is_empty() && matches!(&node.value, Node::Text(said) if !said.is_empty());
+                entries.push(Entry { name: name.to_owned(), text, key, at, listed, unset });
+            }
             Err(why) => self.document.wrong.push((at, format!("{name}: {why}"))),
         }
     }
@@ -414,6 +420,8 @@ mod tests {
             ("a:\n\tb: c", "2:2: a tab stands where only spaces may: indent with spaces"),
             ("a: @b", "1:4: a value cannot begin with this character, unless it stands in quotes"),
             ("a: *b", "1:4: nothing above has this name: there is no such & for *"),
+            ("a: *.b.c # d", "1:4: a value that begins with * has to stand in quotes: \"*.b.c\""),
+            ("a:\n- [::1]:80", "2:8: an address in brackets has to stand in quotes: \"[::1]:80\""),
             ("a: 1\n---\nb: 2", "3:1: a second document begins here: expected one in the file"),
             ("? [a]\n: b", "1:3: expected a key that is a name, not a list or keys"),
             (": a", "1:1: there is no key before this colon"),
