@@ -129,10 +129,12 @@ impl Agent {
             return self.remove(conn);
         }
         listener.pool.idle.push_back(conn);
+        // By the oldest it is seen how long they last.
+        let next = usize::from(self.limits.pool_idle > 1);
         if listener.pool.idle.len() > self.limits.pool_idle
-            && let Some(oldest) = listener.pool.idle.pop_front()
+            && let Some(old) = listener.pool.idle.remove(next)
         {
-            self.remove(oldest);
+            self.remove(old);
         }
     }
 }

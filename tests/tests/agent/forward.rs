@@ -84,7 +84,7 @@ fn a_connection_on_which_somebody_signed_in_is_lent_to_nobody() {
 }
 
 #[test]
-fn of_more_idle_connections_than_are_kept_the_oldest_goes() {
+fn of_more_idle_connections_than_are_kept_the_oldest_stays_to_show_how_long_they_last() {
     let limits = Limits { pool_idle: 2, ..Limits::default() };
     let mut rig = Rig::limited(settings(&["a"]), 7, limits);
     let mut node = rig.online();
@@ -99,7 +99,7 @@ fn of_more_idle_connections_than_are_kept_the_oldest_goes() {
         answered(&mut rig, &mut node, local, call);
     }
     let closed = all.map(|(local, _)| rig.closed.contains(&local));
-    assert_eq!(closed, [true, false, false]);
+    assert_eq!(closed, [false, true, false]);
 }
 
 #[test]
