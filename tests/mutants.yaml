@@ -245,8 +245,8 @@
   killed-by: { tests: [http1::client] }
 - name: a-switch-to-anything-is-taken
   file: core/src/http1/client/reading.rs
-  find: "&& framing::grants(&head.fields, &self.exchange.offered)"
-  replace: ""
+  find: "framing::grants(&head.fields, &self.exchange.offered)"
+  replace: "framing::grants(&head.fields, &self.exchange.offered) | true"
   killed-by: { tests: [http1::client::a_switch_to_what_was_not_offered_is_no_response] }
 - name: a-host-may-be-anything
   file: core/src/http1/framing.rs
@@ -378,8 +378,8 @@
   killed-by: { tests: [server::links_dialled] }
 - name: what-may-have-run-goes-to-the-same-node-again
   file: core/src/call/retry.rs
-  find: "} else if lost && !started {"
-  replace: "} else if lost {"
+  find: "} else if self.is_lost() && !started {"
+  replace: "} else if self.is_lost() {"
   killed-by: { tests: [server::links_lost] }
 - name: a-call-that-ended-still-weighs
   file: core/src/routing/choose.rs
@@ -400,18 +400,18 @@
 # The server
 - name: a-post-that-was-delivered-is-tried-again
   file: core/src/call/mod.rs
-  find: (true, false) => 0,
-  replace: (true, false) => 1,
+  find: live && harmless && left
+  replace: live && (harmless || left) && left
   killed-by: { tests: [server::calls] }
 - name: what-never-started-is-not-tried-again
   file: core/src/call/mod.rs
-  find: (false, _) if !lost => REFUSALS_MAX,
-  replace: (false, false) => 0, (false, true) if !lost => REFUSALS_MAX,
+  find: let harmless = !self.started || idempotent;
+  replace: let harmless = idempotent;
   killed-by: { tests: [server::calls] }
 - name: a-second-try-goes-where-the-first-went
   file: core/src/call/mod.rs
-  find: let tried = Some(failed.tried(self.caller, self.started));
-  replace: let tried = None;
+  find: "endpoint, tried: Some(tried), head"
+  replace: "endpoint, tried: None, head"
   killed-by: { tests: [server::calls] }
 - name: a-call-is-left-behind-when-its-client-vanishes
   file: core/src/server/client/exchange.rs

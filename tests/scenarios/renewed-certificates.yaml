@@ -7,13 +7,15 @@ shape:
   endpoints: 2
   clients: 2
   tls: true
+  # Half of it is longer than the slowest request.
+  grace-period: 2m
 load:
   requests: 1500
   every: 100ms
   body-bytes: 50000
   kinds: [slow-writer, slow-reader, upgrade]
 warm-up: 10s
-heal: 2m
+heal: 3m
 faults:
   - { fault: renewal, who: node-0, at: 15s }
   - { fault: renewal, who: node-1, at: 20s }

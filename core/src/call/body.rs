@@ -125,9 +125,9 @@ impl Body {
 
     /// Starts over, for another taker. Returns whether the new request has no body.
     pub(crate) fn restart(&mut self) -> bool {
-        if let Some(held) = self.replay.take() {
+        if let Some(held) = &self.replay {
             self.queue.clear();
-            self.queue.extend(Some(held).filter(|held| !held.is_empty()));
+            self.queue.extend((!held.is_empty()).then(|| held.clone()));
         }
         self.allowed = 0;
         self.asked = 0;
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_try_says_what_the_first_had_said_and_the_rest() {
+    fn each_try_says_what_those_before_had_said_and_the_rest() {
         let mut body = Body::new(false, Some(100));
         body.credit(2);
         body.push(BytesMut::from(&b"hello"[..]), false);
@@ -198,9 +198,11 @@ mod tests {
         assert_eq!(bytes, b"he"[..]);
         assert!(body.is_whole() && !body.restart());
         body.push(BytesMut::from(&b"!"[..]), true);
-        body.credit(100);
-        assert!(!body.is_whole());
-        let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("all") };
-        assert_eq!(bytes, b"hello!"[..]);
+        for _ in 0..2 {
+            body.credit(100);
+            let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("all") };
+            assert_eq!(bytes, b"hello!"[..]);
+            assert!(body.is_whole() && !body.restart());
+        }
     }
 }

@@ -16,7 +16,7 @@ pub(crate) use record::{Outcome, Record, path};
 use crate::head::RequestHead;
 use crate::http1::framing;
 use crate::reason::Reason;
-use crate::routing::{EndpointId, Place, Tried};
+use crate::routing::{EndpointId, Failure, Place, Tried};
 use crate::rpc::{Reset, Word};
 use crate::time::Instant;
 use crate::varint::wide;
@@ -28,15 +28,19 @@ use retry::{Failed, reason_for_client};
 
 /// One request and what becomes of it.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(crate) struct Call {
     caller: Caller,
     stage: Stage,
     /// The request, while it may be sent once more.
     again: Option<(EndpointId, RequestHead)>,
-    /// How often it was.
-    retries: u8,
-    /// Where agents could not reach their service for it, or are paused.
-    refused_at: Vec<Place>,
+    /// How often it was because it had been refused.
+    refusals: u8,
+    /// Whether it was because it had been lost.
+    was_lost: bool,
+    /// Where it would be refused again: by agents that cannot reach their service or are paused, and by
+    /// those who serve its endpoint no more.
+    refused_at: Vec<Tried>,
     /// The request's body.
     upload: Body,
     /// The response's, if the caller takes it by credit.
@@ -141,7 +145,8 @@ impl Call {
             caller,
             stage: Stage::Over,
             again: None,
-            retries: 0,
+            refusals: 0,
+            was_lost: false,
             refused_at: Vec::new(),
             upload: Body::new(end, replay),
             download: Body::new(false, None),
@@ -167,7 +172,7 @@ impl Call {
         out: &mut VecDeque<Action>,
     ) {
         if self.upgrade {
-            self.lacking = framing::offered_body(&head.fields);
+            self.lacking = framing::offered_body(&head.fields).saturating_sub(self.record.bytes_in);
         }
         self.again = Some((endpoint.clone(), head.clone()));
         self.stage = Stage::Seeking(None);
@@ -290,8 +295,8 @@ impl Call {
         self.due
     }
 
-    /// Where it was refused by agents that would refuse it again.
-    pub(crate) fn refused_at(&self) -> &[Place] {
+    /// Where it was refused, and would be again.
+    pub(crate) fn refused_at(&self) -> &[Tried] {
         &self.refused_at
     }
 
@@ -350,20 +355,20 @@ impl Call {
     /// The callee cut the call short.
     fn failed(&mut self, now: Instant, place: Place, reset: Reset, out: &mut VecDeque<Action>) {
         self.started |= reset.started;
-        let again = if self.may_retry(reset) { self.again.clone() } else { None };
-        if matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused) {
-            out.push_back(Action::Avoid(place));
-            self.refused_at.push(place);
-        }
+        let failed = Failed { place, reset };
+        let again = if self.may_retry(failed) { self.again.clone() } else { None };
+        let tried = failed.tried(self.caller, self.started);
+        let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
+        out.extend(avoided.then_some(Action::Avoid(place)));
+        self.refused_at.extend((avoided || tried.failure == Failure::Stale).then_some(tried));
         self.leave(out);
         if let Some((endpoint, head)) = again {
-            self.retries += 1;
+            self.refusals += u8::from(failed.is_refusal());
+            self.was_lost |= !failed.is_refusal();
             let end = self.upload.restart();
-            let failed = Failed { place, reset };
-            let tried = Some(failed.tried(self.caller, self.started));
             self.stage = Stage::Seeking(Some(failed));
             self.await_response(now);
-            return out.push_back(Action::Seek { endpoint, tried, head, end });
+            return out.push_back(Action::Seek { endpoint, tried: Some(tried), head, end });
         }
         if self.caller != Caller::Node {
             if self.response < Response::Ended {
@@ -385,17 +390,13 @@ impl Call {
     /// Whether a call that failed so may be tried again: nothing of its response was seen, its whole
     /// body so far is held, and it never started, or running it twice does no harm. Where it was
     /// lost and not refused, it is tried once more and no more often.
-    fn may_retry(&self, reset: Reset) -> bool {
+    fn may_retry(&self, failed: Failed) -> bool {
         let idempotent = self.caller != Caller::Node && self.record.is_idempotent();
-        let lost = matches!(reset.reason, Reason::UpstreamLost | Reason::ConnectionLost);
-        let most = match (self.started || reset.started, idempotent) {
-            (false, _) if !lost => REFUSALS_MAX,
-            (false, _) | (true, true) => 1,
-            (true, false) => 0,
-        };
+        let harmless = !self.started || idempotent;
+        let left = if failed.is_refusal() { self.refusals < REFUSALS_MAX } else { !self.was_lost };
         let live = matches!(self.stage, Stage::Live(_));
         let untold = self.upload.is_whole() && self.response == Response::None;
-        live && self.retries < most && untold
+        live && harmless && left && untold
     }
 
     /// Tells the client that its request failed: by an answer if none has begun, else by a

@@ -13,16 +13,24 @@ pub(super) struct Failed {
 }
 
 impl Failed {
+    /// Whether somebody has said no before anything of it had started there.
+    pub(super) fn is_refusal(self) -> bool {
+        !self.reset.started && !self.is_lost()
+    }
+
+    fn is_lost(self) -> bool {
+        matches!(self.reset.reason, Reason::UpstreamLost | Reason::ConnectionLost)
+    }
+
     /// What matters of it to where the call may go next. `started` says whether any of the request
     /// may have reached a service by then.
     pub(super) fn tried(self, caller: Caller, started: bool) -> Tried {
         let Self { place, reset: Reset { reason, .. } } = self;
-        let lost = matches!(reason, Reason::UpstreamLost | Reason::ConnectionLost);
         let failure = if caller == Caller::Node {
             Failure::Lost
         } else if matches!(reason, Reason::NotMine | Reason::Draining) {
             Failure::Stale
-        } else if lost && !started {
+        } else if self.is_lost() && !started {
             Failure::Unreached
         } else {
             Failure::Lost

@@ -51,8 +51,8 @@ pub(crate) fn request(head: &RequestHead, version: Version) -> Result<Body, Reas
 
 /// Finds the framing of the body of a final response to a request with `method`, and takes out of
 /// the head what says another one. Here the message is framed anew, so one reading is left where a
-/// server says too much: chunks win over a length (RFC 9112, section 6.3), and one length that is
-/// said several times is one.
+/// server says too much: chunks win over a length (RFC 9112, section 6.3), and what is said several
+/// times is said once.
 pub(crate) fn response(
     head: &mut ResponseHead,
     version: Version,
@@ -68,6 +68,11 @@ pub(crate) fn response(
     }
     if fields.get("transfer-encoding").is_some() && version != Version::HTTP_10 {
         fields.retain(|name, _| !name.eq_ignore_ascii_case(b"content-length"));
+        // A gateway has passed on the field of its service beside its own.
+        if fields.all("transfer-encoding").map(|coding| rules::is(coding, b"chunked")).eq([true; 2])
+        {
+            fields.set(b"Transfer-Encoding", b"chunked");
+        }
     } else if let Some(length) = repeated(fields) {
         fields.set(b"Content-Length", &length);
     }
@@ -99,18 +104,19 @@ pub(crate) fn persists(fields: &Fields, version: Version) -> bool {
     keeps && !closes
 }
 
-/// Whether `fields` ask for or grant an upgrade (RFC 9110, section 7.8).
-pub(crate) fn upgrades(fields: &Fields, version: Version) -> bool {
+/// Whether `fields` ask for an upgrade (RFC 9110, section 7.8).
+fn upgrades(fields: &Fields, version: Version) -> bool {
     version == Version::HTTP_11
         && fields.get("upgrade").is_some_and(|protocols| !protocols.is_empty())
         && fields.has_token("connection", "upgrade")
 }
 
-/// Whether each protocol to which a 101 switches is one of those that were offered (RFC 9110,
-/// section 7.8). Versions are between the two.
+/// Whether a 101 names the protocols to which it switches, and each is one of those that were offered
+/// (RFC 9110, section 7.8). Versions are between the two.
 pub(crate) fn grants(fields: &Fields, offered: &[Vec<u8>]) -> bool {
     let offers = |name: &[u8]| offered.iter().any(|other| other.eq_ignore_ascii_case(name));
-    fields.all("upgrade").flat_map(elements).map(protocol_name).all(offers)
+    fields.get("upgrade").is_some_and(|protocols| !protocols.is_empty())
+        && fields.all("upgrade").flat_map(elements).map(protocol_name).all(offers)
 }
 
 /// The name of a protocol, without its version.

@@ -175,6 +175,17 @@ impl Machine {
         stream.is_some_and(|stream| stream.incoming.is_wanted() && stream.permission.is_zero())
     }
 
+    /// Whether all waits for the client: to read, or to go on with each of its requests. A call by gRPC
+    /// may be silent for as long as it likes.
+    pub(crate) fn waits_for_client(&self) -> bool {
+        let mut streams = self.conn.streams.iter();
+        !self.outbox().is_empty()
+            || streams.all(|(id, stream)| {
+                let silent = stream.is_grpc || stream.upgrade == Upgrade::Granted;
+                stream.outgoing.waits() || self.owes_body(*id) && !silent
+            })
+    }
+
     /// Whether a request is a call by gRPC, and wants such an answer also if its head was refused.
     pub fn is_grpc(&self, stream: StreamId) -> bool {
         self.conn.streams.get(&stream).is_some_and(|stream| stream.is_grpc)

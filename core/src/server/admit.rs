@@ -202,15 +202,16 @@ pub(super) fn connection(
     port: Port,
     limits: &Limits,
 ) -> Result<bool, Reason> {
-    let most = limits.connections.saturating_add(RESERVE);
-    if others >= most && port != Port::Admin {
+    let told = if port == Port::Upstream { RESERVE } else { RESERVE / 2 };
+    if others >= limits.connections.saturating_add(told) && port != Port::Admin {
         return Err(Reason::Overloaded);
     }
-    let spare = if port == Port::Upstream { callers.min(RESERVE / 2) } else { 0 };
+    let spare = if port == Port::Upstream { callers.min(RESERVE) } else { 0 };
     Ok(others >= limits.connections.saturating_add(spare))
 }
 
-/// Connections above the limit that are told so instead of being dropped without a word.
+/// Connections above the limit that are told so instead of being dropped without a word. Half of them
+/// are kept for agents.
 pub(super) const RESERVE: usize = 64;
 
 /// Where clients show a token that is for Pico, and `Authorization` for the service.

@@ -19,7 +19,7 @@ use crate::note::{Note, Why};
 use crate::outbox::Outbox;
 use crate::quotas::{Claim, Quota};
 use crate::reason::Reason;
-use crate::routing::{EndpointId, Place};
+use crate::routing::{EndpointId, Place, Tried};
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::time::Instant;
@@ -91,8 +91,8 @@ pub(super) trait Connection {
         false
     }
 
-    /// Where the call of this number was refused by agents that would refuse it again.
-    fn refused_at(&self, _serial: u64) -> &[Place] {
+    /// Where the call of this number was refused, and would be again.
+    fn refused_at(&self, _serial: u64) -> &[Tried] {
         &[]
     }
 
@@ -131,15 +131,27 @@ pub(super) trait Connection {
         VecDeque::new()
     }
 
-    /// Since when it is a client's that asks for nothing, and could be closed without a loss.
-    fn idle_since(&self) -> Option<Instant> {
+    /// Whether it is a client's that does nothing with it.
+    fn inactivity(&self) -> Option<Inactivity> {
         None
     }
+
+    /// Closes one that is [inactive](Self::inactivity), to make room.
+    fn evict(&mut self, _now: Instant) {}
 
     /// Calls that came by it and are not over.
     fn under_way(&self) -> usize {
         0
     }
+}
+
+/// In which way a client does nothing, and since when.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Inactivity {
+    /// It asks for nothing: its connection could be closed without a loss.
+    Idle(Instant),
+    /// All waits for it, to send more or to read.
+    Stalled(Instant),
 }
 
 /// What a connection asks of its worker.

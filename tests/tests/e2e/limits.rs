@@ -10,6 +10,7 @@ use std::thread;
 
 pico_sim::on_each_pair!(
     connections_beyond_the_limit_are_refused_and_the_others_go_on,
+    a_client_that_has_stalled_makes_room,
     calls_beyond_what_a_tunnel_takes_are_refused_or_go_elsewhere,
     a_head_beyond_the_limits_is_refused_in_either_direction,
     calls_that_nobody_reads_share_what_a_tunnel_may_hold_and_arrive_whole_in_the_end,
@@ -47,6 +48,21 @@ fn connections_beyond_the_limit_are_refused_and_the_others_go_on(on: Pair) {
     let mut next = server.client();
     assert_eq!(next.call("GET", "/", "a", "").text(), "one");
     assert!(idle.until_closed().is_empty());
+}
+
+fn a_client_that_has_stalled_makes_room(on: Pair) {
+    let service = Service::start("one");
+    let server = Server::start(on.server, &["--workers", "1", "--proxy.limit.connections", "2"]);
+    let _agent = Agent::start(on.agent, &server, "a", &service.target());
+    let mut stalled = server.client();
+    stalled.head("GET", "/bytes/1000000000", "a", "");
+    let head = stalled.response_head();
+    let request = b"GET / HTTP/1.1\r\nhost: localhost\r\nx-pico-endpoint: a\r\n\r\n";
+    let clock = Clock::start();
+    while !said(server.proxy, request).ends_with(b"one") {
+        assert!(clock.now() < Instant::ZERO + PATIENCE, "there is room again");
+    }
+    assert!(io::copy(&mut stalled.body(&head, "GET"), &mut io::sink()).is_err(), "it is cut");
 }
 
 /// All that is said to whoever sends this there, and be it that it is cut off before it knows that

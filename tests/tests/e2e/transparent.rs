@@ -48,19 +48,24 @@ fn a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it(on: Pair
 
 fn an_upgrade_by_post_begins_behind_its_body(on: Pair) {
     let (service, server, _agent) = stage(on);
-    let mut client = server.client();
-    let fields = "connection: upgrade\r\nupgrade: tcp\r\ncontent-length: 2\r\n";
-    client.head("POST", "/exec", "a", fields);
-    client.send("{}early").expect("it is taken");
-    let mut local = service.accept();
-    assert_eq!(local.next_head().get("upgrade"), Some("tcp"));
-    assert_eq!(local.bytes(2), b"{}");
-    let answer = "HTTP/1.1 101 Raw\r\nconnection: upgrade\r\nupgrade: tcp\r\n\r\n";
-    local.send(answer).expect("it is taken");
-    assert_eq!(client.next_head().word(1), "101");
-    assert_eq!(local.bytes(5), b"early");
-    local.send("late").expect("it is taken");
-    assert_eq!(client.bytes(4), b"late");
+    for (framing, body, answer) in [
+        ("content-length: 2", "{}", "HTTP/1.1 101 Raw\r\nconnection: upgrade"),
+        ("transfer-encoding: chunked", "1\r\n{\r\n1\r\n}\r\n0\r\n\r\n", "HTTP/1.0 101 Raw"),
+    ] {
+        let mut client = server.client();
+        let fields = format!("connection: upgrade\r\nupgrade: tcp\r\n{framing}\r\n\r\n{body}early");
+        let start = "POST /exec HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: a\r\n";
+        client.send(format!("{start}{fields}")).expect("it is taken");
+        let mut local = service.accept();
+        let asked = local.next_head();
+        assert_eq!((asked.get("upgrade"), asked.get("content-length")), (Some("tcp"), Some("2")));
+        assert_eq!(local.bytes(2), b"{}");
+        local.send(format!("{answer}\r\nupgrade: tcp\r\n\r\n")).expect("it is taken");
+        assert_eq!(client.next_head().word(1), "101");
+        assert_eq!(local.bytes(5), b"early");
+        local.send("late").expect("it is taken");
+        assert_eq!(client.bytes(4), b"late");
+    }
 }
 
 fn a_service_that_accepts_first_and_reads_then_gets_the_whole_body(on: Pair) {

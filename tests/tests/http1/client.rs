@@ -249,6 +249,12 @@ fn responses_of_old_devices_are_read_as_browsers_read_them() {
     for (text, field, body) in [
         ("HTTP/1.0 200 OK\r\nA: b\r\nTransfer-Encoding: identity\r\n\r\nok", "b", "ok"),
         (
+            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nA: b\r\ntransfer-encoding: chunked\r\n\r\n\
+             2\r\nok\r\n0\r\n\r\n",
+            "b",
+            "ok",
+        ),
+        (
             "HTTP/1.1 200 OK\r\nA: b\r\nTransfer-Encoding: chunked\r\n\r\n\
              1  \r\no\r\n0000000000000001\r\nk\r\n0\t\r\n\r\n",
             "b",

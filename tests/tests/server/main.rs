@@ -2,8 +2,10 @@
 
 mod busy;
 mod calls;
+mod chunked_offers;
 mod consult;
 mod drain;
+mod eviction;
 mod fields;
 mod join;
 mod kit;
@@ -18,5 +20,6 @@ mod redirect;
 mod register;
 mod revocations;
 mod shed;
+mod silent_tunnels;
 mod status;
 mod tokens;

@@ -308,7 +308,7 @@ fn a_flood_of_strangers_is_a_line_for_each_port_and_reason_and_what_is_not_told_
         rig.receive(at, b"nonsense\r\n\r\n");
         rig.eof(at);
         // So many are answered, and the others closed.
-        let busy: Vec<_> = (0..164).map(|_| rig.ask(0, "GET ")).collect();
+        let busy: Vec<_> = (0..132).map(|_| rig.ask(0, "GET ")).collect();
         for _ in 0..6 {
             rig.accept(0, Port::Proxy);
         }

@@ -84,6 +84,6 @@ impl Machine {
         let conn = &self.conn;
         let owes = !self.exchange.offered.is_empty() && matches!(conn.writing, Writing::Body(_));
         let has_room = !conn.eof && conn.input.len() < conn.limits.head_bytes;
-        owes && has_room && conn.input.starts_with(b"HTTP/1.1 101")
+        owes && has_room && matches!(conn.input.get(..12), Some(b"HTTP/1.1 101" | b"HTTP/1.0 101"))
     }
 }

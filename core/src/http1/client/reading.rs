@@ -95,7 +95,7 @@ impl Machine {
         if !rules::has_few_options(&head.fields) {
             self.refuse(Defect::of_field("Connection", Cause::Options));
         } else if head.status == StatusCode::SWITCHING_PROTOCOLS {
-            self.switch(head, version);
+            self.switch(head);
         } else if head.status.is_informational() {
             self.respond_interim(head);
         } else {
@@ -114,9 +114,8 @@ impl Machine {
     }
 
     /// Turns both directions raw, if we asked for it.
-    fn switch(&mut self, head: ResponseHead, version: Version) {
-        let granted = framing::upgrades(&head.fields, version)
-            && framing::grants(&head.fields, &self.exchange.offered);
+    fn switch(&mut self, head: ResponseHead) {
+        let granted = framing::grants(&head.fields, &self.exchange.offered);
         if self.conn.writing != Writing::Awaiting || !granted {
             return self.refuse(Defect::of_field("Upgrade", Cause::Switch));
         }
@@ -127,7 +126,8 @@ impl Machine {
 
     fn respond_finally(&mut self, mut head: ResponseHead, version: Version) {
         let says = |name| head.fields.get(name).is_some();
-        let doubtful = says("content-length") && says("transfer-encoding");
+        let codings = head.fields.all("transfer-encoding").count();
+        let doubtful = codings > usize::from(!says("content-length"));
         let body = match framing::response(&mut head, version, &self.exchange.method) {
             Ok(body) => body,
             Err(_) if head.fields.get("transfer-encoding").is_some() => {

@@ -200,6 +200,19 @@ impl Machine {
         waits && self.conn.writing == Writing::Idle && self.conn.outbox.is_empty()
     }
 
+    /// Whether all waits for the client: to send a head or a body, to read, or to leave.
+    pub(crate) fn waits_for_client(&self) -> bool {
+        let no_exchange = self.conn.writing == Writing::Idle;
+        no_exchange || self.owes_body() || !self.conn.outbox.is_empty()
+    }
+
+    /// Takes a request that has just ended for one that offers an upgrade.
+    pub(crate) fn offer_upgrade(&mut self) {
+        if matches!(self.conn.reading, Reading::Done) {
+            (self.conn.reading, self.conn.credit) = (Reading::Offer, 0);
+        }
+    }
+
     /// Whether the client has sent its FIN.
     pub(crate) const fn has_ended(&self) -> bool {
         self.conn.eof

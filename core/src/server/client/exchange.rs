@@ -14,7 +14,7 @@ use crate::machine::next_action;
 use crate::note::Note;
 use crate::quotas::Quota;
 use crate::reason::Reason;
-use crate::routing::{EndpointId, Place};
+use crate::routing::{EndpointId, Place, Tried};
 use crate::rpc::{Reset, Word};
 use crate::server::admit::{Asked, Credentials, Refusal};
 use crate::server::answer::{self, Reply};
@@ -317,8 +317,8 @@ impl Exchange {
         call.is_some_and(|call| call.placed(client.clock.now(), found, &mut client.asked))
     }
 
-    /// Where the call of this number was refused by agents that would refuse it again.
-    pub(super) fn refused_at(&self, serial: u64) -> &[Place] {
+    /// Where the call of this number was refused, and would be again.
+    pub(super) fn refused_at(&self, serial: u64) -> &[Tried] {
         let call = self.call.as_ref().filter(|_| serial == self.serial);
         call.map_or(&[], |call| call.refused_at())
     }

@@ -17,6 +17,12 @@ pub(super) fn request(head: &mut RequestHead, about: &About<'_>) {
     let fields = &mut head.fields;
     let told = if about.trusted { Told::by(fields) } else { Told::default() };
     let client = about.trusted.then(|| about.settings.client(about.peer, fields));
+    // Most proxies pass on what a client says in this field.
+    let real = client.flatten().filter(|client| {
+        let said = only(fields, "x-real-ip").and_then(|text| core::str::from_utf8(text).ok());
+        said.and_then(|text| text.parse::<IpAddr>().ok())
+            .is_some_and(|said| said.to_canonical() == *client)
+    });
     // Who speaks HTTP/1.0 gets no trailers from us.
     let trailers = about.version != Version::HTTP_10 && rules::accepts_trailers(fields);
     rules::strip(fields, about.upgrade, |name| {
@@ -29,6 +35,9 @@ pub(super) fn request(head: &mut RequestHead, about: &About<'_>) {
     if let Some(client) = client {
         let client = client.map_or_else(|| "unknown".into(), |client| format!("{client}"));
         fields.push(rules::CLIENT.as_bytes(), client.as_bytes());
+    }
+    if let Some(real) = real {
+        fields.push(b"X-Real-IP", format!("{real}").as_bytes());
     }
     if about.settings.client_cert {
         client_cert(fields, about);
@@ -223,7 +232,9 @@ mod tests {
             fields.push(name.as_bytes(), value.as_bytes());
         }
         let mut head = RequestHead::new(method, target, fields);
-        let settings = Settings { node_id: "n".into(), ..Settings::default() };
+        let trusted_proxies =
+            trusted.then(|| "192.0.2.0/24".parse().unwrap()).into_iter().collect();
+        let settings = Settings { node_id: "n".into(), trusted_proxies, ..Settings::default() };
         let about = About {
             settings: &settings,
             peer: IpAddr::from([192, 0, 2, 1]),
@@ -313,6 +324,11 @@ mod tests {
         assert!(users.fields.all("x-forwarded-user").eq([b"ann"]), "{users:?}");
         assert!(users.fields.all("x-forwarded-groups").eq([b"a", b"b"]), "{users:?}");
         assert!(users.fields.iter().all(|(name, _)| name != b"X-Forwarded_User"), "{users:?}");
+        for (said, passes) in [("2001:db8::1", true), ("2001:db8::2", false)] {
+            let list = [(FOR, "2001:db8::1"), ("X-Real-IP", said)];
+            let head = forwarded_by(true, Method::GET, b"/", &list);
+            assert_eq!(head.fields.get("x-real-ip"), passes.then_some(said.as_bytes()));
+        }
         let told: &[(List, [&str; 3])] = &[
             (&[], ours),
             (&[(FOR, "1")], ["1, 192.0.2.1", "http", "a"]),

@@ -1,6 +1,7 @@
 //! A client's connection that speaks HTTP/1: its requests, one at a time.
 
 use super::Client;
+use super::chunked_offer::ChunkedOffer;
 use super::exchange::{Exchange, Persistence};
 use super::http2::Http2Connection;
 use crate::auth::{Revocation, Token};
@@ -12,17 +13,18 @@ use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
 use crate::reason::Reason;
-use crate::routing::Place;
+use crate::routing::{Place, Tried};
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::server::access::Access;
-use crate::server::connection::{Action, Connection, Role, Step};
+use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
 use crate::time::Instant;
 use crate::wall::Wall;
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 
 /// A client's connection.
@@ -30,6 +32,8 @@ use core::net::SocketAddr;
 pub(in crate::server) struct Http1Connection {
     http: http1::Machine,
     exchange: Exchange,
+    /// A request that begins its exchange once its body has come.
+    offer: Option<Box<ChunkedOffer>>,
     client: Client,
     /// How much of what HTTP/2 begins with has come, while nothing else has.
     preface: Option<usize>,
@@ -42,7 +46,7 @@ impl Http1Connection {
         let limits = Arc::clone(&client.settings.limits);
         let http = http1::Machine::new(client.clock.now(), limits);
         let preface = client.settings.http2.then_some(0);
-        Self { http, exchange: Exchange::default(), client, preface, closed: false }
+        Self { http, exchange: Exchange::default(), offer: None, client, preface, closed: false }
     }
 
     /// Whether the client turns out to speak HTTP/2, by what comes now. To be asked of each event, before
@@ -77,9 +81,16 @@ impl Http1Connection {
                 return;
             }
             let Some(action) = self.http.poll() else { return };
+            if self.offer.is_some() {
+                if let http1::Action::Data { bytes, end } = action {
+                    self.gather(bytes, end);
+                    continue;
+                }
+                self.begin_offer(false);
+            }
             let (exchange, client) = (&mut self.exchange, &mut self.client);
             match action {
-                http1::Action::Request(request) => self.begin(request),
+                http1::Action::Request(request) => self.requested(request),
                 http1::Action::Malformed(reason) => exchange.malformed(client, reason),
                 http1::Action::Data { bytes, end } => {
                     exchange.asked(client, Word::Data { bytes, end });
@@ -94,12 +105,42 @@ impl Http1Connection {
         }
     }
 
-    fn begin(&mut self, request: http1::Request) {
+    fn requested(&mut self, request: http1::Request) {
         let (exchange, client) = (&mut self.exchange, &mut self.client);
         if client.redirect.is_none() && client.admission.is_registration(&request.head) {
-            return exchange.register(client, &request);
+            exchange.register(client, &request);
+        } else if ChunkedOffer::is(&request) {
+            let limits = &client.settings.limits;
+            let more_than_fits = limits.replay_bytes.saturating_add(1);
+            self.offer = Some(Box::new(ChunkedOffer::new(client.clock.now(), request, limits)));
+            self.tell(http1::Input::Credit(more_than_fits));
+        } else {
+            self.begin(request);
         }
-        match exchange.begin(client, request) {
+    }
+
+    /// Some of the body of an offer has come.
+    fn gather(&mut self, bytes: BytesMut, end: bool) {
+        let Some(offer) = &mut self.offer else { return };
+        offer.body.unsplit(bytes);
+        if offer.body.len() > self.client.settings.limits.replay_bytes {
+            self.begin_offer(end);
+        } else if end {
+            offer.complete();
+            self.http.offer_upgrade();
+            self.begin_offer(false);
+        }
+    }
+
+    /// A request goes on with what was gathered of its body, which may be its `end`.
+    fn begin_offer(&mut self, end: bool) {
+        let Some(offer) = self.offer.take() else { return };
+        self.begin(offer.request);
+        self.exchange.asked(&mut self.client, Word::Data { bytes: offer.body, end });
+    }
+
+    fn begin(&mut self, request: http1::Request) {
+        match self.exchange.begin(&mut self.client, request) {
             Persistence::Kept => {}
             Persistence::Last => self.tell(http1::Input::Last),
             Persistence::Full => {
@@ -141,14 +182,23 @@ impl Http1Connection {
 }
 
 impl Connection for Http1Connection {
-    fn idle_since(&self) -> Option<Instant> {
-        let idle =
-            !self.exchange.is_open() && self.http.is_idle() && self.client.actions.is_empty();
-        idle.then_some(self.client.idle_since)
+    fn inactivity(&self) -> Option<Inactivity> {
+        let idle = !self.exchange.is_open() && self.http.is_idle();
+        self.client.inactivity(idle, self.http.waits_for_client())
+    }
+
+    fn evict(&mut self, now: Instant) {
+        self.client.clock.advance(now);
+        if self.http.is_idle() {
+            self.client.actions.push_back(Action::Finish);
+        }
+        self.exchange.give_up(&mut self.client, Reason::Overloaded);
+        self.tell(http1::Input::Lost);
+        self.pump();
     }
 
     fn event(&mut self, now: Instant, event: Event) {
-        self.client.clock.advance(now);
+        self.client.active = self.client.clock.advance(now);
         if self.closed {
             return;
         }
@@ -169,6 +219,9 @@ impl Connection for Http1Connection {
         if self.closed {
             return;
         }
+        if self.offer.as_ref().is_some_and(|offer| offer.until <= now) {
+            self.begin_offer(false);
+        }
         self.http.tick(now);
         self.pump();
         self.exchange.tick(&mut self.client, self.http.owes_body());
@@ -183,7 +236,7 @@ impl Connection for Http1Connection {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let call = self.exchange.deadline();
+        let call = self.exchange.deadline().or_else(|| Some(self.offer.as_ref()?.until));
         call.into_iter().chain(self.http.deadline()).min().filter(|_| !self.closed)
     }
 
@@ -242,12 +295,12 @@ impl Connection for Http1Connection {
         goes
     }
 
-    fn refused_at(&self, serial: u64) -> &[Place] {
+    fn refused_at(&self, serial: u64) -> &[Tried] {
         self.exchange.refused_at(serial)
     }
 
     fn answered(&mut self, now: Instant, serial: u64, word: Word) {
-        self.client.clock.advance(now);
+        self.client.active = self.client.clock.advance(now);
         if !self.closed {
             let full = self.http.outbox().len() > self.client.settings.limits.outbox_bytes;
             self.exchange.answered(&mut self.client, serial, word, full);

@@ -11,11 +11,11 @@ use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
 use crate::reason::Reason;
-use crate::routing::Place;
+use crate::routing::{Place, Tried};
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::server::access::Access;
-use crate::server::connection::{Action, Connection, Role, Step};
+use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
 use crate::time::Instant;
 use crate::wall::Wall;
 use alloc::boxed::Box;
@@ -169,13 +169,25 @@ impl Http2Connection {
 }
 
 impl Connection for Http2Connection {
-    fn idle_since(&self) -> Option<Instant> {
-        let idle = self.streams.is_empty() && self.http.is_idle() && self.client.actions.is_empty();
-        idle.then_some(self.client.idle_since)
+    fn inactivity(&self) -> Option<Inactivity> {
+        let idle = self.streams.is_empty() && self.http.is_idle();
+        self.client.inactivity(idle, self.http.waits_for_client())
+    }
+
+    fn evict(&mut self, now: Instant) {
+        self.client.clock.advance(now);
+        if self.http.is_idle() {
+            self.client.actions.push_back(Action::Finish);
+        }
+        for (_, mut exchange) in core::mem::take(&mut self.streams) {
+            exchange.give_up(&mut self.client, Reason::Overloaded);
+        }
+        self.tell(http2::Input::Lost);
+        self.pump();
     }
 
     fn event(&mut self, now: Instant, event: Event) {
-        self.client.clock.advance(now);
+        self.client.active = self.client.clock.advance(now);
         if self.closed {
             return;
         }
@@ -302,12 +314,12 @@ impl Connection for Http2Connection {
         goes
     }
 
-    fn refused_at(&self, serial: u64) -> &[Place] {
+    fn refused_at(&self, serial: u64) -> &[Tried] {
         self.streams.get(&stream_of(serial)).map_or(&[], |exchange| exchange.refused_at(serial))
     }
 
     fn answered(&mut self, now: Instant, serial: u64, word: Word) {
-        self.client.clock.advance(now);
+        self.client.active = self.client.clock.advance(now);
         let full = self.http.outbox().len() > self.client.settings.limits.outbox_bytes;
         self.with(stream_of(serial), |one, client| one.answered(client, serial, word, full));
         self.pump();

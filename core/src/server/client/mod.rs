@@ -1,5 +1,6 @@
 //! Clients' connections, and what a node changes in the heads that pass between them and services.
 
+mod chunked_offer;
 mod exchange;
 mod forward;
 pub(super) mod http1;
@@ -11,7 +12,7 @@ use crate::call::{self, Record};
 use crate::head::RequestHead;
 use crate::id::{ConnId, WorkerId};
 use crate::server::admit::Admission;
-use crate::server::connection::Action;
+use crate::server::connection::{Action, Inactivity};
 use crate::server::letter::CallId;
 use crate::server::settings::Settings;
 use crate::time::{Instant, Monotonic};
@@ -48,6 +49,8 @@ pub(super) struct Client {
     leaving: bool,
     /// Since when it has asked for nothing, if it does not now.
     idle_since: Instant,
+    /// When anything last came from it, went to it, or came for it.
+    active: Instant,
     /// What the call at hand asks for.
     asked: VecDeque<call::Action>,
     actions: VecDeque<Action>,
@@ -80,6 +83,7 @@ impl Client {
             signed_in: false,
             leaving: false,
             idle_since: now,
+            active: now,
             asked: VecDeque::new(),
             actions: VecDeque::new(),
             settings,
@@ -89,6 +93,13 @@ impl Client {
     /// Sends it to this port, whatever it asks for.
     pub(super) const fn redirect(&mut self, port: u16) {
         self.redirect = Some(port);
+    }
+
+    /// What it does not do, if its connection is `idle`, or all `waits` for it.
+    fn inactivity(&self, idle: bool, waits: bool) -> Option<Inactivity> {
+        let stalled = waits.then_some(Inactivity::Stalled(self.active));
+        let idle = idle.then_some(Inactivity::Idle(self.idle_since));
+        idle.or(stalled).filter(|_| self.actions.is_empty())
     }
 
     /// What is told and counted of a request whose head has just come.

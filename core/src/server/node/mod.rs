@@ -170,6 +170,17 @@ impl Node {
         self.tell_gossip(gossip::Input::Serve { endpoint: endpoint.clone(), upstreams });
     }
 
+    /// Another node's upstream came or went.
+    fn change_elsewhere(&mut self, change: &Change) {
+        if let Change::Put(endpoint, new) = change {
+            let mut known = self.routes.get(endpoint).iter();
+            if !known.any(|old| old.place == new.place && old.weight >= new.weight) {
+                self.suspect_others(endpoint, new.place);
+            }
+        }
+        self.route(change);
+    }
+
     /// An endpoint has a new tunnel: whoever had one may have changed networks, which no socket
     /// tells. So the others are asked whether they are there, and avoided until they answer. Says
     /// whether there are any.
@@ -238,7 +249,7 @@ impl Node {
         }
         for event in events {
             match event {
-                Event::Route(change) => self.route(&change),
+                Event::Route(change) => self.change_elsewhere(&change),
                 // What too many were ended for is told where that was done.
                 Event::Revoked(revocation) => drop(self.revoke(&revocation)),
                 Event::Ready => self.ready(),

@@ -17,13 +17,21 @@ use core::time::Duration;
 /// The calls, and what says how long each may wait.
 #[derive(Default, Debug)]
 pub(super) struct PendingCalls {
-    calls: VecDeque<(Instant, Box<PendingCall>)>,
+    calls: VecDeque<Held>,
     /// Endpoints that nobody serves any more, and since when.
     gone: BTreeMap<EndpointId, Instant>,
     /// When those that were gone for long were forgotten last.
     pruned: Option<Instant>,
     /// Until when the node has yet to hear what has happened while it stood still.
     catching_up: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Held {
+    until: Instant,
+    call: Box<PendingCall>,
+    /// Whether all who were known to serve have said that they do not, and none has come since.
+    all_stale: bool,
 }
 
 impl PendingCalls {
@@ -38,34 +46,38 @@ impl PendingCalls {
         // Whoever has just woken may not have reached a node that is well.
         let known = !routes.get(&call.endpoint).is_empty();
         let again = known && self.catching_up.is_some() && call.tried.is_some();
-        if self.calls.len() >= CALLS_MAX || served && !again {
+        let all_stale = call.tried.is_some_and(|tried| tried.failure == Failure::Stale);
+        if self.calls.len() >= CALLS_MAX || served && !again && !all_stale {
             return Err(call);
         }
-        // The last node that was known to serve has just said that it does not.
-        let stale = call.tried.is_some_and(|tried| tried.failure == Failure::Stale);
-        let gone = self.gone.get(&call.endpoint).copied().or(stale.then_some(now));
+        // This node may know of one of which its worker has yet to hear: then no news will come.
+        let gone = self.gone.get(&call.endpoint).copied().or((all_stale && !served).then_some(now));
         let gone = gone.map(|since| since + COMING_BACK);
         let others = [gone, self.catching_up].into_iter().flatten().filter(|_| !again);
         let until = others.fold(now + NEWS, Instant::max);
-        let place = self.calls.iter().position(|(other, _)| *other > until);
-        self.calls.insert(place.unwrap_or(self.calls.len()), (until, call));
+        let place = self.calls.iter().position(|other| other.until > until);
+        self.calls.insert(place.unwrap_or(self.calls.len()), Held { until, call, all_stale });
         Ok(())
     }
 
-    /// An endpoint may have lost its last upstream.
+    /// An endpoint may have got a new upstream, or lost its last.
     pub(super) fn changed(&mut self, now: Instant, change: &Change, routes: &Routes) {
         let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
+        if let Change::Put(..) = change {
+            let calls = self.calls.iter_mut().filter(|held| held.call.endpoint == *endpoint);
+            calls.for_each(|held| held.all_stale = false);
+        }
         if !routes.get(endpoint).is_empty() {
             self.gone.remove(endpoint);
         } else if self.gone.len() < GONE_MAX {
             self.gone.insert(endpoint.clone(), now);
             // Whoever has failed there a moment before is as those who come now: it may be back there too.
-            for (until, call) in &mut self.calls {
+            for Held { until, call, .. } in &mut self.calls {
                 if call.endpoint == *endpoint && call.tried.take().is_some() {
                     *until = (now + COMING_BACK).max(*until);
                 }
             }
-            self.calls.make_contiguous().sort_by_key(|(until, _)| *until);
+            self.calls.make_contiguous().sort_by_key(|held| held.until);
         }
     }
 
@@ -73,9 +85,9 @@ impl PendingCalls {
     pub(super) fn over(&mut self, now: Instant, routes: &Routes) -> Vec<PendingCall> {
         let mut over = Vec::new();
         let catching_up = self.catching_up.is_some();
-        self.calls.retain_mut(|(until, call)| {
-            let stays =
-                *until > now && (call.tried.is_some() && catching_up || !is_served(call, routes));
+        self.calls.retain_mut(|Held { until, call, all_stale }| {
+            let doubts = *all_stale || call.tried.is_some() && catching_up;
+            let stays = *until > now && (doubts || !is_served(call, routes));
             if !stays {
                 let tried = call.tried.filter(|_| !catching_up);
                 over.push(PendingCall { tried, ..(**call).clone() });
@@ -99,7 +111,7 @@ impl PendingCalls {
 
     /// When the first call has waited for long enough.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.calls.front().map(|(until, _)| *until)
+        self.calls.front().map(|held| held.until)
     }
 }
 
@@ -172,6 +184,12 @@ mod tests {
                 head: RequestHead::new(Method::GET, b"/", Fields::new()),
                 end: true,
             };
+            // Where a worker has tried all that are known, only a new one is of use.
+            let (mut waits, mut both) = (PendingCalls::default(), routes.clone());
+            both.apply(&serves(second));
+            let held = waits.hold(Instant::ZERO, Box::new(call.clone()), &both).is_ok();
+            assert_eq!(held, failure == Failure::Stale);
+            assert_eq!(waits.over(Instant::ZERO, &both).len(), 0);
             // A node that has stood still asks the same one again.
             let (mut woken, late) = (PendingCalls::default(), Instant::ZERO + SUSPENDED * 2);
             woken.tick(late, Some(Instant::ZERO));
@@ -185,7 +203,9 @@ mod tests {
             routes.apply(&leaves);
             pending.changed(Instant::ZERO, &leaves, &routes);
             assert_eq!(pending.deadline(), Some(Instant::ZERO + COMING_BACK));
-            routes.apply(&serves(if failure == Failure::Stale { first } else { second }));
+            let comes = serves(if failure == Failure::Stale { first } else { second });
+            routes.apply(&comes);
+            pending.changed(Instant::ZERO, &comes, &routes);
             assert_eq!(pending.over(Instant::ZERO, &routes).len(), 1);
         }
     }

@@ -34,6 +34,7 @@ use alloc::string::{String, ToString as _};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
+use core::time::Duration;
 
 /// An agent's connection.
 #[derive(Debug)]
@@ -142,9 +143,15 @@ impl AgentConnection {
     /// Asks the agent whether it is there. It may have changed networks.
     pub(in crate::server) fn suspect(&mut self, now: Instant) {
         if let Some(registration) = &mut self.registration {
-            registration.suspected = true;
+            let round_trips = registration.rtt.unwrap_or_default().saturating_mul(2);
+            registration.suspected = Some(now + round_trips + SIGN_OF_LIFE);
             self.stage.rpc(now, rpc::Input::Ping);
         }
+    }
+
+    /// Whether it has yet to answer that.
+    fn is_suspected(&self) -> bool {
+        self.registration.as_ref().is_some_and(|one| one.suspected.is_some())
     }
 
     /// What an operator is told of it, while it serves.
@@ -226,7 +233,7 @@ impl AgentConnection {
             since: now,
             agent,
             rtt,
-            suspected: false,
+            suspected: None,
             lease: token.map(|(token, access)| (token, Lease::new(now, access))),
             fresh: None,
         }));
@@ -273,12 +280,7 @@ impl AgentConnection {
     fn heard(&mut self, now: Instant, action: rpc::Action<CallId>) {
         let Some(registration) = &mut self.registration else { return };
         match action {
-            rpc::Action::RoundTrip(rtt) => {
-                registration.rtt = Some(rtt);
-                if core::mem::take(&mut registration.suspected) {
-                    self.actions.push_back(Action::Alive);
-                }
-            }
+            rpc::Action::RoundTrip(rtt) => registration.rtt = Some(rtt),
             rpc::Action::Ready(agent) => {
                 registration.serves = true;
                 registration.since = now;
@@ -346,6 +348,11 @@ impl Connection for AgentConnection {
         if matches!((&self.stage, &event), (Stage::Opening(_), Event::Lost(_))) {
             return self.close(Reason::ConnectionLost);
         }
+        if let (Some(registration), Event::Received(_)) = (&mut self.registration, &event)
+            && registration.suspected.take().is_some()
+        {
+            self.actions.push_back(Action::Alive);
+        }
         self.stage.event(now, event);
         self.open(now);
     }
@@ -353,8 +360,10 @@ impl Connection for AgentConnection {
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         self.stage.tick(now);
+        let reason =
+            if self.is_suspected() { Reason::ServiceUnreachable } else { Reason::StreamLimit };
         while let Some(call) = self.streams.late(now) {
-            self.bounce(call, Reason::StreamLimit);
+            self.bounce(call, reason);
         }
         self.tick_lease(now);
         self.open(now);
@@ -465,3 +474,6 @@ impl Connection for AgentConnection {
         }
     }
 }
+
+/// How long an agent may take to show that it is there, beside its round trips.
+const SIGN_OF_LIFE: Duration = Duration::from_millis(250);

@@ -11,7 +11,7 @@ use crate::machine::Machine as _;
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
-use crate::routing::Place;
+use crate::routing::{Place, Tried};
 use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
 use crate::server::admit::{Admission, Question};
@@ -324,7 +324,7 @@ impl Connection for InboundLink {
         goes
     }
 
-    fn refused_at(&self, serial: u64) -> &[Place] {
+    fn refused_at(&self, serial: u64) -> &[Tried] {
         self.calls.get(&StreamId(serial)).map_or(&[], |call| call.refused_at())
     }
 

@@ -7,8 +7,6 @@ pub(super) mod outbound;
 mod registration;
 mod streams;
 
-pub(super) use streams::patience;
-
 /// Where nodes connect to.
 pub(super) const LINK_PATH: &str = "/pico/v1/node";
 

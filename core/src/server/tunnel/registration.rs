@@ -12,7 +12,6 @@ use core::time::Duration;
 
 /// What an agent serves by its tunnel.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Registration {
     pub(super) endpoint: EndpointId,
     /// Whether the worker was told that it serves.
@@ -26,8 +25,8 @@ pub(super) struct Registration {
     /// What the agent says of itself.
     pub(super) agent: Option<rpc::Identity>,
     pub(super) rtt: Option<Duration>,
-    /// Whether it has yet to show that it is there.
-    pub(super) suspected: bool,
+    /// By when it should show that it is there, if it has yet to.
+    pub(super) suspected: Option<Instant>,
     /// The token by which the tunnel is open, if one was asked for, and how long that lasts.
     pub(super) lease: Option<(Token, Lease)>,
     /// Another one, which is being verified.

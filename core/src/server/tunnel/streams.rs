@@ -201,7 +201,7 @@ pub(super) const fn decline(stream: StreamId) -> rpc::Input<CallId> {
 
 /// How long a call waits for a tunnel that has as many as it may: where another could serve it too,
 /// not for long.
-pub(in crate::server) const fn patience(others: bool) -> Duration {
+pub(super) const fn patience(others: bool) -> Duration {
     if others { Duration::from_millis(100) } else { Duration::from_secs(5) }
 }
 

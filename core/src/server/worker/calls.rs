@@ -6,11 +6,10 @@ use crate::host::{Action, Address};
 use crate::http1::rules;
 use crate::id::ConnId;
 use crate::reason::Reason;
-use crate::routing::{self, Place, Upstream, choose, choose_for};
+use crate::routing::{self, Failure, Place, Tried, Upstream, choose, choose_for};
 use crate::rpc::{Reset, Word};
 use crate::server::connection::{Connection, Entry, Kind, Role};
 use crate::server::letter::{CallId, Letter, PendingCall};
-use crate::server::tunnel::patience;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
@@ -38,7 +37,9 @@ impl Worker {
         let asks = |caller: &&dyn Connection| !caller.is_closed() && caller.role() != Role::Agent;
         let Some(caller) = caller.filter(asks) else { return };
         let forwarded = caller.role() != Role::Client;
-        let refused_at = caller.refused_at(sought.call.serial).to_vec();
+        let mut refused_at = caller.refused_at(sought.call.serial).to_vec();
+        // Who served no more may do so again, once the call has waited for news.
+        refused_at.retain(|refused| !node_asked || refused.failure != Failure::Stale);
         if !forwarded {
             self.linger_on();
         }
@@ -112,7 +113,7 @@ impl Worker {
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
             let others = matches!(word, Word::Request { .. })
                 && agent.endpoint().is_some_and(|endpoint| self.routes.get(endpoint).len() > 1);
-            agent.asked(self.clock.now(), call, word, waits.then(|| patience(others)));
+            agent.asked(self.clock.now(), call, word, waits, others);
             self.touch(conn);
         } else if matches!(word, Word::Request { .. }) {
             let reset = Reset { reason: Reason::UpstreamLost, started: false };
@@ -141,8 +142,11 @@ impl Worker {
 
 /// The upstreams that are left for a call which was refused at these places: another node may hold
 /// several, and has not tried them all if a body followed.
-fn without(upstreams: &[Upstream], refused_at: &[Place]) -> Vec<Upstream> {
-    let refusals = |place| refused_at.iter().filter(|refused| **refused == place).count();
-    let left = |u: &&Upstream| refusals(u.place) < usize::try_from(u.weight).unwrap_or(usize::MAX);
+fn without(upstreams: &[Upstream], refused_at: &[Tried]) -> Vec<Upstream> {
+    let left = |u: &&Upstream| {
+        let mut refusals = refused_at.iter().filter(|refused| refused.place == u.place);
+        refusals.clone().count() < usize::try_from(u.weight).unwrap_or(usize::MAX)
+            && refusals.all(|refused| refused.failure != Failure::Stale)
+    };
     upstreams.iter().filter(left).copied().collect()
 }

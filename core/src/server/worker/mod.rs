@@ -5,7 +5,7 @@ mod calls;
 mod count;
 mod drain;
 mod endpoints;
-mod evict_idle;
+mod eviction;
 mod links;
 mod quotas;
 mod refusals;
@@ -75,9 +75,8 @@ pub struct Worker {
     /// Draws the agents that are asked to move.
     rebalance_dice: Dice,
     accepted: u64,
-    /// Clients' connections that were idle for longest when they were looked for, and since when;
-    /// the longest last.
-    longest_idle: Vec<(Instant, ConnId)>,
+    /// Clients' connections that were the first to go when they were looked for; the very first last.
+    evictable: Vec<(eviction::Rank, ConnId)>,
     tally: Tally,
     refusals: Refusals,
     tokens: Tokens,
@@ -118,7 +117,7 @@ impl Worker {
             rebalance_dice: seed.fork("lots").roll(),
             seed,
             accepted: 0,
-            longest_idle: Vec::new(),
+            evictable: Vec::new(),
             tally: Tally::default(),
             refusals: Refusals::default(),
             tokens: Tokens::default(),
@@ -135,7 +134,7 @@ impl Worker {
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
         let now = self.clock.now();
         if self.conns.len() >= self.settings.limits.connections {
-            self.evict_idle();
+            self.evict();
         }
         let limits = &self.settings.limits;
         let full = match admit::connection(self.conns.len(), self.callers, port, limits) {
@@ -226,13 +225,18 @@ impl Worker {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.touched = false;
         }
+        self.serve(conn);
+        true
+    }
+
+    /// Carries out all that a connection asks for.
+    fn serve(&mut self, conn: ConnId) {
         while let Some(entry) = self.conns.get_mut(conn)
             && let Some(action) = entry.connection_mut().poll()
         {
             self.carry_out(conn, action);
         }
         self.look(conn);
-        true
     }
 
     fn carry_out(&mut self, conn: ConnId, action: connection::Action) {

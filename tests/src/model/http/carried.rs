@@ -17,10 +17,13 @@ pub fn request(asked: &Message, served: &Message) -> Result<(), String> {
     if let Some(said) = authority.or(said) {
         same("the host", &said, host)?;
     }
+    let gathered = !all(&asked.fields, "transfer-encoding").is_empty()
+        && !all(&served.fields, "upgrade").is_empty();
     let counts = matches!(&method[..], b"OPTIONS" | b"TRACE");
     let keeps = |name: &str| {
         let counted = counts && name == "max-forwards" || asked.old && name == "expect";
-        !(is_of_hop(name) || is_of_way(name) || name == "host" || counted)
+        let measured = gathered && name == "content-length";
+        !(is_of_hop(name) || is_of_way(name) || name == "host" || counted || measured)
     };
     same_fields(asked, served, keeps)?;
     trailers_accepted(asked, served)?;

@@ -77,7 +77,7 @@ pub(super) fn response(
                     .is_some_and(|name| name.trim_ascii().eq_ignore_ascii_case(b"echo"))
             };
             let offered = elements(fields, "upgrade").iter().all(echo);
-            if !(upgrade && upgrades(fields, old) && offered) {
+            if !(upgrade && names_protocol(fields) && offered) {
                 flaws.insert(Reason::BadResponse);
             }
             Framing::Raw
@@ -98,19 +98,26 @@ fn one_framing(fields: &mut Vec<Field>, old: bool) {
     {
         fields.retain(|field| !field.0.eq_ignore_ascii_case(b"transfer-encoding"));
     }
-    let is_length = |field: &Field| field.0.eq_ignore_ascii_case(b"content-length");
     if !old && !all(fields, "transfer-encoding").is_empty() {
-        return fields.retain(|field| !is_length(field));
+        let chunked = |coding: &[u8]| coding.eq_ignore_ascii_case(b"chunked");
+        if matches!(all(fields, "transfer-encoding")[..], [one, two] if chunked(one) && chunked(two))
+        {
+            once(fields, b"transfer-encoding", b"chunked");
+        }
+        return fields.retain(|field| !field.0.eq_ignore_ascii_case(b"content-length"));
     }
     let lengths = elements(fields, "content-length");
     if lengths.len() > 1 && lengths.iter().all(|length| *length == lengths[0]) {
-        let mut kept = false;
-        fields.retain(|field| !is_length(field) || !std::mem::replace(&mut kept, true));
-        fields
-            .iter_mut()
-            .filter(|field| is_length(field))
-            .for_each(|f| f.1.clone_from(&lengths[0]));
+        once(fields, b"content-length", &lengths[0]);
     }
+}
+
+/// Leaves the first field of a name, with this value.
+fn once(fields: &mut Vec<Field>, name: &[u8], value: &[u8]) {
+    let is = |field: &Field| field.0.eq_ignore_ascii_case(name);
+    let mut kept = false;
+    fields.retain(|field| !is(field) || !std::mem::replace(&mut kept, true));
+    fields.iter_mut().filter(|field| is(field)).for_each(|field| field.1 = value.to_vec());
 }
 
 /// Whether the connection is kept (RFC 9112, section 9.3).
@@ -124,7 +131,7 @@ pub(super) fn offers(fields: &[Field], old: bool) -> bool {
         let name = protocol.split(|byte| *byte == b'/').next().unwrap_or_default();
         name.trim_ascii().eq_ignore_ascii_case(b"h2c")
     });
-    upgrades(fields, old) && !h2c
+    !old && names_protocol(fields) && has(fields, "connection", "upgrade") && !h2c
 }
 
 /// A name as it looks where only letters and digits count.
@@ -151,9 +158,8 @@ pub(super) fn may_trail(name: &[u8]) -> bool {
         && !prefixes.iter().any(|prefix| dashed.starts_with(prefix))
 }
 
-fn upgrades(fields: &[Field], old: bool) -> bool {
-    let first = all(fields, "upgrade").first().is_some_and(|value| !value.is_empty());
-    !old && first && has(fields, "connection", "upgrade")
+fn names_protocol(fields: &[Field]) -> bool {
+    all(fields, "upgrade").first().is_some_and(|value| !value.is_empty())
 }
 
 /// The framing that fields ask for, if they do.

@@ -236,7 +236,8 @@ fn response(
     let (status, phrase) = lines::word(rest);
     let old = version == b"HTTP/1.0";
     let says = |name: &str| !framing::all(&fields, name).is_empty();
-    let doubtful = says("content-length") && says("transfer-encoding");
+    let twice = framing::all(&fields, "transfer-encoding").len() > 1;
+    let doubtful = twice || says("content-length") && says("transfer-encoding");
     let digits = status.len() == 3 && status.iter().all(u8::is_ascii_digit) && status[0] != b'0';
     let fine =
         digits && (old || version == b"HTTP/1.1") && phrase.iter().copied().all(lines::is_text);

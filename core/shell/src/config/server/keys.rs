@@ -121,6 +121,13 @@ const PROXY: &[Key<Server>] = &[
         set: |s, text| timeout(text).map(|found| s.limits.idle_timeout = found),
     },
     Key {
+        name: "proxy.timeout.discard",
+        value: "DURATION",
+        default: "1m",
+        help: "For a client that goes on sending a request that is answered",
+        set: |s, text| timeout(text).map(|found| s.limits.discard_timeout = found),
+    },
+    Key {
         name: "proxy.half-close",
         value: "abort|keep",
         default: "abort",

@@ -1,33 +1,36 @@
-//! The calls that an agent is asked for, and their wait for a tunnel that has as many as it may.
+//! The calls that an agent is asked for, and their wait for a tunnel that has as many as it may, or may
+//! be dead.
 
 use super::AgentConnection;
 use crate::reason::Reason;
 use crate::rpc::{Reset, Word};
 use crate::server::connection::Action;
 use crate::server::letter::CallId;
+use crate::server::tunnel::streams::patience;
 use crate::time::Instant;
 use crate::tunnel::stage::Stage;
-use core::time::Duration;
 
 impl AgentConnection {
-    /// A caller's word, of a call that has this `patience` if the tunnel has as many as it may.
+    /// A caller's word, of a call that `waits` or not if the tunnel has as many as it may, and that
+    /// `others` could serve too.
     pub(in crate::server) fn asked(
         &mut self,
         now: Instant,
         call: CallId,
         word: Word,
-        patience: Option<Duration>,
+        waits: bool,
+        others: bool,
     ) {
         let now = self.clock.advance(now);
-        if let Stage::Open(tunnel) = &self.stage {
-            let paused = self.registration.as_ref().is_some_and(|one| one.paused);
-            let waits = !paused || !matches!(word, Word::Request { .. });
-            let mut word = Some(word);
-            if let Some(patience) = patience.filter(|_| waits)
-                && (tunnel.is_busy() || self.streams.is_awaited())
-            {
+        if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &self.registration) {
+            let refused = registration.paused && matches!(word, Word::Request { .. });
+            let its_turn = (waits && !refused && (tunnel.is_busy() || self.streams.is_awaited()))
                 // The wait for a response begins behind it, and is to be the longer one.
-                let until = now + patience.min(self.settings.limits.response_timeout / 2);
+                .then(|| now + patience(others).min(self.settings.limits.response_timeout / 2));
+            // What goes into a tunnel that is dead cannot be made elsewhere.
+            let sign_of_life = registration.suspected.filter(|_| others).map(|due| due.max(now));
+            let mut word = Some(word);
+            if let Some(until) = sign_of_life.or(its_turn) {
                 word = word.and_then(|word| self.streams.wait(call, word, until, tunnel.most()));
             }
             if let Some(input) = word.and_then(|word| self.streams.ask(call, word, tunnel)) {
@@ -49,6 +52,7 @@ impl AgentConnection {
     pub(super) fn admit(&mut self, now: Instant) -> bool {
         let mut any = false;
         while let Stage::Open(tunnel) = &self.stage
+            && !self.is_suspected()
             && let Some(inputs) = self.streams.next(tunnel)
         {
             inputs.for_each(|input| self.stage.rpc(now, input));

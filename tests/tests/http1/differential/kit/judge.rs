@@ -22,7 +22,7 @@ const DIFFERENCES: [Difference; 10] = [
     Difference {
         name: "an empty line before an answer",
         error: "no response line received",
-        is_in: |text| text.starts_with(b"\r\n") || says(text, b"\n\r\n\r\n"),
+        is_in: |text| text.starts_with(b"\r\n") || says(text, b"\n\r\n"),
     },
     Difference {
         name: "several blanks in a status line",
@@ -60,7 +60,7 @@ const DIFFERENCES: [Difference; 10] = [
         is_in: |text| says(text, b"content-length:"),
     },
     Difference {
-        name: BODILESS,
+        name: "chunks that are announced twice, in an answer",
         error: "multiple Transfer-Encoding headers",
         is_in: |text| says(text, b"transfer-encoding:"),
     },

@@ -101,7 +101,7 @@ pub(super) const ODD_OFFERS: [&[u8]; 8] = [
     b"Connection: upgrade\r\nUpgrade: echo, h2c\r\nHTTP2-Settings: AAAA",
     b"Connection: upgrade\r\nUpgrade: echo\r\nContent-Length: 0",
     b"Connection: upgrade\r\nUpgrade: echo\r\nContent-Length: 4",
-    b"Connection: upgrade\r\nUpgrade: echo\r\nTransfer-Encoding: chunked",
+    b"Connection: upgrade\r\nUpgrade: echo\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0",
 ];
 pub(super) const GRANTS: [&[u8]; 4] = [
     b"HTTP/1.1 101 Switching\r\nConnection: upgrade\r\nUpgrade: echo",

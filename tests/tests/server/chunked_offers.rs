@@ -1,0 +1,47 @@
+//! Requests that offer an upgrade, with a body in chunks.
+
+use crate::kit::words::body;
+use crate::kit::{Agent, Rig};
+use pico_core::Limits;
+use pico_core::rpc::Word;
+
+const HEAD: &str = "POST /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nConnection: upgrade\r\n\
+                    Upgrade: raw\r\nTransfer-Encoding: chunked\r\n\r\n";
+
+/// The length with which the offer arrives, if it does, and what is said behind its head.
+fn arrives(chunks: &[&str]) -> (Option<String>, Vec<Word>) {
+    let mut rig = Rig::new(1);
+    let mut agent = Agent::online(&mut rig, 0, "a");
+    let client = rig.ask(0, HEAD);
+    for chunk in chunks {
+        rig.receive(client, chunk.as_bytes());
+    }
+    rig.pass(Limits::default().linger_timeout);
+    let (stream, head) = agent.called(&mut rig);
+    let length = head.fields.get("content-length").map(|text| String::from_utf8_lossy(text).into());
+    assert_eq!(head.fields.get("upgrade").is_some(), length.is_some(), "{head:?}");
+    let mut words = agent.heard(&mut rig, stream);
+    agent.say(&mut rig, stream, Word::Credit(body(&words).len()));
+    words.extend(agent.heard(&mut rig, stream));
+    (length, words)
+}
+
+#[test]
+fn a_body_that_ends_soon_goes_on_with_its_length_and_the_offer() {
+    let (length, words) = arrives(&["1\r\na\r", "\n2\r\nbc\r\n0\r\n", "\r\nraw"]);
+    assert_eq!((length.as_deref(), &body(&words)[..]), (Some("3"), &b"abc"[..]));
+    assert_eq!(arrives(&["0\r\n\r\n"]).0.as_deref(), Some("0"));
+}
+
+#[test]
+fn any_other_goes_on_whole_as_an_ordinary_request() {
+    let (length, words) = arrives(&["1\r\na\r\n"]);
+    assert_eq!((length, &body(&words)[..]), (None, &b"a"[..]));
+    let (length, words) = arrives(&["1\r\na\r\n0\r\nX-Sum: 1\r\n\r\n"]);
+    assert!(length.is_none() && matches!(words.last(), Some(Word::Trailers(_))), "{words:?}");
+    let most = Limits::default().replay_bytes;
+    let (length, words) =
+        arrives(&[&format!("{most:x}\r\n"), &"x".repeat(most), "\r\n1\r\nx\r\n0\r\n\r\n"]);
+    assert_eq!((length, body(&words).len()), (None, most + 1));
+    assert!(matches!(words.last(), Some(Word::Data { end: true, .. })));
+}

@@ -1,0 +1,91 @@
+//! A worker that has as many connections as it may: who makes room, and who is always let in.
+
+use crate::kit::{Agent, At, Rig, data};
+use pico_core::host::Port;
+use pico_core::rpc::Word;
+use pico_core::server::Settings;
+use pico_core::{Limits, Reason};
+use std::sync::Arc;
+use std::time::Duration;
+
+const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
+const UPLOAD: &str =
+    "PUT /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nContent-Length: 9\r\n\r\n";
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A node with an agent, and room for so many clients.
+fn node(clients: usize) -> (Rig, Agent) {
+    let limits = Arc::new(Limits { connections: clients + 1, ..Limits::default() });
+    let mut rig = Rig::with(1, Settings { limits, ..Settings::default() });
+    let agent = Agent::online(&mut rig, 0, "a");
+    (rig, agent)
+}
+
+/// Another client asks, and waits for its service. Returns which of these has gone for it.
+fn newcomer(rig: &mut Rig, agent: &mut Agent, others: &[At]) -> Vec<At> {
+    let before = rig.closed.clone();
+    rig.ask(0, GET);
+    agent.called(rig);
+    others.iter().filter(|at| rig.closed.contains(at) && !before.contains(at)).copied().collect()
+}
+
+#[test]
+fn the_idle_go_first_then_the_longest_stalled_and_never_who_waits_for_a_service() {
+    let (mut rig, mut agent) = node(5);
+    let waits = rig.ask(0, GET);
+    agent.called(&mut rig);
+    let reader = rig.ask(0, GET);
+    let (download, _) = agent.called(&mut rig);
+    rig.stall(reader);
+    agent.respond(&mut rig, download, &[], false);
+    agent.say(&mut rig, download, data(b"never read", false));
+    rig.pass(SECOND);
+    let sender = rig.ask(0, UPLOAD);
+    agent.called(&mut rig);
+    rig.pass(SECOND);
+    let head = rig.ask(0, "GET /p HT");
+    rig.pass(SECOND);
+    let idle = rig.accept(0, Port::Proxy);
+    rig.pass(SECOND);
+    rig.receive(sender, b"more");
+    rig.pass(SECOND);
+    let all = [idle, reader, head, sender, waits];
+    for next in &all[..4] {
+        assert_eq!(newcomer(&mut rig, &mut agent, &all), [*next]);
+    }
+    assert!(rig.finished.contains(&idle) && !rig.finished.contains(&reader), "one is cut");
+    let told = agent.heard(&mut rig, download);
+    assert!(matches!(told.last(), Some(Word::Reset(reset)) if reset.reason == Reason::Canceled));
+    let late = rig.ask(0, GET);
+    assert!(rig.text(late).starts_with("HTTP/1.1 503 ") && !rig.closed.contains(&waits));
+}
+
+#[test]
+fn who_has_just_come_goes_after_the_stalled_and_who_has_just_paused_stays() {
+    let (mut rig, mut agent) = node(3);
+    let stalled = rig.ask(0, UPLOAD);
+    agent.called(&mut rig);
+    rig.pass(SECOND);
+    let pauses = rig.ask(0, UPLOAD);
+    agent.called(&mut rig);
+    let fresh = rig.accept(0, Port::Proxy);
+    let all = [stalled, fresh, pauses];
+    assert_eq!(newcomer(&mut rig, &mut agent, &all), [stalled]);
+    assert_eq!(newcomer(&mut rig, &mut agent, &all), [fresh]);
+    let late = rig.ask(0, GET);
+    assert!(rig.text(late).starts_with("HTTP/1.1 503 ") && !rig.closed.contains(&pauses));
+}
+
+#[test]
+fn however_many_clients_come_they_leave_room_for_agents() {
+    let (mut rig, _agent) = node(64);
+    for _ in 0..200 {
+        let client = rig.accept(0, Port::Proxy);
+        if rig.has_room(client) {
+            rig.receive(client, GET.as_bytes());
+        }
+    }
+    for _ in 0..32 {
+        assert_eq!(Agent::online(&mut rig, 0, "b").closed, None);
+    }
+}

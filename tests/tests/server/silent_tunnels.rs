@@ -1,0 +1,47 @@
+//! Tunnels that may be dead, because their endpoint has a new one: no call goes into them before they
+//! have shown that they are there.
+
+use crate::kit::words::{POST, status};
+use crate::kit::{Agent, Cluster};
+use std::time::Duration;
+
+/// Two nodes, of which the first knows only of a tunnel at the second, whose agent is returned. That
+/// has just been asked whether it is there, for another that has come and gone.
+fn suspected() -> (Cluster, Agent) {
+    let mut c = Cluster::new(&[1, 1, 1]);
+    let old = Agent::online(&mut c.nodes[1], 0, "a");
+    let new = Agent::online(&mut c.nodes[1], 0, "a");
+    c.nodes[1].lose(new.at);
+    c.route(0, "a", 1);
+    c.route(1, "a", 2);
+    (c, old)
+}
+
+#[test]
+fn a_call_waits_for_a_sign_of_life() {
+    let (mut c, mut old) = suspected();
+    let client = c.ask(0, 0, POST);
+    c.pass(Duration::from_millis(249));
+    let (stream, _) = old.called(&mut c.nodes[1]);
+    old.respond(&mut c.nodes[1], stream, &[], true);
+    c.settle();
+    assert_eq!(status(&mut c, client), 200);
+}
+
+#[test]
+fn without_one_it_is_made_elsewhere_and_later_ones_at_once() {
+    let (mut c, mut old) = suspected();
+    let mut client = c.ask(0, 0, POST);
+    let new = c.online(2, 0, "a");
+    c.route(0, "a", 2);
+    c.pass(Duration::from_millis(250));
+    for _ in 0..20 {
+        let (stream, _) = c.called(new);
+        c.respond(new, stream, &[], true);
+        assert_eq!(status(&mut c, client), 200);
+        client = c.ask(0, 0, POST);
+        c.pass(Duration::ZERO);
+    }
+    old.pump(&mut c.nodes[1]);
+    assert!(old.called.is_empty());
+}
