@@ -3,7 +3,9 @@
 
 use pico_core::Instant;
 use pico_shell::clock::Clock;
-use pico_sim::e2e::{Agent, Check, Client, PATIENCE, Pair, Pattern, Scripted, Server, Service};
+use pico_sim::e2e::{
+    Agent, Check, Client, Load, PATIENCE, Pace, Pair, Pattern, Scripted, Server, Service,
+};
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
@@ -57,11 +59,10 @@ fn a_client_that_has_stalled_makes_room(on: Pair) {
     let mut stalled = server.client();
     stalled.head("GET", "/bytes/1000000000", "a", "");
     let head = stalled.response_head();
-    let request = b"GET / HTTP/1.1\r\nhost: localhost\r\nx-pico-endpoint: a\r\n\r\n";
-    let clock = Clock::start();
-    while !said(server.proxy, request).ends_with(b"one") {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "there is room again");
-    }
+    let pace = Pace { per_second: 10, clients: 1, method: "GET" };
+    let load = Load::start_with(server.proxy, "a", &["one"], pace, "");
+    load.wait_for_more(1);
+    load.stop();
     assert!(io::copy(&mut stalled.body(&head, "GET"), &mut io::sink()).is_err(), "it is cut");
 }
 

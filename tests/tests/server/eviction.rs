@@ -48,7 +48,10 @@ fn the_idle_go_first_then_the_longest_stalled_and_never_who_waits_for_a_service(
     let idle = rig.accept(0, Port::Proxy);
     rig.pass(SECOND);
     rig.receive(sender, b"more");
-    rig.pass(SECOND);
+    rig.pass(SECOND * 5);
+    let operator = rig.accept(0, Port::Admin);
+    assert!(rig.closed.is_empty(), "it needs no room");
+    rig.lose(operator);
     let all = [idle, reader, head, sender, waits];
     for next in &all[..4] {
         assert_eq!(newcomer(&mut rig, &mut agent, &all), [*next]);
@@ -68,6 +71,7 @@ fn who_has_just_come_goes_after_the_stalled_and_who_has_just_paused_stays() {
     rig.pass(SECOND);
     let pauses = rig.ask(0, UPLOAD);
     agent.called(&mut rig);
+    rig.pass(SECOND * 4);
     let fresh = rig.accept(0, Port::Proxy);
     let all = [stalled, fresh, pauses];
     assert_eq!(newcomer(&mut rig, &mut agent, &all), [stalled]);

@@ -21,7 +21,7 @@ fn suspected() -> (Cluster, Agent) {
 fn a_call_waits_for_a_sign_of_life() {
     let (mut c, mut old) = suspected();
     let client = c.ask(0, 0, POST);
-    c.pass(Duration::from_millis(249));
+    c.pass(Duration::from_millis(499));
     let (stream, _) = old.called(&mut c.nodes[1]);
     old.respond(&mut c.nodes[1], stream, &[], true);
     c.settle();
@@ -34,7 +34,7 @@ fn without_one_it_is_made_elsewhere_and_later_ones_at_once() {
     let mut client = c.ask(0, 0, POST);
     let new = c.online(2, 0, "a");
     c.route(0, "a", 2);
-    c.pass(Duration::from_millis(250));
+    c.pass(Duration::from_millis(500));
     for _ in 0..20 {
         let (stream, _) = c.called(new);
         c.respond(new, stream, &[], true);
@@ -44,4 +44,16 @@ fn without_one_it_is_made_elsewhere_and_later_ones_at_once() {
     }
     old.pump(&mut c.nodes[1]);
     assert!(old.called.is_empty());
+}
+
+#[test]
+fn where_nothing_else_serves_a_client_s_call_goes_there_all_the_same() {
+    let (mut c, mut old) = suspected();
+    c.shut.insert(2);
+    c.pass(Duration::from_secs(1));
+    let client = c.ask(1, 0, POST);
+    c.pass(Duration::from_secs(1));
+    let (stream, _) = old.called(&mut c.nodes[1]);
+    old.respond(&mut c.nodes[1], stream, &[], true);
+    assert_eq!(status(&mut c, client), 200);
 }

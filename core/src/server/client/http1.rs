@@ -173,6 +173,7 @@ impl Http1Connection {
     }
 
     fn close(&mut self) {
+        self.begin_offer(false);
         self.exchange.close(&mut self.client);
         if !self.closed {
             self.closed = true;
@@ -192,6 +193,7 @@ impl Connection for Http1Connection {
         if self.http.is_idle() {
             self.client.actions.push_back(Action::Finish);
         }
+        self.begin_offer(false);
         self.exchange.give_up(&mut self.client, Reason::Overloaded);
         self.tell(http1::Input::Lost);
         self.pump();

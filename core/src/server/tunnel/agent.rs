@@ -144,7 +144,8 @@ impl AgentConnection {
     pub(in crate::server) fn suspect(&mut self, now: Instant) {
         if let Some(registration) = &mut self.registration {
             let round_trips = registration.rtt.unwrap_or_default().saturating_mul(2);
-            registration.suspected = Some(now + round_trips + SIGN_OF_LIFE);
+            let due = *registration.suspected.insert(now + round_trips + SIGN_OF_LIFE);
+            self.streams.hasten(due);
             self.stage.rpc(now, rpc::Input::Ping);
         }
     }
@@ -476,4 +477,4 @@ impl Connection for AgentConnection {
 }
 
 /// How long an agent may take to show that it is there, beside its round trips.
-const SIGN_OF_LIFE: Duration = Duration::from_millis(250);
+const SIGN_OF_LIFE: Duration = Duration::from_millis(500);

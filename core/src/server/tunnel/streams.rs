@@ -77,6 +77,11 @@ impl Streams {
         None
     }
 
+    /// None of the calls that wait does so for longer than this.
+    pub(super) fn hasten(&mut self, until: Instant) {
+        self.waiting.iter_mut().for_each(|waiting| waiting.until = waiting.until.min(until));
+    }
+
     /// Whether a call waits.
     pub(super) fn is_awaited(&self) -> bool {
         !self.waiting.is_empty()

@@ -38,8 +38,6 @@ impl Worker {
         let Some(caller) = caller.filter(asks) else { return };
         let forwarded = caller.role() != Role::Client;
         let mut refused_at = caller.refused_at(sought.call.serial).to_vec();
-        // Who served no more may do so again, once the call has waited for news.
-        refused_at.retain(|refused| !node_asked || refused.failure != Failure::Stale);
         if !forwarded {
             self.linger_on();
         }
@@ -49,6 +47,10 @@ impl Worker {
         let now = self.clock.now();
         self.loads.pass(now);
         let upstreams = self.routes.get(&sought.endpoint);
+        if node_asked && without(upstreams, &refused_at).is_empty() {
+            // Who served no more may do so again, now that the call has waited for news.
+            refused_at.retain(|refused| refused.failure != Failure::Stale);
+        }
         let others = (!refused_at.is_empty()).then(|| without(upstreams, &refused_at));
         let upstreams = others.as_deref().unwrap_or(upstreams);
         let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };

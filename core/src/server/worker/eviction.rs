@@ -7,9 +7,17 @@ use crate::time::Instant;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+/// Those that were the first to go when they were looked for.
+#[derive(Default, Debug)]
+pub(super) struct Evictable {
+    /// The very first last.
+    ranked: Vec<(Rank, ConnId)>,
+    at: Instant,
+}
+
 /// Who goes first: the least.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Rank {
+enum Rank {
     /// Nothing is lost with it.
     Idle(Instant),
     Stalled(Instant),
@@ -18,27 +26,31 @@ pub(super) enum Rank {
 }
 
 impl Worker {
-    /// Closes the connection of a client that does nothing with it, if there is one.
-    pub(super) fn evict(&mut self) {
+    /// Closes the connection of a client that does nothing with it. Says whether there was one.
+    pub(super) fn evict(&mut self) -> bool {
         let now = self.clock.now();
+        if now.since(self.evictable.at) > RANKED_FOR {
+            self.evictable.ranked.clear();
+        }
         loop {
-            while let Some((was, conn)) = self.evictable.pop() {
+            while let Some((was, conn)) = self.evictable.ranked.pop() {
                 let entry = self.conns.get_mut(conn).filter(|entry| rank(entry, now) == Some(was));
                 if let Some(entry) = entry {
                     entry.connection_mut().evict(now);
-                    return self.serve(conn);
+                    self.serve(conn);
+                    return true;
                 }
             }
             let all = self.conns.iter().filter_map(|(conn, entry)| Some((rank(entry, now)?, conn)));
             let mut all: Vec<(Rank, ConnId)> = all.collect();
             if all.is_empty() {
-                return;
+                return false;
             }
             // To look through all of them for each one would take long.
             all.sort_unstable();
             all.truncate(LOOKED_UP);
             all.reverse();
-            self.evictable = all;
+            self.evictable = Evictable { ranked: all, at: now };
         }
     }
 }
@@ -47,11 +59,14 @@ fn rank(entry: &Entry, now: Instant) -> Option<Rank> {
     match entry.connection().inactivity()? {
         Inactivity::Idle(since) if now.since(since) < MOMENT => Some(Rank::JustIdle(since)),
         Inactivity::Idle(since) => Some(Rank::Idle(since)),
-        Inactivity::Stalled(since) => (now.since(since) >= MOMENT).then_some(Rank::Stalled(since)),
+        Inactivity::Stalled(since) => (now.since(since) >= STALLED).then_some(Rank::Stalled(since)),
     }
 }
 
-/// For so long anybody may pause.
+/// How long it may take to connect and to ask.
 const MOMENT: Duration = Duration::from_secs(1);
-/// Connections that are found at once.
+/// For so long the socket of a slow reader takes nothing: it does so in steps of some 64 KiB.
+const STALLED: Duration = Duration::from_secs(5);
+/// Connections that are found at once, and for how long they count as the first to go.
 const LOOKED_UP: usize = 64;
+const RANKED_FOR: Duration = Duration::from_millis(100);

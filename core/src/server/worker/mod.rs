@@ -37,8 +37,8 @@ use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use drain::Life;
+use eviction::Evictable;
 use links::Links;
 use refusals::Refusals;
 use status::StatusQueries;
@@ -75,8 +75,7 @@ pub struct Worker {
     /// Draws the agents that are asked to move.
     rebalance_dice: Dice,
     accepted: u64,
-    /// Clients' connections that were the first to go when they were looked for; the very first last.
-    evictable: Vec<(eviction::Rank, ConnId)>,
+    evictable: Evictable,
     tally: Tally,
     refusals: Refusals,
     tokens: Tokens,
@@ -117,7 +116,7 @@ impl Worker {
             rebalance_dice: seed.fork("lots").roll(),
             seed,
             accepted: 0,
-            evictable: Vec::new(),
+            evictable: Evictable::default(),
             tally: Tally::default(),
             refusals: Refusals::default(),
             tokens: Tokens::default(),
@@ -133,9 +132,8 @@ impl Worker {
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
         let now = self.clock.now();
-        if self.conns.len() >= self.settings.limits.connections {
-            self.evict();
-        }
+        let most = self.settings.limits.connections;
+        while self.conns.len() >= most && port != Port::Admin && self.evict() {}
         let limits = &self.settings.limits;
         let full = match admit::connection(self.conns.len(), self.callers, port, limits) {
             Ok(full) => full,

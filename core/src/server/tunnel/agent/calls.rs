@@ -23,14 +23,17 @@ impl AgentConnection {
     ) {
         let now = self.clock.advance(now);
         if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &self.registration) {
-            let refused = registration.paused && matches!(word, Word::Request { .. });
-            let its_turn = (waits && !refused && (tunnel.is_busy() || self.streams.is_awaited()))
-                // The wait for a response begins behind it, and is to be the longer one.
-                .then(|| now + patience(others).min(self.settings.limits.response_timeout / 2));
-            // What goes into a tunnel that is dead cannot be made elsewhere.
-            let sign_of_life = registration.suspected.filter(|_| others).map(|due| due.max(now));
+            let until = match (&word, registration.suspected) {
+                // Another node cannot know that this tunnel is drawn only if nothing else serves.
+                (Word::Request { .. }, Some(due)) if others && !waits => Some(due.max(now)),
+                (Word::Request { .. }, Some(_)) if !tunnel.is_busy() => None,
+                (Word::Request { .. }, _) if registration.paused => None,
+                _ => (waits && (tunnel.is_busy() || self.streams.is_awaited()))
+                    // The wait for a response begins behind it, and is to be the longer one.
+                    .then(|| now + patience(others).min(self.settings.limits.response_timeout / 2)),
+            };
             let mut word = Some(word);
-            if let Some(until) = sign_of_life.or(its_turn) {
+            if let Some(until) = until {
                 word = word.and_then(|word| self.streams.wait(call, word, until, tunnel.most()));
             }
             if let Some(input) = word.and_then(|word| self.streams.ask(call, word, tunnel)) {
