@@ -312,11 +312,8 @@ impl Agent {
         match held.kind {
             Kind::Uplink(_) => self.uplinks = self.uplinks.saturating_sub(1),
             Kind::Service(service) => {
-                let idle = self.listeners.get_mut(service.listener).map(|l| &mut l.pool.idle);
-                if let Some(idle) = idle.filter(|_| service.call.is_none())
-                    && let Some(at) = idle.iter().position(|other| *other == conn)
-                {
-                    idle.remove(at);
+                if let Some(listener) = self.listeners.get_mut(service.listener) {
+                    listener.pool.forget(conn, service.call.is_none());
                 }
             }
             Kind::Shared(shared) => {

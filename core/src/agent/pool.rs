@@ -17,6 +17,9 @@ use core::time::Duration;
 /// Some end them without a word, and a request that meets the end of one may have been read: if it
 /// may not run twice, nobody can say whether to send it again. So such a request goes only where a
 /// connection is sure to be still there.
+///
+/// Others serve one connection at a time: a new one is not looked at while an idle one is kept. So
+/// idle ones make way for it, until the service has shown that it serves several.
 #[derive(Default, Debug)]
 pub(super) struct Pool {
     /// The latest used last.
@@ -25,9 +28,48 @@ pub(super) struct Pool {
     survived: Duration,
     /// When the service last ended one, and how long that had been idle.
     ended: Option<(Instant, Duration)>,
+    concurrency: Concurrency,
+    /// New connections on which nothing has been answered, and since when; none if it serves several.
+    unanswered: VecDeque<(ConnId, Instant)>,
+}
+
+/// How many connections a service serves at once.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+enum Concurrency {
+    #[default]
+    Unknown,
+    /// A new one has had to wait beside an idle one.
+    One,
+    /// It has answered on a new one, while an older one was open.
+    Several,
 }
 
 impl Pool {
+    /// The service has begun to answer on a new connection.
+    pub(super) fn answered(&mut self, conn: ConnId) {
+        let Some(place) = self.unanswered.iter().position(|(other, _)| *other == conn) else {
+            return;
+        };
+        self.unanswered.remove(place);
+        if place > 0 || !self.idle.is_empty() {
+            (self.concurrency, self.unanswered) = (Concurrency::Several, VecDeque::new());
+        }
+    }
+
+    /// A connection is no more, which may have been `idle`.
+    pub(super) fn forget(&mut self, conn: ConnId, idle: bool) {
+        self.unanswered.retain(|(other, _)| *other != conn);
+        if idle && let Some(place) = self.idle.iter().position(|other| *other == conn) {
+            self.idle.remove(place);
+        }
+    }
+
+    /// When idle connections are closed for a new one that waits.
+    fn make_way_at(&self) -> Option<Instant> {
+        let (_, since) = self.unanswered.front()?;
+        Some(if self.concurrency == Concurrency::One { *since } else { *since + MAKE_WAY })
+    }
+
     /// A connection is still there after this time.
     pub(super) fn survived(&mut self, idle: Duration) {
         self.survived = self.survived.max(idle);
@@ -49,6 +91,26 @@ impl Pool {
 }
 
 impl Agent {
+    /// A new connection to a service is there, for which idle ones may have to make way.
+    pub(super) fn await_answer(&mut self, at: usize, conn: ConnId) {
+        let now = self.clock.now();
+        let Some(pool) = self.listeners.get_mut(at).map(|listener| &mut listener.pool) else {
+            return;
+        };
+        if pool.concurrency == Concurrency::Several {
+            return;
+        }
+        pool.unanswered.push_back((conn, now));
+        let due = pool.make_way_at().map(|at| at.max(now));
+        for idle in pool.idle.clone() {
+            let local = self.conns.get_mut(idle).and_then(Conn::service_mut);
+            if let Some(local) = local.filter(|local| local.client.is_none()) {
+                local.due = local.due.min(due);
+                self.mark(idle);
+            }
+        }
+    }
+
     /// Puts a call on an idle connection, the one used last. Says whether there was one.
     pub(super) fn reuse(&mut self, at: usize, id: CallId) -> bool {
         let Some(call) = self.calls.get_mut(id) else { return false };
@@ -97,6 +159,19 @@ impl Agent {
         listener.pool.is_sure(now, idle)
     }
 
+    /// A connection has been idle for long enough, or is in the way.
+    pub(super) fn expire_idle(&mut self, conn: ConnId) {
+        let now = self.clock.now();
+        if let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut)
+            && let Some(listener) = self.listeners.get_mut(local.listener)
+            && listener.pool.make_way_at().is_some_and(|at| at <= now)
+        {
+            listener.pool.survived(now.since(local.idle_since));
+            listener.pool.concurrency = Concurrency::One;
+        }
+        self.remove(conn);
+    }
+
     /// Notes how long the service has kept a connection that it ended without an answer.
     pub(super) fn note_end(&mut self, conn: ConnId) {
         let now = self.clock.now();
@@ -127,6 +202,9 @@ impl Agent {
         let Some(listener) = self.listeners.get_mut(local.listener) else { return };
         if local.keep.is_zero() || local.expires || local.signed_in && local.client.is_none() {
             return self.remove(conn);
+        }
+        if let Some(at) = listener.pool.make_way_at().filter(|_| local.client.is_none()) {
+            local.due = local.due.min(Some(at.max(now)));
         }
         listener.pool.idle.push_back(conn);
         // By the oldest it is seen how long they last.
@@ -162,5 +240,8 @@ pub(super) fn keep_alive(fields: &Fields, limits: &Limits) -> Duration {
 const TIMEOUT: &[u8] = b"timeout=";
 /// How late a service may end a connection that it meant to end behind an answer.
 const SLOW_CLOSE: Duration = Duration::from_millis(250);
+/// How long a new connection waits for a first answer beside idle ones: until those have outlasted a
+/// slow close.
+const MAKE_WAY: Duration = Duration::from_millis(300);
 /// How long it is held against a service that it ended a connection.
 const REMEMBERED: Duration = Duration::from_mins(1);

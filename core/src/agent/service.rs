@@ -201,10 +201,11 @@ impl Agent {
         }
         local.http = Some(client::Machine::new(now, Arc::clone(&self.patient)));
         local.due = None;
-        let call = local.call;
-        if let Some(listener) = self.listeners.get_mut(local.listener) {
+        let (call, at) = (local.call, local.listener);
+        if let Some(listener) = self.listeners.get_mut(at) {
             listener.unreachable = false;
         }
+        self.await_answer(at, conn);
         if let Some(id) = call {
             self.send_request(conn, id);
         }
@@ -250,7 +251,7 @@ impl Agent {
         if self.conns.get(conn).is_some_and(Conn::is_dialing) {
             self.local_undialed(conn, Fault::TimedOut);
         } else {
-            self.remove(conn);
+            self.expire_idle(conn);
         }
     }
 
@@ -346,9 +347,12 @@ impl Agent {
         let now = self.clock.now();
         let Some(call) = self.calls.get_mut(id) else { return };
         let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
-        let Some(ServiceConnection { http: Some(http), keep, .. }) = local else {
+        let Some(ServiceConnection { http: Some(http), keep, reused, .. }) = local else {
             return;
         };
+        if let Some(listener) = self.listeners.get_mut(call.listener).filter(|_| !*reused) {
+            listener.pool.answered(conn);
+        }
         let upgraded = head.status == http::StatusCode::SWITCHING_PROTOCOLS;
         let replay = call.replay.take();
         let interim = head.status.is_informational() && !upgraded;

@@ -6,6 +6,7 @@ mod flapping;
 mod forward;
 mod kit;
 mod laws;
+mod one_at_a_time;
 mod proxy;
 mod redundancy;
 mod register;
