@@ -154,7 +154,7 @@ impl Reader<'_> {
         entries: &mut Vec<Entry>,
     ) {
         let (key, at) = (key.referenced.into(), node.referenced.into());
-        match self.text(node) {
+        match self.text(node, protects(name)) {
             Ok(text) if text.is_empty() && restricts(name) => {
                 self.document.wrong.push((at, format!("{name}: {ANY}")));
             }
@@ -197,14 +197,15 @@ impl Reader<'_> {
         self.item = false;
     }
 
-    /// The text of a scalar, as it was written, with variables filled in.
-    fn text(&self, node: &Spanned<Node>) -> Result<String, String> {
+    /// The text of a scalar, as it was written, with variables filled in. One that is `needed` is not
+    /// set if it is empty.
+    fn text(&self, node: &Spanned<Node>, needed: bool) -> Result<String, String> {
         let text = match &node.value {
             Node::Text(text) => text,
             Node::Plain => self.written(node),
             Node::Map(_) | Node::List(_) | Node::Null => return Err("expected a value".into()),
         };
-        expand(text, self.env)
+        expand(text, &|name| (self.env)(name).filter(|value| !(needed && value.is_empty())))
     }
 
     fn written(&self, node: &Spanned<Node>) -> &str {
@@ -242,6 +243,11 @@ fn expand(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<String, St
 /// Whether a key keeps somebody out: one that says nothing would open what it was to close.
 fn restricts(name: &str) -> bool {
     name.trim_start_matches("service.").split('.').next() == Some("access")
+}
+
+/// Whether a key protects something, and must not do nothing because a variable was forgotten.
+fn protects(name: &str) -> bool {
+    name.split('.').any(|part| matches!(part, "auth" | "tls" | "endpoints-file"))
 }
 
 /// What is said of a file that may be one of rules.
@@ -351,7 +357,8 @@ mod tests {
     use super::*;
 
     fn env(name: &str) -> Option<String> {
-        (name == "PORT").then(|| "9000".to_owned())
+        let value = [("PORT", "9000"), ("EMPTY", "")].into_iter().find(|(known, _)| *known == name);
+        value.map(|(_, value)| value.to_owned())
     }
 
     fn entries(source: &str) -> Vec<(String, String, String)> {
@@ -382,6 +389,10 @@ mod tests {
         assert_eq!(text("a: ${HOST:localhost}:${PORT:1}"), "localhost:9000");
         assert_eq!(text("a: ${HOST:-localhost}:${PORT:-1}"), "localhost:9000");
         assert_eq!(text("a: \"${NONE:}\""), "");
+        assert_eq!(text("a: ${EMPTY}"), "");
+        assert_eq!(text("a.tls.cert: ${EMPTY:}"), "");
+        let forgotten = parse("a.auth.keys-file: ${EMPTY}", &env).unwrap().wrong;
+        assert_eq!(forgotten[0].1, "a.auth.keys-file: the environment variable EMPTY is not set");
     }
 
     #[test]
@@ -422,6 +433,7 @@ mod tests {
             ("a: *b", "1:4: nothing above has this name: there is no such & for *"),
             ("a: *.b.c # d", "1:4: a value that begins with * has to stand in quotes: \"*.b.c\""),
             ("a:\n- [::1]:80", "2:8: an address in brackets has to stand in quotes: \"[::1]:80\""),
+            ("a: [*]", "1:5: within brackets, a value with ${ or * has to stand in quotes"),
             ("a: 1\n---\nb: 2", "3:1: a second document begins here: expected one in the file"),
             ("? [a]\n: b", "1:3: expected a key that is a name, not a list or keys"),
             (": a", "1:1: there is no key before this colon"),
