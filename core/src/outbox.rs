@@ -56,8 +56,8 @@ const SLICE_MIN: usize = 8 * 1024;
 /// A tail of this size is closed and a new one begun, so that growing it never copies much.
 const TAIL_MAX: usize = 16 * 1024;
 
-/// The first allocation of a tail.
-const TAIL_MIN: usize = 512;
+/// The first allocation of a tail: a usual head, and the longest body that is copied.
+const TAIL_MIN: usize = 512 + COPY_MAX;
 
 impl Outbox {
     /// An empty outbox.
@@ -192,6 +192,9 @@ impl Outbox {
         }
         if self.tail.capacity() == 0 {
             self.tail = BytesMut::with_capacity(more.max(TAIL_MIN));
+        } else if self.tail.len() >= TAIL_MIN && self.tail.capacity() - self.tail.len() < more {
+            // Many write here: to grow step by step would copy it several times.
+            self.tail.reserve(TAIL_MAX - self.tail.len());
         }
     }
 

@@ -227,8 +227,8 @@ fn exhausted(error: &io::Error) -> bool {
         || error.raw_os_error().is_some_and(|number| known.contains(&number))
 }
 
-/// Bytes that one socket may move each way in one turn, which takes less than a millisecond. With a
-/// quarter of it a tunnel falls behind the connections that it serves, and bodies cost a fifth more.
-const TURN: usize = 1024 * 1024;
+/// Bytes that one socket may move each way in one turn, which takes a millisecond or two. With less a
+/// tunnel falls behind the connections that it serves, and bodies cost more.
+const TURN: usize = 4 * 1024 * 1024;
 /// Pieces of an outbox that one call offers to the socket.
 const SLICES: usize = 64;

@@ -232,11 +232,13 @@ pub(crate) fn seems_to_frame(name: &[u8]) -> bool {
 }
 
 /// Whether a service that makes variables of names, as behind CGI, would take one name for the
-/// other, which is in lower case: some do so with `-` only, some with `_` too, and some with all
+/// other, which is in lower case and begins with a letter: some do so with `-` only, some with `_` too, and some with all
 /// that is no letter and no digit.
 #[inline]
 pub(crate) fn reads_as(name: &[u8], other: &[u8]) -> bool {
-    name.len() == other.len() && same_variable(name, other)
+    name.len() == other.len()
+        && name.first().map(|first| first | 0x20) == other.first().copied()
+        && same_variable(name, other)
 }
 
 #[inline(never)]

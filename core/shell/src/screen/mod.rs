@@ -263,11 +263,12 @@ fn clean(text: &str) -> String {
 
 /// Bytes for people, to a tenth of the largest unit that fits.
 fn size(bytes: u64) -> String {
+    let (text, mut digits) = (String::with_capacity(16), itoa::Buffer::new());
     let (unit, name) = match bytes {
-        0..=1023 => return String::with_capacity(8) + itoa::Buffer::new().format(bytes) + " B",
-        1024..=1_048_575 => (1 << 10, "KiB"),
-        1_048_576..=1_073_741_823 => (1 << 20, "MiB"),
-        _ => (1 << 30, "GiB"),
+        0..=1023 => return text + digits.format(bytes) + " B",
+        1024..=1_048_575 => (1 << 10, " KiB"),
+        1_048_576..=1_073_741_823 => (1 << 20, " MiB"),
+        _ => (1 << 30, " GiB"),
     };
-    format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit)
+    text + digits.format(bytes / unit) + "." + digits.format(bytes % unit * 10 / unit) + name
 }
