@@ -533,7 +533,7 @@
   file: core/src/agent/drain.rs
   find: self.tell_rpc(conn, rpc::Input::Drain);
   replace: self.close_tunnel(conn, Reason::Draining);
-  killed-by: { tests: [agent::register] }
+  killed-by: { tests: [agent::drain] }
 - name: a-stale-connection-is-not-tried-again
   file: core/src/agent/service.rs
   find: let again = reused

@@ -33,6 +33,12 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     /// How many bytes it is willing to take from `conn` now. At 0, leave the socket unread until
     /// [`Action::Read`] says otherwise; above 0, any read of up to the driver's buffer is taken.
     fn room(&self, conn: ConnId) -> usize;
+
+    /// Whether the rest of a message is due on `conn`, which its sender may hold back until what has come
+    /// is acknowledged (Nagle's algorithm): have the system do that at once, if it can.
+    fn awaits_rest(&self, _conn: ConnId) -> bool {
+        false
+    }
 }
 
 /// What happened to a host.

@@ -119,6 +119,18 @@ impl<P: Platform> Connection<P> {
         let _ = self;
     }
 
+    /// Acknowledges what has come in this turn, if it is so little that the system would wait with that.
+    pub(crate) fn acknowledge(&self, turn: u64) {
+        #[cfg(any(target_os = "android", target_os = "linux"))]
+        if let Socket::Open(stream) = &self.socket
+            && (1..16 * 1024).contains(&self.read_in(turn))
+        {
+            let _ = stream.socket().set_tcp_quickack(true);
+        }
+        // Other systems have no such option.
+        let _ = (self, turn);
+    }
+
     /// Makes the peer see a cut, unless it has seen our FIN. Call it before dropping a connection
     /// that the machine closes.
     pub(crate) fn cut_off(&self) {

@@ -223,6 +223,9 @@ impl<P: Platform, L> Sockets<P, L> {
             (Stop::Later, _) => self.later.push(token),
             (Stop::Broken(fault), Token::Read(conn)) => self.lose(conn, fault),
             (Stop::Broken(_), Token::Datagram) => self.receive_after = Some(self.now + PAUSE),
+            (Stop::Pending, Token::Read(conn)) if host.awaits_rest(conn) => {
+                self.connections.get(conn).inspect(|connection| connection.acknowledge(self.turn));
+            }
             (Stop::Pending | Stop::Broken(_), _) => {}
         }
         None

@@ -160,6 +160,12 @@ impl Conn {
         }
     }
 
+    /// Whether it is to a service that has yet to end a response by HTTP/1.
+    pub(super) fn awaits_rest(&self) -> bool {
+        let Kind::Service(service) = &self.kind else { return false };
+        service.http.as_ref().is_some_and(http1::client::Machine::awaits_response)
+    }
+
     /// The time limit that the agent itself has set on it.
     pub(super) fn due(&self) -> Option<Instant> {
         match &self.kind {

@@ -466,4 +466,8 @@ impl Host for Agent {
     fn room(&self, conn: ConnId) -> usize {
         self.conns.get(conn).map_or(0, Conn::room)
     }
+
+    fn awaits_rest(&self, conn: ConnId) -> bool {
+        self.conns.get(conn).is_some_and(Conn::awaits_rest)
+    }
 }

@@ -4,12 +4,13 @@
 use super::Agent;
 use super::call::{CallId, Manner};
 use super::conn::Conn;
+use super::listener::Listener;
 use crate::head::{Fields, elements};
 use crate::http1::client;
 use crate::id::ConnId;
 use crate::limits::Limits;
 use crate::time::Instant;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
 
 /// The idle connections to a service, and what has been seen of how long it keeps them.
@@ -18,8 +19,8 @@ use core::time::Duration;
 /// may not run twice, nobody can say whether to send it again. So such a request goes only where a
 /// connection is sure to be still there.
 ///
-/// Others serve one connection at a time: a new one is not looked at while an idle one is kept. So
-/// idle ones make way for it, until the service has shown that it serves several.
+/// Others have a few workers, each of which stays with a connection: a new one is not looked at while
+/// idle ones hold them all. So for each new one that waits, an idle one makes way.
 #[derive(Default, Debug)]
 pub(super) struct Pool {
     /// The latest used last.
@@ -28,46 +29,40 @@ pub(super) struct Pool {
     survived: Duration,
     /// When the service last ended one, and how long that had been idle.
     ended: Option<(Instant, Duration)>,
-    concurrency: Concurrency,
-    /// New connections on which nothing has been answered, and since when; none if it serves several.
-    unanswered: VecDeque<(ConnId, Instant)>,
-}
-
-/// How many connections a service serves at once.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-enum Concurrency {
-    #[default]
-    Unknown,
-    /// A new one has had to wait beside an idle one.
-    One,
-    /// It has answered on a new one, while an older one was open.
-    Several,
+    /// New connections that have had no answer and for which none has made way, and when each was dialled.
+    waiting: BTreeMap<ConnId, Instant>,
+    /// The last one for which one has, and when.
+    made_way: Option<(ConnId, Instant)>,
+    /// When that was seen to help, after a long wait.
+    crowded: Option<Instant>,
 }
 
 impl Pool {
-    /// The service has begun to answer on a new connection.
-    pub(super) fn answered(&mut self, conn: ConnId) {
-        let Some(place) = self.unanswered.iter().position(|(other, _)| *other == conn) else {
-            return;
-        };
-        self.unanswered.remove(place);
-        if place > 0 || !self.idle.is_empty() {
-            (self.concurrency, self.unanswered) = (Concurrency::Several, VecDeque::new());
+    /// The service has begun to answer on a connection that was not used before.
+    pub(super) fn answered(&mut self, now: Instant, conn: ConnId) {
+        self.waiting.remove(&conn);
+        let helped = self.made_way.take_if(|(other, _)| *other == conn);
+        if helped.is_some_and(|(_, at)| now.since(at) < MAKE_WAY / 3) && !self.is_crowded(now) {
+            self.crowded = Some(now);
         }
     }
 
     /// A connection is no more, which may have been `idle`.
     pub(super) fn forget(&mut self, conn: ConnId, idle: bool) {
-        self.unanswered.retain(|(other, _)| *other != conn);
+        self.waiting.remove(&conn);
         if idle && let Some(place) = self.idle.iter().position(|other| *other == conn) {
             self.idle.remove(place);
         }
     }
 
-    /// When idle connections are closed for a new one that waits.
-    fn make_way_at(&self) -> Option<Instant> {
-        let (_, since) = self.unanswered.front()?;
-        Some(if self.concurrency == Concurrency::One { *since } else { *since + MAKE_WAY })
+    /// When an idle connection is closed for a new one that waits.
+    fn make_way_at(&self, now: Instant) -> Option<Instant> {
+        let (_, dialled) = self.waiting.first_key_value()?;
+        Some(now.max(*dialled + if self.is_crowded(now) { MAKE_WAY_SOON } else { MAKE_WAY }))
+    }
+
+    fn is_crowded(&self, now: Instant) -> bool {
+        self.crowded.is_some_and(|at| now.since(at) < REMEMBERED)
     }
 
     /// A connection is still there after this time.
@@ -91,22 +86,22 @@ impl Pool {
 }
 
 impl Agent {
-    /// A new connection to a service is there, for which idle ones may have to make way.
+    /// A connection to a service is being dialled, for which an idle one may have to make way.
     pub(super) fn await_answer(&mut self, at: usize, conn: ConnId) {
-        let now = self.clock.now();
-        let Some(pool) = self.listeners.get_mut(at).map(|listener| &mut listener.pool) else {
-            return;
-        };
-        if pool.concurrency == Concurrency::Several {
-            return;
-        }
-        pool.unanswered.push_back((conn, now));
-        let due = pool.make_way_at().map(|at| at.max(now));
-        for idle in pool.idle.clone() {
-            let local = self.conns.get_mut(idle).and_then(Conn::service_mut);
+        let Some(listener) = self.listeners.get_mut(at) else { return };
+        listener.pool.waiting.insert(conn, self.clock.now());
+        self.time_oldest(at);
+    }
+
+    /// Has the oldest idle connection that is nobody's own looked at when it may have to make way.
+    fn time_oldest(&mut self, at: usize) {
+        let Some(Listener { pool, .. }) = self.listeners.get(at) else { return };
+        let due @ Some(_) = pool.make_way_at(self.clock.now()) else { return };
+        for conn in pool.idle.iter().copied() {
+            let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
             if let Some(local) = local.filter(|local| local.client.is_none()) {
                 local.due = local.due.min(due);
-                self.mark(idle);
+                return self.mark(conn);
             }
         }
     }
@@ -159,17 +154,25 @@ impl Agent {
         listener.pool.is_sure(now, idle)
     }
 
-    /// A connection has been idle for long enough, or is in the way.
+    /// A connection has been idle for long enough, or may be in the way.
     pub(super) fn expire_idle(&mut self, conn: ConnId) {
         let now = self.clock.now();
-        if let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut)
-            && let Some(listener) = self.listeners.get_mut(local.listener)
-            && listener.pool.make_way_at().is_some_and(|at| at <= now)
-        {
-            listener.pool.survived(now.since(local.idle_since));
-            listener.pool.concurrency = Concurrency::One;
+        let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else {
+            return self.remove(conn);
+        };
+        let (at, until) = (local.listener, local.idle_since + local.keep);
+        let Some(Listener { pool, .. }) = self.listeners.get_mut(at) else { return };
+        if pool.make_way_at(now) == Some(now) {
+            pool.survived(now.since(local.idle_since));
+            pool.made_way = pool.waiting.pop_first().map(|(new, _)| (new, now));
+            self.remove(conn);
+        } else if until <= now {
+            self.remove(conn);
+        } else {
+            local.due = Some(until);
+            self.mark(conn);
         }
-        self.remove(conn);
+        self.time_oldest(at);
     }
 
     /// Notes how long the service has kept a connection that it ended without an answer.
@@ -199,12 +202,10 @@ impl Agent {
         // To sign in again costs its client two more requests.
         let keep = if local.client.is_some() { self.limits.idle_timeout } else { local.keep };
         local.due = Some(now + keep);
-        let Some(listener) = self.listeners.get_mut(local.listener) else { return };
+        let at = local.listener;
+        let Some(listener) = self.listeners.get_mut(at) else { return };
         if local.keep.is_zero() || local.expires || local.signed_in && local.client.is_none() {
             return self.remove(conn);
-        }
-        if let Some(at) = listener.pool.make_way_at().filter(|_| local.client.is_none()) {
-            local.due = local.due.min(Some(at.max(now)));
         }
         listener.pool.idle.push_back(conn);
         // By the oldest it is seen how long they last.
@@ -214,6 +215,7 @@ impl Agent {
         {
             self.remove(old);
         }
+        self.time_oldest(at);
     }
 }
 
@@ -241,7 +243,8 @@ const TIMEOUT: &[u8] = b"timeout=";
 /// How late a service may end a connection that it meant to end behind an answer.
 const SLOW_CLOSE: Duration = Duration::from_millis(250);
 /// How long a new connection waits for a first answer beside idle ones: until those have outlasted a
-/// slow close.
+/// slow close. And how long, once it was seen to help.
 const MAKE_WAY: Duration = Duration::from_millis(300);
-/// How long it is held against a service that it ended a connection.
+const MAKE_WAY_SOON: Duration = Duration::from_millis(20);
+/// How long it is held against a service that it ended a connection, or was crowded.
 const REMEMBERED: Duration = Duration::from_mins(1);

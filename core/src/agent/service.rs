@@ -141,6 +141,7 @@ impl Agent {
         let (wire, kind) = if let Some(wire) = call.http2 {
             (wire, Kind::Shared(Box::new(SharedConnection::new(at, id, due))))
         } else {
+            self.await_answer(at, conn);
             let wire = self.listeners.get(at).map_or(Wire::Plain, |listener| listener.wire);
             (wire, Kind::Service(Box::new(ServiceConnection::new(at, id, due, keep))))
         };
@@ -201,11 +202,10 @@ impl Agent {
         }
         local.http = Some(client::Machine::new(now, Arc::clone(&self.patient)));
         local.due = None;
-        let (call, at) = (local.call, local.listener);
-        if let Some(listener) = self.listeners.get_mut(at) {
+        let call = local.call;
+        if let Some(listener) = self.listeners.get_mut(local.listener) {
             listener.unreachable = false;
         }
-        self.await_answer(at, conn);
         if let Some(id) = call {
             self.send_request(conn, id);
         }
@@ -351,7 +351,7 @@ impl Agent {
             return;
         };
         if let Some(listener) = self.listeners.get_mut(call.listener).filter(|_| !*reused) {
-            listener.pool.answered(conn);
+            listener.pool.answered(now, conn);
         }
         let upgraded = head.status == http::StatusCode::SWITCHING_PROTOCOLS;
         let replay = call.replay.take();

@@ -1,12 +1,13 @@
 //! An agent, with the node at the other end of its tunnels in the hand of a test.
 
 mod dials;
+mod drain;
 mod extra_tunnel;
+mod few_workers;
 mod flapping;
 mod forward;
 mod kit;
 mod laws;
-mod one_at_a_time;
 mod proxy;
 mod redundancy;
 mod register;

@@ -34,6 +34,7 @@ pico_sim::on_each_pair!(
 
 pico_sim::on_each_runtime!(
     who_calls_by_grpc_is_answered_so,
+    a_client_is_told_how_many_requests_it_may_have,
     programs_of_others_speak_it,
     a_service_that_vanishes_is_missed,
 );
@@ -189,6 +190,15 @@ fn a_stalled_stream_holds_up_no_other(on: Pair) {
             check.write_all(&bytes).unwrap();
         }
         assert_eq!(check.count(), 20_000_000);
+    });
+}
+
+fn a_client_is_told_how_many_requests_it_may_have(on: &'static Runtime) {
+    let server = Server::start(on, &["--proxy.limit.streams", "7"]);
+    run(async {
+        let client = Client::connect(server.proxy).await;
+        assert_eq!(client.ask_nobody("text/plain", "").await.status, 502);
+        assert_eq!(client.send.current_max_send_streams(), 7);
     });
 }
 

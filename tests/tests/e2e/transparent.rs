@@ -8,6 +8,7 @@ pico_sim::on_each_pair!(
     a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it,
     an_upgrade_by_post_begins_behind_its_body,
     an_answer_of_an_old_device_arrives,
+    without_keep_alive_each_request_has_a_connection_of_its_own,
     a_service_that_accepts_first_and_reads_then_gets_the_whole_body,
     a_service_that_hears_its_own_name_sends_clients_where_they_came_from,
 );
@@ -91,6 +92,23 @@ fn an_answer_of_an_old_device_arrives(on: Pair) {
     local.send(answer).expect("it is taken");
     let got = client.response("GET");
     assert_eq!((got.head.get("x-old"), &got.body[..]), (Some("device"), &b"ok"[..]));
+}
+
+fn without_keep_alive_each_request_has_a_connection_of_its_own(on: Pair) {
+    let service = Scripted::start();
+    let server = Server::start(on.server, &[]);
+    let (at, url) = (service.address.to_string(), format!("http://{}", server.upstream));
+    let args = ["agent", "http", "a", &at, "--connect.url", &url, "--service.keep-alive", "false"];
+    let mut agent = on.agent.run(&args);
+    agent.wait_for("its being online", |line| line.contains(" online ").then_some(()));
+    let mut client = server.client();
+    client.head("GET", "/", "a", "");
+    let mut local = service.accept();
+    local.next_head();
+    let answer = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 2\r\n\r\nok";
+    local.send(answer).expect("it is taken");
+    assert_eq!(client.response("GET").text(), "ok");
+    assert!(local.until_closed().is_empty());
 }
 
 fn a_service_that_hears_its_own_name_sends_clients_where_they_came_from(on: Pair) {

@@ -21,5 +21,6 @@ mod register;
 mod revocations;
 mod shed;
 mod silent_tunnels;
+mod stale_routes;
 mod status;
 mod tokens;

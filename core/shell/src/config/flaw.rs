@@ -30,7 +30,10 @@ pub(crate) fn told(error: &Error) -> String {
 pub(super) fn unquoted(line: &str) -> Option<String> {
     let (_, value) = line.split_once(": ").or_else(|| line.split_once("- "))?;
     let value = value.split(" #").next()?.trim();
-    if value.starts_with('[') && (value.contains("${") || value.contains('*')) {
+    if value.starts_with('[')
+        && value.ends_with(']')
+        && (value.contains("${") || value.contains('*'))
+    {
         return Some("within brackets, a value with ${ or * has to stand in quotes".into());
     }
     if value.starts_with("*.") || value.starts_with("*:") || value == "*" {

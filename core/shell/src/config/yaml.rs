@@ -197,15 +197,15 @@ impl Reader<'_> {
         self.item = false;
     }
 
-    /// The text of a scalar, as it was written, with variables filled in. One that is `needed` is not
-    /// set if it is empty.
+    /// The text of a scalar, as it was written, with variables filled in. If they are `needed`, none
+    /// may be empty.
     fn text(&self, node: &Spanned<Node>, needed: bool) -> Result<String, String> {
         let text = match &node.value {
             Node::Text(text) => text,
             Node::Plain => self.written(node),
             Node::Map(_) | Node::List(_) | Node::Null => return Err("expected a value".into()),
         };
-        expand(text, &|name| (self.env)(name).filter(|value| !(needed && value.is_empty())))
+        expand(text, self.env, needed)
     }
 
     fn written(&self, node: &Spanned<Node>) -> &str {
@@ -218,7 +218,11 @@ impl Reader<'_> {
 }
 
 /// Puts the values of `${VAR}`, `${VAR:default}` and a shell's `${VAR:-default}` in their places.
-fn expand(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
+fn expand(
+    text: &str,
+    env: &dyn Fn(&str) -> Option<String>,
+    needed: bool,
+) -> Result<String, String> {
     let mut done = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {
@@ -231,6 +235,11 @@ fn expand(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<String, St
         // An empty variable is as good as none where there is something else to say.
         let value = env(name).filter(|value| default.is_none() || !value.is_empty());
         match value.or_else(|| default.map(str::to_owned)) {
+            Some(value) if needed && value.is_empty() && default.is_none() => {
+                return Err(format!(
+                    "the environment variable {name} is empty; if it may be, write ${{{name}:}}"
+                ));
+            }
             Some(value) => done.push_str(&value),
             None => return Err(format!("the environment variable {name} is not set")),
         }
@@ -392,7 +401,7 @@ mod tests {
         assert_eq!(text("a: ${EMPTY}"), "");
         assert_eq!(text("a.tls.cert: ${EMPTY:}"), "");
         let forgotten = parse("a.auth.keys-file: ${EMPTY}", &env).unwrap().wrong;
-        assert_eq!(forgotten[0].1, "a.auth.keys-file: the environment variable EMPTY is not set");
+        assert!(forgotten[0].1.ends_with("EMPTY is empty; if it may be, write ${EMPTY:}"));
     }
 
     #[test]

@@ -179,6 +179,11 @@ impl Machine {
         matches!(self.conn.reading, Reading::Idle)
     }
 
+    /// Whether a response has yet to come, or some of it.
+    pub(crate) fn awaits_response(&self) -> bool {
+        matches!(self.conn.reading, Reading::Head(_) | Reading::Body(_))
+    }
+
     /// Takes the connection over after a 101: what has arrived beyond the response, and what
     /// still waits to be sent. For a parent that speaks the new protocol itself.
     pub fn into_raw(self) -> (BytesMut, Outbox) {

@@ -47,19 +47,22 @@ impl Worker {
         let now = self.clock.now();
         self.loads.pass(now);
         let upstreams = self.routes.get(&sought.endpoint);
-        if node_asked && without(upstreams, &refused_at).is_empty() {
-            // Who served no more may do so again, now that the call has waited for news.
-            refused_at.retain(|refused| refused.failure != Failure::Stale);
-        }
-        let others = (!refused_at.is_empty()).then(|| without(upstreams, &refused_at));
-        let upstreams = others.as_deref().unwrap_or(upstreams);
         let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
         // Who has signed in on a connection is served by the same agent for as long as it is there.
-        let client = sought.head.fields.get(rules::CONNECTION);
-        let same = client
-            .and_then(|client| choose_for(client, upstreams, &self.loads, standing, sought.tried));
-        let found =
-            same.or_else(|| choose(upstreams, &self.loads, standing, sought.tried, &mut self.dice));
+        let (client, tried) = (sought.head.fields.get(rules::CONNECTION), sought.tried);
+        let mut find = |refused_at: &[Tried]| {
+            let others = (!refused_at.is_empty()).then(|| without(upstreams, refused_at));
+            let upstreams = others.as_deref().unwrap_or(upstreams);
+            client
+                .and_then(|client| choose_for(client, upstreams, &self.loads, standing, tried))
+                .or_else(|| choose(upstreams, &self.loads, standing, tried, &mut self.dice))
+        };
+        let mut found = find(&refused_at);
+        if found.is_none() && node_asked {
+            // Who served no more may do so again, now that the call has waited for news.
+            refused_at.retain(|refused| refused.failure != Failure::Stale);
+            found = find(&refused_at);
+        }
         if found.is_none() && !node_asked {
             return self.write_node(Letter::Seek(sought));
         }

@@ -26,31 +26,29 @@ enum Rank {
 }
 
 impl Worker {
-    /// Closes the connection of a client that does nothing with it. Says whether there was one.
-    pub(super) fn evict(&mut self) -> bool {
-        let now = self.clock.now();
-        if now.since(self.evictable.at) > RANKED_FOR {
-            self.evictable.ranked.clear();
-        }
-        loop {
-            while let Some((was, conn)) = self.evictable.ranked.pop() {
-                let entry = self.conns.get_mut(conn).filter(|entry| rank(entry, now) == Some(was));
-                if let Some(entry) = entry {
-                    entry.connection_mut().evict(now);
-                    self.serve(conn);
-                    return true;
-                }
+    /// Closes connections of clients that do nothing with them until there is room for one more, if there
+    /// are enough of them.
+    pub(super) fn make_room(&mut self) {
+        let (now, most) = (self.clock.now(), self.settings.limits.connections);
+        while let Some(excess) = self.conns.len().checked_sub(most) {
+            let Evictable { ranked, at } = &mut self.evictable;
+            if ranked.len() <= excess || now.since(*at) > RANKED_FOR {
+                let all = self.conns.iter();
+                *ranked = all.filter_map(|(conn, entry)| Some((rank(entry, now)?, conn))).collect();
+                // To look through all of them for each one would take long.
+                ranked.sort_unstable();
+                ranked.truncate(excess + LOOKED_UP);
+                ranked.reverse();
+                ranked.shrink_to_fit();
+                *at = now;
             }
-            let all = self.conns.iter().filter_map(|(conn, entry)| Some((rank(entry, now)?, conn)));
-            let mut all: Vec<(Rank, ConnId)> = all.collect();
-            if all.is_empty() {
-                return false;
+            let enough = ranked.len() > excess;
+            let Some((was, conn)) = ranked.pop_if(|_| enough) else { return };
+            let entry = self.conns.get_mut(conn).filter(|entry| rank(entry, now) == Some(was));
+            if let Some(entry) = entry {
+                entry.connection_mut().evict(now);
+                self.serve(conn);
             }
-            // To look through all of them for each one would take long.
-            all.sort_unstable();
-            all.truncate(LOOKED_UP);
-            all.reverse();
-            self.evictable = Evictable { ranked: all, at: now };
         }
     }
 }

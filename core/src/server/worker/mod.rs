@@ -132,8 +132,9 @@ impl Worker {
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
         let now = self.clock.now();
-        let most = self.settings.limits.connections;
-        while self.conns.len() >= most && port != Port::Admin && self.evict() {}
+        if port != Port::Admin {
+            self.make_room();
+        }
         let limits = &self.settings.limits;
         let full = match admit::connection(self.conns.len(), self.callers, port, limits) {
             Ok(full) => full,

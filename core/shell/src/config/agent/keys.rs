@@ -8,6 +8,7 @@ use crate::config::server::WORKERS_MAX;
 use crate::config::tls::{self, client_tls, file};
 use crate::config::value::{count, duration, flag, positive, timeout};
 use crate::config::{Format, Levels, Part};
+use pico_core::Limits;
 use pico_core::agent::{Server, TUNNELS_MAX};
 
 /// The keys, in the order of `--help`.
@@ -124,6 +125,16 @@ const SERVICE: &[Key<Agent>] = &[
         default: "5m",
         help: "For a service that has stopped reading a request, or off",
         set: |a, text| timeout(text).map(|found| a.limits.write_timeout = found),
+    },
+    Key {
+        name: "service.keep-alive",
+        value: "true|false",
+        default: "true",
+        help: "Use a connection to a service for more than one request; NTLM needs it",
+        set: |a, text| {
+            a.limits.pool_idle = if flag(text)? { Limits::default().pool_idle } else { 0 };
+            Ok(())
+        },
     },
 ];
 

@@ -1,0 +1,36 @@
+//! Requests with a body, for an endpoint that some of its known nodes serve no more.
+
+use crate::kit::Cluster;
+use crate::kit::words::{POST, status};
+use std::time::Duration;
+
+#[test]
+fn a_call_that_was_refused_may_still_be_lost_once() {
+    let mut c = Cluster::new(&[1, 1, 1, 1]);
+    // The first serves no more, and the second cannot be reached.
+    c.route(0, "a", 1);
+    c.route(0, "a", 2);
+    c.shut.insert(2);
+    let agent = c.agent(3, 0, "a");
+    for _ in 0..40 {
+        let client = c.ask(0, 0, POST);
+        let (stream, _) = c.called(agent);
+        c.respond(agent, stream, &[], true);
+        assert_eq!(status(&mut c, client), 200);
+        c.pass(Duration::from_secs(8));
+    }
+}
+
+#[test]
+fn a_call_does_not_go_to_and_fro_between_nodes_that_serve_no_more() {
+    let mut c = Cluster::new(&[1, 1, 1, 1, 1]);
+    (1..=3).for_each(|node| c.route(0, "a", node));
+    let agent = c.online(4, 0, "a");
+    c.route(0, "a", 4);
+    for _ in 0..40 {
+        let client = c.ask(0, 0, POST);
+        let (stream, _) = c.called(agent);
+        c.respond(agent, stream, &[], true);
+        assert_eq!(status(&mut c, client), 200);
+    }
+}
