@@ -455,3 +455,15 @@ fn fields_that_are_picos_own_pass_in_no_direction() {
     assert!(said.contains("x-sum") && !said.contains("x-pico"), "{said}");
     assert_eq!(node.heard(call), ["200", "trailers"]);
 }
+
+#[test]
+fn the_driver_is_told_while_the_rest_of_a_response_is_due() {
+    let (mut rig, mut node, local) = pooled();
+    node.call(&mut rig, "GET", &[], true);
+    rig.text(local);
+    let (head, body) = OK.split_at(OK.len() - 2);
+    rig.receive(local, head);
+    assert!(rig.agent.awaits_rest(local));
+    rig.receive(local, body);
+    assert!(!rig.agent.awaits_rest(local));
+}

@@ -363,7 +363,7 @@ fn where_nobody_asks_for_anything_nothing_is_said_of_answers() {
 
 #[test]
 fn a_story_tells_who_got_the_request_which_faults_strike_it_and_what_each_line_follows_from() {
-    let (said, object) = both(&["explain", "--scenario", "zone-loss", "--request", "336"]);
+    let (said, object) = both(&["explain", "--scenario", "zone-loss", "--request", "333"]);
     assert!(said.contains("zone-1 loses its power"), "{said}");
     assert!(said.contains(" gave it to agent-1\n") && said.contains("closed the tunnel"), "{said}");
     let lines = object["lines"].as_array().expect("a list");
@@ -375,7 +375,7 @@ fn a_story_tells_who_got_the_request_which_faults_strike_it_and_what_each_line_f
         way.push(&lines[because - 1]);
     }
     let whos: Vec<&str> = way.iter().filter_map(|line| line["who"].as_str()).collect();
-    for who in ["agent-0", "service-0", "node-0/0"] {
+    for who in ["agent-0", "service-0", "node-0/1"] {
         assert!(whos.contains(&who), "{who} is not on the way back {whos:?}: {said}");
     }
 }

@@ -8,11 +8,11 @@ use pico_sim::run::Run;
 /// change them, and is then to put the new ones here; a build for release comes to the same ones
 /// as any other.
 const PINNED: [(u64, &str); 5] = [
-    (1, "974d2b70e2a8a31a"),
-    (7, "32c1f7ea10466497"),
-    (12, "5537f736372537ff"),
+    (1, "f312b5b3cdcb129b"),
+    (7, "786efa6fd166e0fe"),
+    (12, "7028f1d17d8b9ac5"),
     (500, "3d73929ac4acf116"),
-    (3133, "e0512d93ad81d7da"),
+    (3133, "3963b3ee526ff814"),
 ];
 
 #[test]
