@@ -43,9 +43,10 @@ def chat(requests, context):
 def wait(request, context):
     over = threading.Event()
     context.add_callback(over.set)
+    # Nothing behind the yield runs if the call is cancelled while that message is being sent.
+    context.add_callback(cancelled.release)
     yield b"waiting"
     over.wait()
-    cancelled.release()
 
 
 def was_cancelled(request, context):
