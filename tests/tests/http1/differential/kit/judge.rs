@@ -22,7 +22,9 @@ const DIFFERENCES: [Difference; 10] = [
     Difference {
         name: "an empty line before an answer",
         error: "no response line received",
-        is_in: |text| text.starts_with(b"\r\n") || says(text, b"\n\r\n"),
+        is_in: |text| {
+            text.starts_with(b"\r\n") || says(text, b"\n\r\n\r\n") || says(text, b"\n\n\r\n")
+        },
     },
     Difference {
         name: "several blanks in a status line",
