@@ -17,7 +17,7 @@ use core::time::Duration;
 /// The calls, and what says how long each may wait.
 #[derive(Default, Debug)]
 pub(super) struct PendingCalls {
-    calls: VecDeque<Held>,
+    calls: VecDeque<HeldCall>,
     /// Endpoints that nobody serves any more, and since when.
     gone: BTreeMap<EndpointId, Instant>,
     /// When those that were gone for long were forgotten last.
@@ -27,7 +27,7 @@ pub(super) struct PendingCalls {
 }
 
 #[derive(Debug)]
-struct Held {
+struct HeldCall {
     until: Instant,
     call: Box<PendingCall>,
     /// Whether all who were known to serve have said that they do not, and none has come since.
@@ -56,7 +56,7 @@ impl PendingCalls {
         let others = [gone, self.catching_up].into_iter().flatten().filter(|_| !again);
         let until = others.fold(now + NEWS, Instant::max);
         let place = self.calls.iter().position(|other| other.until > until);
-        self.calls.insert(place.unwrap_or(self.calls.len()), Held { until, call, all_stale });
+        self.calls.insert(place.unwrap_or(self.calls.len()), HeldCall { until, call, all_stale });
         Ok(())
     }
 
@@ -72,7 +72,7 @@ impl PendingCalls {
         } else if self.gone.len() < GONE_MAX {
             self.gone.insert(endpoint.clone(), now);
             // Whoever has failed there a moment before is as those who come now: it may be back there too.
-            for Held { until, call, .. } in &mut self.calls {
+            for HeldCall { until, call, .. } in &mut self.calls {
                 if call.endpoint == *endpoint && call.tried.take().is_some() {
                     *until = (now + COMING_BACK).max(*until);
                 }
@@ -85,7 +85,7 @@ impl PendingCalls {
     pub(super) fn over(&mut self, now: Instant, routes: &Routes) -> Vec<PendingCall> {
         let mut over = Vec::new();
         let catching_up = self.catching_up.is_some();
-        self.calls.retain_mut(|Held { until, call, all_stale }| {
+        self.calls.retain_mut(|HeldCall { until, call, all_stale }| {
             let doubts = *all_stale || call.tried.is_some() && catching_up;
             let stays = *until > now && (doubts || !is_served(call, routes));
             if !stays {

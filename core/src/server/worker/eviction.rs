@@ -9,15 +9,15 @@ use core::time::Duration;
 
 /// Those that were the first to go when they were looked for.
 #[derive(Default, Debug)]
-pub(super) struct Evictable {
+pub(super) struct EvictionCandidates {
     /// The very first last.
-    ranked: Vec<(Rank, ConnId)>,
+    ranked: Vec<(EvictionOrder, ConnId)>,
     at: Instant,
 }
 
 /// Who goes first: the least.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Rank {
+enum EvictionOrder {
     /// Nothing is lost with it.
     Idle(Instant),
     Stalled(Instant),
@@ -31,7 +31,7 @@ impl Worker {
     pub(super) fn make_room(&mut self) {
         let (now, most) = (self.clock.now(), self.settings.limits.connections);
         while let Some(excess) = self.conns.len().checked_sub(most) {
-            let Evictable { ranked, at } = &mut self.evictable;
+            let EvictionCandidates { ranked, at } = &mut self.evictable;
             if ranked.len() <= excess || now.since(*at) > RANKED_FOR {
                 let all = self.conns.iter();
                 *ranked = all.filter_map(|(conn, entry)| Some((rank(entry, now)?, conn))).collect();
@@ -53,11 +53,15 @@ impl Worker {
     }
 }
 
-fn rank(entry: &Entry, now: Instant) -> Option<Rank> {
+fn rank(entry: &Entry, now: Instant) -> Option<EvictionOrder> {
     match entry.connection().inactivity()? {
-        Inactivity::Idle(since) if now.since(since) < MOMENT => Some(Rank::JustIdle(since)),
-        Inactivity::Idle(since) => Some(Rank::Idle(since)),
-        Inactivity::Stalled(since) => (now.since(since) >= STALLED).then_some(Rank::Stalled(since)),
+        Inactivity::Idle(since) if now.since(since) < MOMENT => {
+            Some(EvictionOrder::JustIdle(since))
+        }
+        Inactivity::Idle(since) => Some(EvictionOrder::Idle(since)),
+        Inactivity::Stalled(since) => {
+            (now.since(since) >= STALLED).then_some(EvictionOrder::Stalled(since))
+        }
     }
 }
 

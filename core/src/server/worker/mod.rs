@@ -38,7 +38,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use drain::Life;
-use eviction::Evictable;
+use eviction::EvictionCandidates;
 use links::Links;
 use refusals::Refusals;
 use status::StatusQueries;
@@ -75,7 +75,7 @@ pub struct Worker {
     /// Draws the agents that are asked to move.
     rebalance_dice: Dice,
     accepted: u64,
-    evictable: Evictable,
+    evictable: EvictionCandidates,
     tally: Tally,
     refusals: Refusals,
     tokens: Tokens,
@@ -116,7 +116,7 @@ impl Worker {
             rebalance_dice: seed.fork("lots").roll(),
             seed,
             accepted: 0,
-            evictable: Evictable::default(),
+            evictable: EvictionCandidates::default(),
             tally: Tally::default(),
             refusals: Refusals::default(),
             tokens: Tokens::default(),
