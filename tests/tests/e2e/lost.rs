@@ -17,7 +17,6 @@ use std::time::Duration;
 
 pico_sim::on_each_pair!(
     a_tunnel_that_falls_silent_is_missed_by_both_sides,
-    a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node,
     a_link_that_falls_silent_is_missed_and_replaced,
     an_agent_that_stands_still_is_missed_and_comes_back,
     a_node_that_stands_still_is_missed_and_found_again,
@@ -51,31 +50,6 @@ fn a_tunnel_that_falls_silent_is_missed_by_both_sides(on: Pair) {
     wait_until(&mut agent, " online ");
     assert_eq!(client.call("GET", "/", "a", "").text(), "far");
     assert_eq!(service.requests(), 2, "nothing was made twice");
-}
-
-fn a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node(on: Pair) {
-    let service = Service::start("back");
-    // No heartbeat will tell.
-    let old = Server::start(on.server, &["--upstream.heartbeat", "1h"]);
-    let seed = old.gossip.to_string();
-    let [new, third] = ["newer", "third"]
-        .map(|id| Server::start(on.server, &["--cluster.join", &seed, "--cluster.node-id", id]));
-    let before = Agent::start(on.agent, &old, "a", &service.target());
-    answered(&mut third.client(), "back");
-    before.process.pause();
-    let _after = Agent::start(on.agent, &new, "a", &service.target());
-    for node in [&old, &third] {
-        let (clock, mut admin) = (Clock::start(), Client::connect(node.admin));
-        while !admin.call("GET", "/status/endpoints/a", "", "").text().contains("newer") {
-            assert!(clock.now() < Instant::ZERO + PATIENCE, "it hears of the new tunnel");
-        }
-    }
-    for node in [&old, &new, &third] {
-        let mut client = node.client();
-        for _ in 0..20 {
-            assert_eq!(client.call("POST", "/", "a", "abc").text(), "back");
-        }
-    }
 }
 
 fn a_link_that_falls_silent_is_missed_and_replaced(on: Pair) {
@@ -281,7 +255,7 @@ fn an_agent_that_lacks_descriptors_says_so_to_whom_it_concerns_and_recovers(on: 
 }
 
 /// Asks until the service of this name answers.
-fn answered(client: &mut Client, name: &str) {
+pub(crate) fn answered(client: &mut Client, name: &str) {
     let clock = Clock::start();
     while client.call("GET", "/", "a", "").text() != name {
         assert!(clock.now() < Instant::ZERO + PATIENCE, "{name} does not answer");

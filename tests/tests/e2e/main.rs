@@ -35,6 +35,7 @@ mod retry;
 mod revoke;
 mod rush;
 mod signals;
+mod silent_tunnels;
 mod stream;
 mod terminal;
 mod time_of_day;

@@ -1,0 +1,36 @@
+//! An agent comes back by another node, and its old tunnel is dead without a word.
+#![cfg(unix)]
+
+use crate::lost::answered;
+use pico_core::Instant;
+use pico_shell::clock::Clock;
+use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Server, Service};
+
+pico_sim::on_each_pair!(
+    a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node
+);
+
+fn a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node(on: Pair) {
+    let service = Service::start("back");
+    // No heartbeat will tell.
+    let old = Server::start(on.server, &["--upstream.heartbeat", "1h"]);
+    let seed = old.gossip.to_string();
+    let [new, third] = ["newer", "third"]
+        .map(|id| Server::start(on.server, &["--cluster.join", &seed, "--cluster.node-id", id]));
+    let before = Agent::start(on.agent, &old, "a", &service.target());
+    answered(&mut third.client(), "back");
+    before.process.pause();
+    let _after = Agent::start(on.agent, &new, "a", &service.target());
+    for node in [&old, &third] {
+        let (clock, mut admin) = (Clock::start(), Client::connect(node.admin));
+        while !admin.call("GET", "/status/endpoints/a", "", "").text().contains("newer") {
+            assert!(clock.now() < Instant::ZERO + PATIENCE, "it hears of the new tunnel");
+        }
+    }
+    for node in [&old, &new, &third] {
+        let mut client = node.client();
+        for _ in 0..20 {
+            assert_eq!(client.call("POST", "/", "a", "abc").text(), "back");
+        }
+    }
+}
