@@ -199,7 +199,7 @@ pub enum Action<L> {
         /// At most [`DATAGRAM_MAX`] bytes: longer ones are lost.
         bytes: Bytes,
     },
-    /// Deliver to another machine of this process.
+    /// Deliver to another machine of this process. Letters to one machine keep their order.
     Letter {
         /// To which.
         to: Address,

@@ -159,10 +159,11 @@ impl<P: Platform, L> Sockets<P, L> {
         !self.todo.is_empty()
     }
 
-    /// Hands the letters that were written to the post.
+    /// Hands the letters that were written to the post. Workers come first: they count the tunnels
+    /// that a revocation ends before the verifier can have them ended.
     pub(crate) fn deliver(&mut self) {
         if mem::take(&mut self.waiting) {
-            for (place, letters) in self.outgoing.iter_mut().enumerate() {
+            for (place, letters) in self.outgoing.iter_mut().enumerate().rev() {
                 if !letters.is_empty() {
                     self.post.deliver(place, letters);
                 }
