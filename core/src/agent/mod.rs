@@ -9,6 +9,7 @@
 //! polled, so that all that one turn brought shares its frames and writes.
 
 mod access;
+mod backlog;
 mod backoff;
 mod call;
 mod conn;
@@ -311,11 +312,7 @@ impl Agent {
         }
         match held.kind {
             Kind::Uplink(_) => self.uplinks = self.uplinks.saturating_sub(1),
-            Kind::Service(service) => {
-                if let Some(listener) = self.listeners.get_mut(service.listener) {
-                    listener.pool.forget(conn, service.call.is_none());
-                }
-            }
+            Kind::Service(service) => self.forget_pooled(conn, &service),
             Kind::Shared(shared) => {
                 if let Some(listener) = self.listeners.get_mut(shared.listener) {
                     listener.sharing.forget(conn);

@@ -2,15 +2,17 @@
 //! is kept.
 
 use super::Agent;
+use super::backlog::Backlog;
 use super::call::{CallId, Manner};
 use super::conn::Conn;
 use super::listener::Listener;
+use super::service::ServiceConnection;
 use crate::head::{Fields, elements};
 use crate::http1::client;
 use crate::id::ConnId;
 use crate::limits::Limits;
 use crate::time::Instant;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 /// The idle connections to a service, and what has been seen of how long it keeps them.
@@ -18,9 +20,6 @@ use core::time::Duration;
 /// Some end them without a word, and a request that meets the end of one may have been read: if it
 /// may not run twice, nobody can say whether to send it again. So such a request goes only where a
 /// connection is sure to be still there.
-///
-/// Others have a few workers, each of which stays with a connection: a new one is not looked at while
-/// idle ones hold them all. So for each new one that waits, an idle one makes way.
 #[derive(Default, Debug)]
 pub(super) struct Pool {
     /// The latest used last.
@@ -29,40 +28,14 @@ pub(super) struct Pool {
     survived: Duration,
     /// When the service last ended one, and how long that had been idle.
     ended: Option<(Instant, Duration)>,
-    /// New connections that have had no answer and for which none has made way, and when each was dialled.
-    waiting: BTreeMap<ConnId, Instant>,
-    /// The last one for which one has, and when.
-    made_way: Option<(ConnId, Instant)>,
-    /// When that was seen to help, after a long wait.
-    crowded: Option<Instant>,
+    pub(super) backlog: Backlog,
 }
 
 impl Pool {
-    /// The service has begun to answer on a connection that was not used before.
-    pub(super) fn answered(&mut self, now: Instant, conn: ConnId) {
-        self.waiting.remove(&conn);
-        let helped = self.made_way.take_if(|(other, _)| *other == conn);
-        if helped.is_some_and(|(_, at)| now.since(at) < MAKE_WAY / 3) && !self.is_crowded(now) {
-            self.crowded = Some(now);
-        }
-    }
-
-    /// A connection is no more, which may have been `idle`.
-    pub(super) fn forget(&mut self, conn: ConnId, idle: bool) {
-        self.waiting.remove(&conn);
-        if idle && let Some(place) = self.idle.iter().position(|other| *other == conn) {
-            self.idle.remove(place);
-        }
-    }
-
     /// When an idle connection is closed for a new one that waits.
-    fn make_way_at(&self, now: Instant) -> Option<Instant> {
-        let (_, dialled) = self.waiting.first_key_value()?;
-        Some(now.max(*dialled + if self.is_crowded(now) { MAKE_WAY_SOON } else { MAKE_WAY }))
-    }
-
-    fn is_crowded(&self, now: Instant) -> bool {
-        self.crowded.is_some_and(|at| now.since(at) < REMEMBERED)
+    fn make_way_at(&self, now: Instant, idle: &ServiceConnection) -> Option<Instant> {
+        let due = self.backlog.due(now)?;
+        Some(if idle.client.is_some() { due.max(idle.idle_since) + SIGNED_IN } else { due })
     }
 
     /// A connection is still there after this time.
@@ -89,20 +62,36 @@ impl Agent {
     /// A connection to a service is being dialled, for which an idle one may have to make way.
     pub(super) fn await_answer(&mut self, at: usize, conn: ConnId) {
         let Some(listener) = self.listeners.get_mut(at) else { return };
-        listener.pool.waiting.insert(conn, self.clock.now());
+        listener.pool.backlog.dialled(self.clock.now(), conn);
         self.time_oldest(at);
     }
 
-    /// Has the oldest idle connection that is nobody's own looked at when it may have to make way.
+    /// A connection to a service is no more.
+    pub(super) fn forget_pooled(&mut self, conn: ConnId, local: &ServiceConnection) {
+        let Some(Listener { pool, .. }) = self.listeners.get_mut(local.listener) else { return };
+        pool.backlog.forget(conn);
+        if local.call.is_none()
+            && let Some(place) = pool.idle.iter().position(|other| *other == conn)
+        {
+            pool.idle.remove(place);
+            self.time_oldest(local.listener);
+        }
+    }
+
+    /// Has the oldest idle connection looked at when it may have to make way: one that is nobody's
+    /// own, if there is any.
     fn time_oldest(&mut self, at: usize) {
+        let now = self.clock.now();
         let Some(Listener { pool, .. }) = self.listeners.get(at) else { return };
-        let due @ Some(_) = pool.make_way_at(self.clock.now()) else { return };
-        for conn in pool.idle.iter().copied() {
-            let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
-            if let Some(local) = local.filter(|local| local.client.is_none()) {
-                local.due = local.due.min(due);
-                return self.mark(conn);
-            }
+        let Some(oldest) = pool.backlog.due(now).and(pool.idle.front()) else { return };
+        let is_free = |conn: &&ConnId| {
+            let local = self.conns.get_mut(**conn).and_then(Conn::service_mut);
+            local.is_some_and(|local| local.client.is_none())
+        };
+        let conn = *pool.idle.iter().find(is_free).unwrap_or(oldest);
+        if let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) {
+            local.due = local.due.min(pool.make_way_at(now, local).max(Some(now)));
+            self.mark(conn);
         }
     }
 
@@ -162,17 +151,17 @@ impl Agent {
         };
         let (at, until) = (local.listener, local.idle_since + local.keep);
         let Some(Listener { pool, .. }) = self.listeners.get_mut(at) else { return };
-        if pool.make_way_at(now) == Some(now) {
+        if pool.make_way_at(now, local).is_some_and(|due| due <= now) {
             pool.survived(now.since(local.idle_since));
-            pool.made_way = pool.waiting.pop_first().map(|(new, _)| (new, now));
+            pool.backlog.made_way(now);
             self.remove(conn);
         } else if until <= now {
             self.remove(conn);
         } else {
             local.due = Some(until);
             self.mark(conn);
+            self.time_oldest(at);
         }
-        self.time_oldest(at);
     }
 
     /// Notes how long the service has kept a connection that it ended without an answer.
@@ -199,12 +188,15 @@ impl Agent {
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
         local.call = None;
         local.idle_since = now;
-        // To sign in again costs its client two more requests.
-        let keep = if local.client.is_some() { self.limits.idle_timeout } else { local.keep };
-        local.due = Some(now + keep);
+        let lasts = !local.keep.is_zero() && !local.expires;
+        if local.client.is_some() {
+            // To sign in again costs its client two more requests.
+            local.keep = self.limits.idle_timeout;
+        }
+        local.due = Some(now + local.keep);
         let at = local.listener;
         let Some(listener) = self.listeners.get_mut(at) else { return };
-        if local.keep.is_zero() || local.expires || local.signed_in && local.client.is_none() {
+        if !lasts || local.signed_in && local.client.is_none() {
             return self.remove(conn);
         }
         listener.pool.idle.push_back(conn);
@@ -242,9 +234,7 @@ pub(super) fn keep_alive(fields: &Fields, limits: &Limits) -> Duration {
 const TIMEOUT: &[u8] = b"timeout=";
 /// How late a service may end a connection that it meant to end behind an answer.
 const SLOW_CLOSE: Duration = Duration::from_millis(250);
-/// How long a new connection waits for a first answer beside idle ones: until those have outlasted a
-/// slow close. And how long, once it was seen to help.
-const MAKE_WAY: Duration = Duration::from_millis(300);
-const MAKE_WAY_SOON: Duration = Duration::from_millis(20);
-/// How long it is held against a service that it ended a connection, or was crowded.
+/// How much later one makes way on which a client has signed in, or is about to.
+const SIGNED_IN: Duration = Duration::from_secs(5);
+/// How long it is held against a service that it ended a connection.
 const REMEMBERED: Duration = Duration::from_mins(1);

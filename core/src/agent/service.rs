@@ -53,7 +53,7 @@ pub(super) struct ServiceConnection {
 }
 
 impl ServiceConnection {
-    fn new(listener: usize, call: CallId, due: Instant, keep: Duration) -> Self {
+    fn new(listener: usize, call: CallId, due: Instant) -> Self {
         Self {
             listener,
             call: Some(call),
@@ -65,7 +65,7 @@ impl ServiceConnection {
             client: None,
             expires: false,
             idle_since: due,
-            keep,
+            keep: Duration::ZERO,
         }
     }
 
@@ -133,7 +133,6 @@ impl Agent {
             return self.service_exhausted(id, cached, fault);
         };
         let due = self.clock.now() + self.limits.dial_timeout;
-        let keep = self.limits.pool_timeout;
         let conn = self.ids.issue();
         let Some(call) = self.calls.get_mut(id) else { return };
         call.path = Path::Dialing { conn, tried, cached };
@@ -143,7 +142,7 @@ impl Agent {
         } else {
             self.await_answer(at, conn);
             let wire = self.listeners.get(at).map_or(Wire::Plain, |listener| listener.wire);
-            (wire, Kind::Service(Box::new(ServiceConnection::new(at, id, due, keep))))
+            (wire, Kind::Service(Box::new(ServiceConnection::new(at, id, due))))
         };
         self.conns.insert(conn, Conn::new(kind, wire));
         self.actions.push_back(Action::Dial { conn, to, wire });
@@ -351,7 +350,7 @@ impl Agent {
             return;
         };
         if let Some(listener) = self.listeners.get_mut(call.listener).filter(|_| !*reused) {
-            listener.pool.answered(now, conn);
+            listener.pool.backlog.answered(now, conn);
         }
         let upgraded = head.status == http::StatusCode::SWITCHING_PROTOCOLS;
         let replay = call.replay.take();

@@ -1,12 +1,48 @@
 //! Services that have few workers, each of which stays with a connection.
 
-use crate::kit::{Rig, SERVICE, answered, pooled};
+use crate::kit::{Node, Rig, SERVICE, answered, pooled, settings};
+use pico_core::Limits;
+use pico_core::host::Input;
+use pico_core::id::{ConnId, StreamId};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_millis(300);
+const SOON: Duration = Duration::from_millis(20);
+
+/// A call that gets a connection of its own.
+fn post(rig: &mut Rig, node: &mut Node) -> (ConnId, StreamId) {
+    let call = node.call(rig, "POST", &[], true);
+    let new = rig.dialed(SERVICE);
+    rig.connect(new);
+    (new, call)
+}
+
+/// So many connections that are idle for a minute, and so many that have had no answer.
+fn lasting<const IDLE: usize, const NEW: usize>(
+    rig: &mut Rig,
+    node: &mut Node,
+) -> ([ConnId; IDLE], [(ConnId, StreamId); NEW]) {
+    let (idle, new) = ([0; IDLE].map(|_| post(rig, node)), [0; NEW].map(|_| post(rig, node)));
+    for (conn, _) in idle {
+        answer(rig, node, conn);
+    }
+    (idle.map(|(conn, _)| conn), new)
+}
+
+fn answer(rig: &mut Rig, node: &mut Node, conn: ConnId) {
+    rig.receive(conn, b"HTTP/1.1 204 \r\nKeep-Alive: timeout=61\r\n\r\n");
+    node.pump(rig);
+}
+
+fn start() -> (Rig, Node) {
+    let mut rig = Rig::limited(settings(&["a"]), 7, Limits::default());
+    let node = rig.online();
+    (rig, node)
+}
 
 #[test]
-fn an_idle_connection_makes_way_for_a_new_one_and_from_then_on_soon() {
+fn an_idle_connection_makes_way_for_a_new_one() {
     let (mut rig, mut node, idle) = pooled();
     let call = node.call(&mut rig, "POST", &[], true);
     // Under TLS it is not even connected.
@@ -19,47 +55,100 @@ fn an_idle_connection_makes_way_for_a_new_one_and_from_then_on_soon() {
     answered(&mut rig, &mut node, new, call);
     // It has shown meanwhile that connections last.
     rig.text(new);
-    let call = node.call(&mut rig, "POST", &[], true);
-    assert!(rig.text(new).starts_with("POST "));
-    node.call(&mut rig, "GET", &[], true);
-    let next = rig.dialed(SERVICE);
-    rig.connect(next);
-    answered(&mut rig, &mut node, new, call);
-    rig.wait(Duration::from_millis(20));
-    assert!(rig.closed.contains(&new) && !rig.closed.contains(&next));
-}
-
-#[test]
-fn one_does_for_each_that_waits_and_none_for_one_that_is_answered() {
-    let (mut rig, mut node, first) = pooled();
-    let mut post = |rig: &mut Rig| {
-        let call = node.call(rig, "POST", &[], true);
-        let new = rig.dialed(SERVICE);
-        rig.connect(new);
-        (new, call)
-    };
-    let all = [0; 4].map(|_| post(&mut rig));
-    for (new, call) in &all[..2] {
-        answered(&mut rig, &mut node, *new, *call);
-    }
-    rig.wait(PATIENCE * 3);
-    let closed = [first, all[0].0, all[1].0].map(|conn| rig.closed.contains(&conn));
-    assert_eq!(closed, [true, true, false]);
-    rig.wait(PATIENCE);
-    assert!(rig.closed.contains(&all[1].0), "in its own time");
-}
-
-#[test]
-fn a_service_that_was_only_slow_is_not_taken_for_one() {
-    let (mut rig, mut node, _) = pooled();
-    let call = node.call(&mut rig, "POST", &[], true);
-    let slow = rig.dialed(SERVICE);
-    rig.connect(slow);
-    rig.wait(PATIENCE * 2);
-    answered(&mut rig, &mut node, slow, call);
-    rig.wait(PATIENCE);
     node.call(&mut rig, "POST", &[], true);
-    rig.dialed(SERVICE);
-    rig.wait(PATIENCE / 2);
-    assert!(!rig.closed.contains(&slow));
+    assert!(rig.text(new).starts_with("POST "));
+}
+
+#[test]
+fn where_that_helps_it_does_so_soon_and_for_longer_each_time() {
+    let (mut rig, mut node) = start();
+    let mut busy = post(&mut rig, &mut node).0;
+    // After a pause: how long the next one waits, and how long its answer takes then.
+    for (pause, wait, takes) in [
+        (0, PATIENCE, SOON),
+        (1, SOON, SOON),
+        (1, PATIENCE, SOON),
+        (3, SOON, SOON),
+        (1, PATIENCE, PATIENCE),
+        (0, PATIENCE, SOON),
+        (2, PATIENCE, SOON),
+    ] {
+        rig.wait(Duration::from_secs(pause));
+        let new = post(&mut rig, &mut node).0;
+        answer(&mut rig, &mut node, busy);
+        rig.wait(wait - Duration::from_millis(1));
+        assert!(!rig.closed.contains(&busy), "{pause} {wait:?}");
+        rig.wait(Duration::from_millis(1));
+        assert!(rig.closed.contains(&busy), "{pause} {wait:?}");
+        rig.wait(takes);
+        rig.receive(new, b"HTTP/1.1 102 \r\n\r\n");
+        busy = new;
+    }
+}
+
+#[test]
+fn one_does_for_each_that_waits_though_another_is_closed_meanwhile() {
+    let (mut rig, mut node) = start();
+    let (idle, _) = lasting::<4, 2>(&mut rig, &mut node);
+    rig.input(Input::Eof { conn: idle[0] });
+    rig.wait(PATIENCE * 10);
+    assert_eq!(idle.map(|conn| rig.closed.contains(&conn)), [true, true, true, false]);
+}
+
+#[test]
+fn one_on_which_a_client_has_signed_in_is_the_last_to_do_so() {
+    let (mut rig, mut node) = start();
+    let fields = [("Authorization", "NTLM TlRMTVNTUAAB"), ("x-pico-connection", "1")];
+    node.call(&mut rig, "GET", &fields, true);
+    let signed_in = rig.dialed(SERVICE);
+    rig.connect(signed_in);
+    answer(&mut rig, &mut node, signed_in);
+    let ([other], _) = lasting::<1, 2>(&mut rig, &mut node);
+    rig.wait(Duration::from_secs(5));
+    assert!(rig.closed.contains(&other) && !rig.closed.contains(&signed_in));
+    rig.wait(PATIENCE * 2);
+    assert!(rig.closed.contains(&signed_in));
+}
+
+/// Of 400 requests in ten seconds, the first of which takes 350 ms.
+#[test]
+fn a_service_that_is_only_slow_keeps_its_connections() {
+    for ticks in [2, 13, 15, 20, 60] {
+        let (mut rig, mut node) = start();
+        let (mut open, mut busy) =
+            (lasting::<1, 0>(&mut rig, &mut node).0.to_vec(), VecDeque::new());
+        let (first, _) = post(&mut rig, &mut node);
+        rig.wait(Duration::from_millis(350));
+        answer(&mut rig, &mut node, first);
+        open.push(first);
+        open.iter().for_each(|conn| drop(rig.text(*conn)));
+        for _ in 0..400 {
+            node.call(&mut rig, "GET", &[], true);
+            let used = open.iter().copied().find(|conn| !rig.text(*conn).is_empty());
+            busy.push_back(used.unwrap_or_else(|| {
+                let new = rig.dialed(SERVICE);
+                rig.connect(new);
+                rig.text(new);
+                open.push(new);
+                new
+            }));
+            rig.wait(Duration::from_millis(10));
+            if busy.len() > ticks {
+                answer(&mut rig, &mut node, busy.pop_front().unwrap());
+            }
+            rig.wait(Duration::from_millis(15));
+        }
+        assert!(open.len() <= 100, "{} connections for {ticks} at once", open.len());
+    }
+}
+
+#[test]
+fn a_service_is_told_that_no_connection_is_kept() {
+    let limits = Limits { pool_idle: 0, ..Limits::default() };
+    let mut rig = Rig::limited(settings(&["a"]), 7, limits);
+    let mut node = rig.online();
+    let (conn, call) = post(&mut rig, &mut node);
+    assert!(rig.text(conn).ends_with("Connection: close\r\n\r\n"));
+    answered(&mut rig, &mut node, conn, call);
+    assert!(rig.closed.contains(&conn));
 }

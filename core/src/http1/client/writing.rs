@@ -45,11 +45,13 @@ impl Machine {
             (false, true) => b"Connection: TE\r\nTE: trailers\r\n",
             (true, true) => b"Connection: Upgrade, TE\r\nTE: trailers\r\n",
         };
+        let is_last = self.conn.limits.pool_idle == 0 && !upgrade;
+        let close: &[u8] = if is_last { b"Connection: close\r\n" } else { b"" };
         let keep = |name: &[u8]| {
             let other = name.eq_ignore_ascii_case(b"upgrade") && !upgrade;
             !other && !rules::is_hop_by_hop(name)
         };
-        head::put_request(&mut self.conn.outbox, head, keep, &[host, framing, connection]);
+        head::put_request(&mut self.conn.outbox, head, keep, &[host, framing, connection, close]);
         self.conn.writing = match (upgrade, end) {
             (true, _) if body.is_empty() => Writing::Awaiting,
             (false, true) => Writing::Done,

@@ -4,6 +4,7 @@ use super::{Entry, Worker};
 use crate::id::ConnId;
 use crate::server::connection::Inactivity;
 use crate::time::Instant;
+use crate::varint::wide;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -13,6 +14,8 @@ pub(super) struct EvictionCandidates {
     /// The very first last.
     ranked: Vec<(EvictionOrder, ConnId)>,
     at: Instant,
+    /// There were too few, and until then none are looked for.
+    none_until: Instant,
 }
 
 /// Who goes first: the least.
@@ -31,7 +34,10 @@ impl Worker {
     pub(super) fn make_room(&mut self) {
         let (now, most) = (self.clock.now(), self.settings.limits.connections);
         while let Some(excess) = self.conns.len().checked_sub(most) {
-            let EvictionCandidates { ranked, at } = &mut self.evictable;
+            let EvictionCandidates { ranked, at, none_until } = &mut self.evictable;
+            if now < *none_until {
+                return;
+            }
             if ranked.len() <= excess || now.since(*at) > RANKED_FOR {
                 let all = self.conns.iter();
                 *ranked = all.filter_map(|(conn, entry)| Some((rank(entry, now)?, conn))).collect();
@@ -43,7 +49,11 @@ impl Worker {
                 *at = now;
             }
             let enough = ranked.len() > excess;
-            let Some((was, conn)) = ranked.pop_if(|_| enough) else { return };
+            let Some((was, conn)) = ranked.pop_if(|_| enough) else {
+                // A thousand are looked through in far less than a millisecond.
+                *none_until = now + RANKED_FOR.min(Duration::from_millis(wide(most / 1_000)));
+                return;
+            };
             let entry = self.conns.get_mut(conn).filter(|entry| rank(entry, now) == Some(was));
             if let Some(entry) = entry {
                 entry.connection_mut().evict(now);
