@@ -94,8 +94,10 @@ fn serve(
             let Ok(far) = TcpStream::connect(to) else { return };
             let _ = near.set_read_timeout(None);
             if near.write_all(&words).is_ok() {
-                let passing = Passing::between(near, far);
-                all.lock().unwrap_or_else(PoisonError::into_inner).push(passing);
+                // Nothing passes before it can be found.
+                all.lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .push(Passing::between(near, far));
             }
         }
         Answer::Refuse(words) => drop(near.write_all(&words)),

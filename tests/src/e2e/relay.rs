@@ -30,8 +30,10 @@ impl Relay {
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
                 let Ok(far) = TcpStream::connect(to) else { continue };
-                let passing = Passing::between(near, far);
-                all.lock().unwrap_or_else(PoisonError::into_inner).push(passing);
+                // Nothing passes before it can be found.
+                all.lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .push(Passing::between(near, far));
             }
         });
         Self { address, passing }

@@ -61,7 +61,8 @@ fn without_colours_a_screen_has_none(on: &'static Runtime) {
 fn a_key_pauses_an_agent_and_the_terminal_is_left_as_it_was(on: &'static Runtime) {
     let url = format!("http://{}", dead_address());
     let mut screen = Screen::open(on, &[("NO_COLOR", "1")], &["shop", "1", "--connect.url", &url]);
-    let before = tcgetattr(&screen.terminal).unwrap().local_modes;
+    let untouched = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+    let before = tcgetattr(&untouched).unwrap().local_modes;
     screen.wait_for("p pauses");
     File::from(screen.terminal.try_clone().unwrap()).write_all(b"p").unwrap();
     screen.wait_for("paused, p resumes");

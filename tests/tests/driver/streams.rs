@@ -3,7 +3,7 @@
 
 use crate::kit::alarms::{Alarms, NEVER, PAST};
 use crate::kit::script::{End, Order, Saw, Script, halt, unlisten};
-use crate::kit::{PATIENCE, Seen, Way, client, drive, drive_at, movers, nobody, reset, script};
+use crate::kit::{PATIENCE, Seen, Way, client, drive, drive_at, movers, reset, script};
 use pico_core::host::{Fault, Port};
 use pico_core::id::WorkerId;
 use pico_shell::Platform;
@@ -188,7 +188,7 @@ fn what_a_tick_produces_is_written_though_nothing_else_happens<P: Platform>() {
 }
 
 fn a_dial_to_a_closed_port_is_refused<P: Platform>() {
-    let (relay, seen) = movers::<P>(&[Way::Relay(nobody())]);
+    let (relay, seen) = movers::<P>(&[Way::Relay(pico_sim::e2e::dead_address())]);
     let mut client = relay.client();
     assert_eq!(seen.recv_timeout(PATIENCE).unwrap(), Seen::Accepted);
     assert_eq!(seen.recv_timeout(PATIENCE).unwrap(), Seen::Unreachable(Fault::Refused));

@@ -140,6 +140,8 @@ fn an_endpoint_with_one_agent_stays_online_when_a_node_that_holds_it_is_killed(o
     let third = (1..=3).find(|node| ![first, second].contains(node)).expect("it is at two of them");
     let proxy = local.row(third).proxy;
     wait_until_served(proxy);
+    let (mut admin, spare) = (Client::connect(local.row(third).admin), format!("node-{second}"));
+    while !admin.call("GET", "/status/endpoints/web", "", "").text().contains(&spare) {}
     let pace = Pace { per_second: 100, clients: 4, method: "POST" };
     let load = Load::start(proxy, "web", &["only"], pace);
     load.wait_for_more(20);

@@ -13,7 +13,7 @@ pico_sim::on_each_pair!(
 
 pico_sim::on_each_runtime!(a_request_that_may_go_no_further_is_answered_by_the_node,);
 
-const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+const OK: &str = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 2\r\n\r\nok";
 
 /// A server and an agent before a service that a test speaks for.
 fn stage(on: Pair) -> (Scripted, Server, Agent) {

@@ -18,10 +18,10 @@ fn calls_of_all_kinds_pass_as_if_there_were_no_node(on: &'static Runtime) {
         service.wait_for("its port", |line| line.strip_prefix("listening on ").map(str::to_owned));
     // The client asks one node, and the agent is at the other.
     let near = Server::start(on, &["--cluster.node-id", "near"]);
+    let _agent = Agent::start(on, &near, "web", &target);
     let join = near.gossip.to_string();
     let mut far = Server::start(on, &["--cluster.node-id", "far", "--cluster.join", &join]);
     far.process.wait_for("readiness", |line| line.contains("ready").then_some(()));
-    let _agent = Agent::start(on, &near, "web", &target);
     let mut client = program("client.py");
     let ended = Process::start("client", client.arg(far.proxy.to_string())).wait();
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");

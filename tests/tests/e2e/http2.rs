@@ -315,7 +315,7 @@ fn a_token_allows_what_it_covers_for_as_long_as_its_key_is_there(on: Pair) {
 
 fn a_drain_loses_no_stream(on: Pair) {
     let service = Service::start("service");
-    let mut server = Server::start(on.server, &["--drain-delay", "1s"]);
+    let mut server = Server::start(on.server, &["--drain-delay", "5s"]);
     let _agent = Agent::start(on.agent, &server, "web", &service.target());
     run(async {
         let client = Client::connect(server.proxy).await;

@@ -29,6 +29,10 @@ fn two_agents_of_one_endpoint_share_its_requests(on: Pair) {
     let _agents = [&one, &two].map(|to| Agent::start(on.agent, &server, "shared", &to.target()));
     let mut counts = BTreeMap::<String, usize>::new();
     let mut client = server.client();
+    // The first is avoided until it has shown that it is still there.
+    for name in ["two", "one"] {
+        while client.call("GET", "/", "shared", "").text() != name {}
+    }
     for _ in 0..200 {
         let got = client.call("GET", "/", "shared", "");
         assert_eq!(got.status, 200);

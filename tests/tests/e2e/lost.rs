@@ -124,6 +124,8 @@ fn a_local_port_that_dies_is_a_502_until_it_is_back(on: Pair) {
         let back = TcpListener::bind(address).expect("it is free again");
         let answer = thread::spawn(move || {
             let (mut stream, _) = back.accept().expect("somebody comes");
+            // A process that another test is starting may hold a copy of it.
+            let _ = socket2::SockRef::from(&back).shutdown(std::net::Shutdown::Both);
             let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\nconnection: close\r\n\r\nback";
             io::Read::read(&mut stream, &mut [0; 4096]).expect("a request");
             io::Write::write_all(&mut stream, answer).expect("it is taken");

@@ -14,7 +14,7 @@ fn an_agent_says_by_which_url_clients_reach_its_endpoint(on: Pair) {
     let hosts = folder.write("hosts.yaml", "- endpoint: shop\n  hosts: [a.com]\n");
     let to =
         ["--proxy.public-url", "https://*.example.com:8443/", "--proxy.endpoints-file", &hosts];
-    let server = Server::start(on.server, &to);
+    let server = Server::start(on.server, &[&to[..], &["--proxy.half-close", "keep"]].concat());
     let (target, url) = (service.target(), format!("http://{}", server.upstream));
     let mut agent = on.agent.run(&["agent", "http", "Shop", &target, "--connect.url", &url]);
     let mut said = || {

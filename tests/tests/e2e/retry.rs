@@ -194,7 +194,7 @@ fn when_a_kept_connection_breaks_only_what_may_run_twice_is_tried_again(on: Pair
     let service = Scripted::start();
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "a", &service.address.to_string());
-    let empty = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+    let empty = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 0\r\n\r\n";
     for method in ["GET", "HEAD", "PUT", "DELETE", "OPTIONS", "POST", "PATCH", "BREW"] {
         let may_run_twice = !["POST", "PATCH", "BREW"].contains(&method);
         let mut client = server.client();

@@ -43,12 +43,14 @@ fn a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that(
 ) {
     let ports = ["proxy", "upstream", "admin", "gossip"];
     let ports = ports.map(|port| format!("--{port}.bind-addr 127.0.0.1:0")).join(" ");
-    let run = format!("exec {} server --drain-delay 1s {ports}", on.path().display());
+    let run = format!("exec {} server {ports}", on.path().display());
     // Whoever runs this test may have been told to ignore it.
     let usual = (!pico_shell::platform::ignores_hangup()).then_some(("true", 1));
     for (before, code) in usual.into_iter().chain([("trap '' HUP", 0)]) {
         let mut command = Command::new("sh");
-        command.args(["-c", &format!("{before}; {run}")]).env_remove("RUST_LOG");
+        let delay = if code == 0 { "1s" } else { "30s" };
+        let script = format!("{before}; {run} --drain-delay {delay}");
+        command.args(["-c", &script]).env_remove("RUST_LOG");
         let mut server = Process::start("a server", &mut command);
         server.wait_for("its being ready", |line| line.contains("ready").then_some(()));
         server.hang_up();

@@ -159,7 +159,7 @@ fn an_upgraded_connection_comes_through(on: &'static Runtime) {
 }
 
 fn a_request_is_answered_though_its_client_ends_without_a_word(on: &'static Runtime) {
-    let rig = Rig::start(on, "ends", &[]);
+    let rig = Rig::start(on, "ends", &["--proxy.half-close", "keep"]);
     let mut tls = rig.connect();
     ask(&mut tls, "GET /", "").unwrap();
     tls.get_ref().sock.shutdown(Shutdown::Write).unwrap();

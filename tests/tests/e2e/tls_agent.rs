@@ -149,7 +149,7 @@ fn whom_an_agent_cannot_trust_is_said_with_the_reason(on: Pair) {
     drop(found);
     let blind = [&more[..], &["--service.tls.insecure-skip-verify", "true"]].concat();
     let mut blind = agent(on, &service, &server, &blind);
-    blind.wait_for_next("a warning", |line| line.contains("insecure-skip-verify").then_some(()));
     wait_for(&mut blind, &["Status", "online"]);
+    blind.wait_for("a warning", |line| line.contains("insecure-skip-verify").then_some(()));
     assert_eq!(server.client().call("GET", "/", "a", "").text(), "by TLS");
 }

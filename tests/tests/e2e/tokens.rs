@@ -229,7 +229,7 @@ fn a_tunnel_ends_with_its_token_and_a_new_one_brings_it_back(on: Pair) {
     let keys = folder.write("keys", KEY);
     let server = Server::start(on.server, &["--upstream.auth.keys-file", &keys]);
     // It has ended, and clocks may differ by a minute.
-    let file = folder.write("token", &own("pico-upstream", &["a"], -57));
+    let file = folder.write("token", &own("pico-upstream", &["a"], -52));
     let mut agent = agent(on.agent, &server, "a", &service, &["--connect.token-file", &file]);
     wait_for(&mut agent, " online ");
     wait_for(&mut agent, " offline ");

@@ -18,13 +18,22 @@ pico_sim::on_each_pair!(
     who_keeps_trailers_gets_them_and_the_service_knows,
 );
 
-const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+const OK: &str = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 2\r\n\r\nok";
 const SMUGGLED: &str = "GET /smuggled HTTP/1.1\r\nhost: a\r\nx-pico-endpoint: a\r\n\r\n";
 
 /// A server and an agent before a service that a test speaks for.
 fn stage(on: Pair) -> (Scripted, Server, Agent) {
+    stage_with(on, &[])
+}
+
+/// The same, where a client that has finished may wait for as long as a busy machine takes.
+fn patient_stage(on: Pair) -> (Scripted, Server, Agent) {
+    stage_with(on, &["--proxy.half-close", "keep"])
+}
+
+fn stage_with(on: Pair, flags: &[&str]) -> (Scripted, Server, Agent) {
     let service = Scripted::start();
-    let server = Server::start(on.server, &[]);
+    let server = Server::start(on.server, flags);
     let agent = Agent::start(on.agent, &server, "a", &service.address.to_string());
     (service, server, agent)
 }
@@ -146,7 +155,7 @@ fn names_keep_their_case_and_order_and_nothing_of_pico_leaks_either_way(on: Pair
 }
 
 fn an_answer_before_the_end_of_the_upload_arrives_whole(on: Pair) {
-    let (service, server, _agent) = stage(on);
+    let (service, server, _agent) = patient_stage(on);
     // The client goes on sending.
     let mut client = server.client();
     client.head("POST", "/", "a", "content-length: 100000000\r\n");
@@ -156,12 +165,11 @@ fn an_answer_before_the_end_of_the_upload_arrives_whole(on: Pair) {
     let mut writer = client.writer();
     let sending = std::thread::spawn(move || {
         let piece = [b'x'; 16 * 1024];
-        // Until what is thrown away is enough.
         while std::io::Write::write_all(&mut writer, &piece).is_ok() {}
     });
     let got = client.response("POST");
     assert_eq!((got.status, got.text()), (413, "large".into()));
-    drop(client);
+    client.finish();
     sending.join().expect("it stops");
     // The client stops at the head of the answer, and finishes.
     let mut client = server.client();
@@ -236,7 +244,7 @@ fn a_kept_connection_that_the_service_closes_costs_no_get_and_repeats_no_post(on
 }
 
 fn an_answer_is_whole_though_the_client_finishes_in_its_next_request(on: Pair) {
-    let (service, server, _agent) = stage(on);
+    let (service, server, _agent) = patient_stage(on);
     let mut client = server.client();
     client.head("GET", "/first", "a", "");
     client.send(post("content-length: 5", "hel")).expect("it is taken");

@@ -339,10 +339,5 @@ pub fn reset(stream: TcpStream) {
     drop(stream);
 }
 
-/// An address on which nobody listens: bound once, and let go.
-pub fn nobody() -> SocketAddr {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
-}
-
 /// How long a test waits before it fails.
 pub const PATIENCE: Duration = Duration::from_mins(1);

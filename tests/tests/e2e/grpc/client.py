@@ -79,7 +79,10 @@ waiting.cancel()
 assert was_cancelled(b"", metadata=TO, timeout=PATIENCE) == b"yes"
 print("cancelled")
 
-status = code(wait, b"", metadata=TO, timeout=0.5)
+begun, seconds = [], 0.5
+while not begun and seconds < PATIENCE:
+    status = code(begun.extend, wait(b"", metadata=TO, timeout=seconds))
+    seconds *= 4
 assert status[0] == grpc.StatusCode.DEADLINE_EXCEEDED, status
 assert was_cancelled(b"", metadata=TO, timeout=PATIENCE) == b"yes"
 print("too late")
