@@ -16,6 +16,8 @@ pub(super) struct HostRewrite {
     service: String,
     /// The port at which it is reached, with its colon: it may add that to a name without one.
     port: Vec<u8>,
+    /// Whether it was told its own origin for the client's.
+    is_origin: bool,
 }
 
 impl HostRewrite {
@@ -30,41 +32,52 @@ impl HostRewrite {
         let fields = &mut head.fields;
         let client = fields.get("x-forwarded-host").or_else(|| fields.get("host"));
         let client = client.filter(|host| !host.is_empty()).map(<[u8]>::to_vec);
-        let scheme = fields.get("x-forwarded-proto").unwrap_or(b"http").to_vec();
+        let scheme = match fields.get("x-forwarded-proto") {
+            None | Some(b"ws") => b"http".to_vec(),
+            Some(b"wss") => b"https".to_vec(),
+            Some(scheme) => scheme.to_vec(),
+        };
         fields.retain(|name, _| !is(name, b"host"));
         fields.push_front(b"Host", host.as_bytes());
         let client = client.filter(|client| scheme.len() + client.len() <= ORIGIN_MAX)?;
         let port = split_host(address.as_bytes()).1.to_vec();
-        let rewrite = Self { scheme, client, service: host.into(), port };
-        fields.rewrite(|name, value| {
-            let speaks = is(name, b"origin") || is(name, b"referer") || is(name, b"destination");
-            let (scheme, host, rest) = split_url(value).filter(|_| speaks)?;
+        let mut rewrite = Self { scheme, client, service: host.into(), port, is_origin: false };
+        let own = |url: &[u8]| {
+            let (scheme, host, rest) = split_url(url)?;
             // The service would take another scheme than its own for another origin.
             let own = is(scheme, &rewrite.scheme) && is(bare(host), bare(&rewrite.client));
             let service = if tls { &b"https://"[..] } else { b"http://" };
             own.then(|| [service, rewrite.service.as_bytes(), rest].concat())
+        };
+        let is_origin = fields.get("origin").is_none_or(|origin| own(origin).is_some());
+        fields.rewrite(|name, value| {
+            let speaks = is(name, b"origin") || is(name, b"referer") || is(name, b"destination");
+            if is(name, b"if") {
+                Some(bracketed(value, own))
+            } else {
+                speaks.then(|| own(value))?
+            }
         });
+        rewrite.is_origin = is_origin;
         Some(Box::new(rewrite))
     }
 
     /// Takes that back in what the service says of itself.
     pub(super) fn response(&self, head: &mut ResponseHead) {
-        const LINKS: [&[u8]; 3] =
-            [b"location", b"content-location", b"access-control-allow-origin"];
         head.fields.rewrite(|name, value| {
             if is(name, b"set-cookie") {
                 self.cookie(value)
             } else if is(name, b"link") {
-                let parts = value.split(|b| *b == b'<');
-                let parts = parts.map(|part| self.url(part).unwrap_or_else(|| part.to_vec()));
-                Some(parts.collect::<Vec<_>>().join(&b'<'))
+                Some(bracketed(value, |url| self.url(url)))
             } else if is(name, b"refresh") {
-                let at = memchr::memchr(b'=', value)? + 1;
-                let quote = matches!(value.get(at), Some(b'\'' | b'"'));
-                let (time, url) = value.split_at_checked(at + usize::from(quote))?;
+                // Behind the time and whatever may stand before a URL.
+                let before = value.iter().take_while(|b| !b"hH/".contains(b)).count();
+                let (time, url) = value.split_at_checked(before)?;
                 Some([time, &self.url(url)?].concat())
             } else {
-                LINKS.iter().find(|link| is(name, link)).and_then(|_| self.url(value))
+                let allows = self.is_origin && is(name, b"access-control-allow-origin");
+                let names = allows || is(name, b"location") || is(name, b"content-location");
+                names.then(|| self.url(value))?
             }
         });
     }
@@ -85,20 +98,33 @@ impl HostRewrite {
         is(name, own) || is_loopback(name) && is_loopback(own)
     }
 
-    /// A cookie for the service's own name becomes one for the client's.
+    /// A cookie for the service's own name, or one above it, becomes one for the client's.
     fn cookie(&self, value: &[u8]) -> Option<Vec<u8>> {
-        let domain = |part: &[u8]| {
-            let (name, domain) = part.trim_ascii().split_at_checked(DOMAIN.len())?;
-            let domain = domain.strip_prefix(b".").unwrap_or(domain);
-            (self.is_own(domain) && is(name, DOMAIN)).then_some(())
+        let own = split_host(self.service.as_bytes()).0;
+        let is_above = |domain: &[u8]| {
+            let dots = memchr::memchr_iter(b'.', own);
+            dots.filter_map(|at| own.get(at + 1..)).any(|above| is(above, domain))
         };
-        let parts = || value.split(|b| *b == b';');
-        parts().skip(1).find_map(domain)?;
-        let rewrite = [b" ", DOMAIN, split_host(&self.client).0].concat();
-        let parts: Vec<&[u8]> =
-            parts().map(|part| domain(part).map_or(part, |()| &rewrite[..])).collect();
+        let is_ours = |attribute: &[u8]| {
+            let mut parts = attribute.splitn(2, |b| *b == b'=').map(<[u8]>::trim_ascii);
+            let (Some(name), Some(domain)) = (parts.next(), parts.next()) else { return false };
+            let domain = domain.strip_prefix(b".").unwrap_or(domain);
+            let client = split_host(&self.client).0.to_ascii_lowercase();
+            let covers = client.ends_with(&[b".", &domain.to_ascii_lowercase()[..]].concat());
+            is(name, b"domain") && (self.is_own(domain) || is_above(domain) && !covers)
+        };
+        let mut parts: Vec<&[u8]> = value.split(|b| *b == b';').collect();
+        let at = parts.iter().skip(1).rposition(|attribute| is_ours(attribute))? + 1;
+        let rewrite = [b" domain=", split_host(&self.client).0].concat();
+        *parts.get_mut(at)? = &rewrite;
         Some(parts.join(&b';'))
     }
+}
+
+/// A value in which `change` was made to each URL behind a `<`.
+fn bracketed(value: &[u8], change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Vec<u8> {
+    let parts = value.split(|b| *b == b'<');
+    parts.map(|part| change(part).unwrap_or_else(|| part.to_vec())).collect::<Vec<_>>().join(&b'<')
 }
 
 /// The scheme of a URL of HTTP, which may be left out; its host and port; and what follows.
@@ -123,8 +149,7 @@ fn split_host(authority: &[u8]) -> (&[u8], &[u8]) {
     authority.split_at(colon.unwrap_or(authority.len()))
 }
 
-const LOOPBACK: [&[u8]; 3] = [b"localhost", b"127.0.0.1", b"[::1]"];
-const DOMAIN: &[u8] = b"domain=";
+const LOOPBACK: [&[u8]; 5] = [b"localhost", b"127.0.0.1", b"[::1]", b"0.0.0.0", b"[::]"];
 /// Bytes of a scheme, the longest name of a host and a port. A response may repeat them many times.
 const ORIGIN_MAX: usize = 5 + 255 + 6;
 
@@ -147,13 +172,23 @@ mod tests {
         (head, rewrite)
     }
 
+    fn answer(rewrite: &HostRewrite, name: &str, value: &str) -> String {
+        let mut fields = Fields::new();
+        fields.push(name.as_bytes(), value.as_bytes());
+        let mut head = ResponseHead::new(StatusCode::FOUND, b"", fields);
+        rewrite.response(&mut head);
+        String::from_utf8(head.fields.iter().next().unwrap().1.to_vec()).unwrap()
+    }
+
     #[test]
     fn a_service_hears_its_own_name_where_the_client_says_the_one_that_it_asked() {
         let (head, _) = told(&[
             ("Origin", "http://SHOP.example.com:8001"),
             ("Referer", "http://shop.example.com:8001/a?b"),
             ("Destination", "http://shop.example.com:8001/c"),
+            ("If", "<http://shop.example.com:8001/c> (<urn:x>)"),
         ]);
+        assert_eq!(head.fields.get("if"), Some(&b"<http://localhost:3000/c> (<urn:x>)"[..]));
         assert_eq!(head.fields.get("destination"), Some(&b"http://localhost:3000/c"[..]));
         assert_eq!(head.fields.get("host"), Some(&b"localhost:3000"[..]));
         assert_eq!(head.fields.get("origin"), Some(&b"http://localhost:3000"[..]));
@@ -173,14 +208,8 @@ mod tests {
 
     #[test]
     fn a_client_is_sent_where_it_came_from() {
-        let (_, rewrite) = told(&[("X-Forwarded-Proto", "https")]);
-        let answered = |name: &str, value: &str| {
-            let mut fields = Fields::new();
-            fields.push(name.as_bytes(), value.as_bytes());
-            let mut head = ResponseHead::new(StatusCode::FOUND, b"", fields);
-            rewrite.as_ref().unwrap().response(&mut head);
-            String::from_utf8(head.fields.iter().next().unwrap().1.to_vec()).unwrap()
-        };
+        let (_, rewrite) = told(&[("X-Forwarded-Proto", "wss")]);
+        let answered = |name: &str, value: &str| answer(rewrite.as_ref().unwrap(), name, value);
         let home = "https://shop.example.com:8001/login";
         assert_eq!(answered("Location", "http://localhost:3000/login"), home);
         assert_eq!(answered("Location", "/login"), "/login");
@@ -195,7 +224,8 @@ mod tests {
         for (name, value) in [
             ("Link", "<URL>; rel=next, <http://a>, <URL>"),
             ("Refresh", "0; url=URL"),
-            ("Refresh", "0; url='URL'"),
+            ("Refresh", "0; Url = 'URL'"),
+            ("Refresh", "0; URL"),
         ] {
             assert_eq!(answered(name, &value.replace("URL", own)), value.replace("URL", home));
         }
@@ -203,5 +233,51 @@ mod tests {
         let ours = "a=b; Path=/; domain=shop.example.com; Secure";
         assert_eq!(answered("Set-Cookie", cookie), ours);
         assert_eq!(answered("Set-Cookie", "a=localhost"), "a=localhost");
+        let named = answered("Set-Cookie", "domain=localhost; Domain = localhost");
+        assert_eq!(named, "domain=localhost; domain=shop.example.com");
+        assert_eq!(
+            answered("Refresh", "0; /?to=http://localhost:3000"),
+            "0; /?to=http://localhost:3000"
+        );
+    }
+
+    #[test]
+    fn a_page_that_is_at_the_services_own_origin_is_allowed_what_the_service_allows_it() {
+        let (own, client) = ("http://localhost:3000", "http://shop.example.com:8001");
+        for origin in [own, client] {
+            let (_, rewrite) = told(&[("Origin", origin)]);
+            assert_eq!(answer(&rewrite.unwrap(), "Access-Control-Allow-Origin", own), origin);
+        }
+    }
+
+    #[test]
+    fn a_cookie_for_a_domain_above_the_services_is_one_for_the_client_too() {
+        let (_, rewrite) = told(&[]);
+        let mut rewrite = rewrite.unwrap();
+        for (service, domain, becomes) in [
+            ("app.corp.test", ".corp.test", "shop.example.com"),
+            ("app.corp.test", "orp.test", "orp.test"),
+            ("app.example.com", "example.com", "example.com"),
+        ] {
+            rewrite.service = service.into();
+            let cookie = answer(&rewrite, "Set-Cookie", &alloc::format!("a=b; domain={domain}"));
+            assert_eq!(cookie.strip_prefix("a=b; domain="), Some(becomes));
+        }
+    }
+
+    /// A node ends the tunnel by which a value comes that is none.
+    #[test]
+    fn what_is_rewritten_is_a_value_still() {
+        let (_, rewrite) = told(&[]);
+        let rewrite = rewrite.unwrap();
+        let words = ["", " ", ";", "<", "=", "domain=localhost", "http://localhost:3000"];
+        for number in 0..words.len().pow(5) {
+            let word = |place| words[number / words.len().pow(place) % words.len()];
+            let value: String = (0..5).map(word).collect();
+            for name in ["Set-Cookie", "Link", "Refresh", "Location"] {
+                let value = answer(&rewrite, name, value.trim());
+                assert!(crate::head::valid_value(value.as_bytes()), "{name}: {value:?}");
+            }
+        }
     }
 }
