@@ -1,7 +1,7 @@
 //! Bodies on the wire: decoding and encoding their framing (RFC 9112, sections 6 and 7).
 
 use super::framing::Body;
-use super::head::{self, Flaw, Search};
+use super::head::{self, Flaw, Search, Syntax};
 use super::rules::{self, Named};
 use crate::head::Fields;
 use crate::limits::Limits;
@@ -29,16 +29,7 @@ pub(crate) struct Chunks {
     search: Search,
     /// What the message's `Connection` names.
     named: Named,
-    padding: Padding,
-}
-
-/// What becomes of zeros before a chunk's size and blanks behind it, by which some services fill the
-/// room that they have left for it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Padding {
-    /// No blanks are taken, and zeros count as digits.
-    Refused,
-    Skipped,
+    syntax: Syntax,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,11 +61,11 @@ pub(crate) enum Found {
 
 impl Decoder {
     /// A decoder for `body`, which follows a head with these fields.
-    pub(crate) fn new(body: Body, fields: &Fields, padding: Padding) -> Self {
+    pub(crate) fn new(body: Body, fields: &Fields, syntax: Syntax) -> Self {
         match body {
             Body::None => Self::Length(0),
             Body::Length(length) => Self::Length(length),
-            Body::Chunked => Self::Chunked(Box::new(Chunks::new(Named::by(fields), padding))),
+            Body::Chunked => Self::Chunked(Box::new(Chunks::new(Named::by(fields), syntax))),
             Body::UntilClose => Self::UntilClose,
         }
     }
@@ -97,13 +88,13 @@ impl Decoder {
 }
 
 impl Chunks {
-    fn new(named: Named, padding: Padding) -> Self {
+    fn new(named: Named, syntax: Syntax) -> Self {
         Self {
             stage: Stage::Size,
             partial: BytesMut::new(),
             search: Search::default(),
             named,
-            padding,
+            syntax,
         }
     }
 
@@ -154,10 +145,10 @@ impl Chunks {
         let line = within.get(..end).unwrap_or(&[]);
         let had = self.partial.len();
         let size = if had == 0 {
-            parse_size(line, self.padding)
+            parse_size(line, self.syntax)
         } else {
             self.partial.extend_from_slice(line);
-            parse_size(&self.partial, self.padding)
+            parse_size(&self.partial, self.syntax)
         };
         let Some(size) = size else {
             self.partial.truncate(had);
@@ -194,18 +185,17 @@ impl Chunks {
         let more = input.get(..room).unwrap_or(input);
         self.partial.extend_from_slice(more);
         let more = more.len();
-        let end =
-            match self.search.find(&self.partial, limits.head_bytes, head::LineTerminator::CrLf) {
-                Ok(Some(end)) => end,
-                Ok(None) => {
-                    input.advance(more);
-                    return Found::Nothing;
-                }
-                Err(flaw) => {
-                    self.partial.truncate(had);
-                    return self.bad(input, flaw);
-                }
-            };
+        let end = match self.search.find(&self.partial, limits.head_bytes, Syntax::Strict) {
+            Ok(Some(end)) => end,
+            Ok(None) => {
+                input.advance(more);
+                return Found::Nothing;
+            }
+            Err(flaw) => {
+                self.partial.truncate(had);
+                return self.bad(input, flaw);
+            }
+        };
         input.advance(end - had);
         let mut section = core::mem::take(&mut self.partial);
         match head::parse_trailers(&mut section, end, limits) {
@@ -244,9 +234,9 @@ pub(crate) fn take(input: &mut BytesMut, count: usize) -> BytesMut {
 
 /// The size in a chunk-size line that has lost its LF (RFC 9112, section 7.1). Extensions may be
 /// anything that a line may hold.
-fn parse_size(line: &[u8], padding: Padding) -> Option<u64> {
+fn parse_size(line: &[u8], syntax: Syntax) -> Option<u64> {
     let mut line = line.strip_suffix(b"\r")?;
-    if padding == Padding::Skipped {
+    if syntax == Syntax::Lenient {
         let zeros = line.iter().take_while(|byte| **byte == b'0').count();
         let last = line.iter().rposition(|byte| !b" \t".contains(byte))?;
         line = line.get(zeros.saturating_sub(1)..=last)?;

@@ -4,9 +4,9 @@
 //! [`client`](super::client) and [`server`](super::server) keep a [`Connection`] and decide what
 //! depends on heads.
 
-use super::body::{Decoder, Encoder, Found, Mismatch, Padding, take};
+use super::body::{Decoder, Encoder, Found, Mismatch, take};
 use super::framing::Body;
-use super::head::{Flaw, Start};
+use super::head::{Flaw, Start, Syntax};
 use crate::head::Fields;
 use crate::host::Event;
 use crate::limits::Limits;
@@ -398,8 +398,8 @@ impl<A: Common> Connection<A> {
 
 impl Reading {
     /// What follows a head whose message has this body.
-    pub(super) fn behind_head(body: Body, fields: &Fields, padding: Padding) -> Self {
-        if body.is_empty() { Self::Done } else { Self::Body(Decoder::new(body, fields, padding)) }
+    pub(super) fn behind_head(body: Body, fields: &Fields, syntax: Syntax) -> Self {
+        if body.is_empty() { Self::Done } else { Self::Body(Decoder::new(body, fields, syntax)) }
     }
 }
 

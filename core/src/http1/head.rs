@@ -23,14 +23,14 @@ pub(crate) struct Search {
     folded: bool,
 }
 
-/// Where a line ends.
+/// How closely a message has to keep to its grammar.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum LineTerminator {
-    /// At CR LF only.
-    CrLf,
-    /// Or at LF alone (RFC 9112, section 2.2): whoever sends this means it, and nobody reads the
-    /// message behind us as it came.
-    CrLfOrLf,
+pub(crate) enum Syntax {
+    /// A request, which others may read before and behind us.
+    Strict,
+    /// A response, which nobody reads behind us as it came. Lines of its head may end at LF alone
+    /// (RFC 9112, section 2.2), and zeros and blanks may pad a chunk's size.
+    Lenient,
 }
 
 impl Search {
@@ -42,14 +42,14 @@ impl Search {
         &mut self,
         text: &[u8],
         bytes_max: usize,
-        terminator: LineTerminator,
+        syntax: Syntax,
     ) -> Result<Option<usize>, Flaw> {
         let within = text.get(..bytes_max).unwrap_or(text);
         while let Some(distance) = memchr::memchr(b'\n', within.get(self.seen..).unwrap_or(&[])) {
             let end = self.seen + distance;
             let line = within.get(self.line..end).unwrap_or(&[]);
             let bare = line.last() != Some(&b'\r');
-            if bare && terminator == LineTerminator::CrLf {
+            if bare && syntax == Syntax::Strict {
                 return Err(Flaw::Malformed);
             }
             self.folded |= matches!(line, [b' ' | b'\t', ..]);

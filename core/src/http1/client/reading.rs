@@ -2,10 +2,9 @@
 
 use super::{Action, Machine, Progress};
 use crate::head::ResponseHead;
-use crate::http1::body::Padding;
 use crate::http1::connection::{Broken, Connection, Reading, Writing};
 use crate::http1::defect::{Cause, Defect};
-use crate::http1::head::{self, LineTerminator, Start};
+use crate::http1::head::{self, Start, Syntax};
 use crate::http1::{framing, rules};
 use crate::reason::Reason;
 use bytes::BytesMut;
@@ -61,7 +60,7 @@ impl Machine {
     fn read_head(&mut self) -> bool {
         let Connection { reading, input, limits, eof, .. } = &mut self.conn;
         let Reading::Head(start) = reading else { return false };
-        let end = match start.search.find(input, limits.head_bytes, LineTerminator::CrLfOrLf) {
+        let end = match start.search.find(input, limits.head_bytes, Syntax::Lenient) {
             Ok(Some(end)) => end,
             Ok(None) => {
                 match (*eof, input.is_empty()) {
@@ -146,7 +145,7 @@ impl Machine {
         let reads_on = self.exchange.persist && (success || rules::is_challenge(&head));
         self.exchange.accepted = reads_on.then_some(body);
         self.exchange.refused = self.exchange.has_body && !success;
-        self.conn.reading = Reading::behind_head(body, &head.fields, Padding::Skipped);
+        self.conn.reading = Reading::behind_head(body, &head.fields, Syntax::Lenient);
         self.conn.actions.push_back(Action::Response { head, end: body.is_empty() });
     }
 }

@@ -2,10 +2,9 @@
 
 use super::{Action, Exchange, Life, Machine, Request};
 use crate::head::valid_name;
-use crate::http1::body::Padding;
 use crate::http1::connection::{Broken, Reading, Timer, Writing};
 use crate::http1::framing;
-use crate::http1::head::{self, Flaw, LineTerminator, Start};
+use crate::http1::head::{self, Flaw, Start, Syntax};
 use crate::reason::Reason;
 use bytes::BytesMut;
 use core::time::Duration;
@@ -63,7 +62,7 @@ impl Machine {
             self.refuse(Reason::BadRequest);
             return true;
         }
-        match start.search.find(&self.conn.input, bytes_max, LineTerminator::CrLf) {
+        match start.search.find(&self.conn.input, bytes_max, Syntax::Strict) {
             Ok(Some(end)) => self.begin(end),
             Ok(None) => {
                 self.conn.reading = Reading::Head(start);
@@ -104,7 +103,7 @@ impl Machine {
             }
         };
         let upgrade = framing::offers(&head, version, body, self.conn.limits.replay_bytes);
-        let behind = Reading::behind_head(body, &head.fields, Padding::Refused);
+        let behind = Reading::behind_head(body, &head.fields, Syntax::Strict);
         self.conn.reading = if upgrade && body.is_empty() { Reading::Offer } else { behind };
         self.exchange.offers = upgrade;
         self.exchange.expects = framing::expects(&head, version, body);
