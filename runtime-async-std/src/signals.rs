@@ -7,12 +7,12 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-/// SIGTERM and SIGINT, and the first SIGHUP, if it is not ignored: a terminal that closes sends
-/// several.
+/// SIGTERM and SIGINT, and SIGHUP, if it is not ignored and is the first of all: a terminal that
+/// closes sends several, and systemd may send one behind SIGTERM.
 #[derive(Debug)]
 pub struct Signals {
     signals: async_signal::Signals,
-    hung: bool,
+    came: bool,
 }
 
 impl Signals {
@@ -22,7 +22,7 @@ impl Signals {
         if !platform::ignores_hangup() {
             signals.add_signals([Signal::Hup])?;
         }
-        Ok(Self { signals, hung: false })
+        Ok(Self { signals, came: false })
     }
 }
 
@@ -31,7 +31,7 @@ impl platform::Signals for Signals {
         loop {
             let signal = ready!(Pin::new(&mut self.signals).poll_next(cx));
             let hangup = matches!(signal, Some(Ok(Signal::Hup)));
-            if !hangup || !std::mem::replace(&mut self.hung, true) {
+            if !std::mem::replace(&mut self.came, true) || !hangup {
                 return Poll::Ready(());
             }
         }

@@ -9,8 +9,8 @@ mod system {
     use std::task::{Context, Poll};
     use tokio::signal::unix::{Signal, SignalKind, signal};
 
-    /// SIGTERM and SIGINT, and the first SIGHUP, if it is not ignored: a terminal that closes
-    /// sends several.
+    /// SIGTERM and SIGINT, and SIGHUP, if it is not ignored and is the first of all: a terminal
+    /// that closes sends several, and systemd may send one behind SIGTERM.
     #[derive(Debug)]
     pub struct Signals {
         stop: [Signal; 2],
@@ -28,9 +28,12 @@ mod system {
 
     impl platform::Signals for Signals {
         fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-            let hung = self.hangup.take_if(|signal| signal.poll_recv(cx).is_ready()).is_some();
-            let came = hung || self.stop.iter_mut().any(|signal| signal.poll_recv(cx).is_ready());
-            if came { Poll::Ready(()) } else { Poll::Pending }
+            let mut all = self.stop.iter_mut().chain(&mut self.hangup);
+            if !all.any(|signal| signal.poll_recv(cx).is_ready()) {
+                return Poll::Pending;
+            }
+            self.hangup = None;
+            Poll::Ready(())
         }
     }
 }

@@ -7,7 +7,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-pico_sim::on_each_pair!(a_second_signal_ends_a_process_that_waits_for_a_call);
+pico_sim::on_each_pair!(
+    a_second_signal_ends_a_process_that_waits_for_a_call,
+    a_hangup_during_a_drain_ends_no_call,
+);
 pico_sim::on_each_runtime!(
     a_name_that_is_looked_up_does_not_keep_an_agent,
     a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that,
@@ -38,6 +41,27 @@ fn a_second_signal_ends_a_process_that_waits_for_a_call(on: Pair) {
     }
 }
 
+fn a_hangup_during_a_drain_ends_no_call(on: Pair) {
+    let service = Service::start("slow");
+    let server = Server::start(on.server, &["--drain-delay", "0s"]);
+    let agent = Agent::start(on.agent, &server, "slow", &service.target());
+    let mut client = server.client();
+    client.head("GET", "/events", "slow", "");
+    client.response_head();
+    let mut both = [agent.process, server.process];
+    for (process, word) in both.iter_mut().zip(["Stopping", "draining"]) {
+        process.terminate();
+        process.wait_for("word of the drain", |line| line.contains(word).then_some(()));
+        process.hang_up();
+    }
+    service.release();
+    std::io::copy(&mut client.writer(), &mut std::io::sink()).expect("it is not cut");
+    for process in both {
+        let ended = process.wait();
+        assert!(ended.status.success(), "{ended:?}");
+    }
+}
+
 fn a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that(
     on: &'static Runtime,
 ) {
@@ -54,6 +78,9 @@ fn a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that(
         let mut server = Process::start("a server", &mut command);
         server.wait_for("its being ready", |line| line.contains("ready").then_some(()));
         server.hang_up();
+        if code == 1 {
+            server.wait_for("its drain", |line| line.contains("draining").then_some(()));
+        }
         server.terminate();
         let ended = server.wait();
         assert_eq!(ended.status.code(), Some(code), "two signals end it at once: {ended:?}");
