@@ -3,6 +3,7 @@
 //! Somebody has to look again and again: watches of the system miss what Kubernetes does, which swaps
 //! a link above the files.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::Read as _;
@@ -127,8 +128,17 @@ impl<T: Clone> Reloaded<T> {
     }
 }
 
-/// Reads a file, or says why it cannot be read.
+/// Reads a file, or says why it cannot be read. A pipe is read once, and says that for ever.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
+    static PIPES: Mutex<BTreeMap<PathBuf, Result<Vec<u8>, String>>> = Mutex::new(BTreeMap::new());
+    if !file.metadata().is_ok_and(|is| !is.is_file() && !is.is_dir()) {
+        return read_anew(file);
+    }
+    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    pipes.entry(file.to_owned()).or_insert_with(|| read_anew(file)).clone()
+}
+
+fn read_anew(file: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let opened = File::open(file).map_err(|error| {
         let here = std::env::current_dir().ok().filter(|_| file.is_relative());
@@ -190,6 +200,22 @@ mod tests {
         write("3");
         assert_eq!(reloaded.look(), None, "it was away for a moment");
         fs::remove_file(&file).unwrap();
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_pipe_is_read_once() {
+        use std::{io::Write as _, os::fd::AsRawFd as _};
+        let (from, mut to) = std::io::pipe().unwrap();
+        to.write_all(b"key").unwrap();
+        drop(to);
+        let file = PathBuf::from(format!("/dev/fd/{}", from.as_raw_fd()));
+        let make = {
+            let file = file.clone();
+            move || read(&file).map_err(|why| vec![why])
+        };
+        let reloaded = Reloaded::open(vec![file], make).unwrap();
+        assert_eq!((reloaded.look(), reloaded.get()), (None, b"key".to_vec()));
     }
 
     #[test]
