@@ -423,7 +423,9 @@ impl Agent {
 /// Whether a refusal is a node's: gateways have codes too, and a newer node some that we do not know.
 fn is_of_node(code: &str, body: &[u8]) -> bool {
     let known = Reason::ALL.iter().any(|reason| reason.told().code == code);
-    known || !code.is_empty() && memchr::memmem::find(body, b"\"request_id\"").is_some()
+    let has = |key: &[u8]| memchr::memmem::find(body, key).is_some();
+    let is_foreign = has(b"\"message\"") || has(b"\"msg\"");
+    !is_foreign && (known || !code.is_empty() && has(b"\"request_id\""))
 }
 
 /// The value of `"code"` in a JSON object, or nothing: for people, so a glance suffices.

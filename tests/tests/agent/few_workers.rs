@@ -76,7 +76,7 @@ fn where_that_helps_it_does_so_soon_and_for_longer_each_time() {
         rig.wait(Duration::from_secs(pause));
         let new = post(&mut rig, &mut node).0;
         answer(&mut rig, &mut node, busy);
-        rig.wait(wait - Duration::from_millis(1));
+        rig.wait(wait.saturating_sub(Duration::from_millis(1)));
         assert!(!rig.closed.contains(&busy), "{pause} {wait:?}");
         rig.wait(Duration::from_millis(1));
         assert!(rig.closed.contains(&busy), "{pause} {wait:?}");
@@ -121,7 +121,9 @@ fn a_service_that_is_only_slow_keeps_its_connections() {
         rig.wait(Duration::from_millis(350));
         answer(&mut rig, &mut node, first);
         open.push(first);
-        open.iter().for_each(|conn| drop(rig.text(*conn)));
+        for conn in &open {
+            rig.text(*conn);
+        }
         for _ in 0..400 {
             node.call(&mut rig, "GET", &[], true);
             let used = open.iter().copied().find(|conn| !rig.text(*conn).is_empty());

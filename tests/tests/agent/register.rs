@@ -97,9 +97,14 @@ fn a_refusal_without_a_code_is_no_nodes_word_and_not_final() {
 
 #[test]
 fn the_code_of_a_gateway_is_no_nodes_word() {
-    for (more, ends) in [("message", false), ("request_id", true)] {
+    for (code, more, ends) in [
+        ("invalid_token", "error", false),
+        ("invalid_token", "request_id", true),
+        ("unauthenticated", "message", false),
+        ("unauthenticated", "msg", false),
+    ] {
         let mut rig = Rig::new(settings(&["a"]));
-        let body = format!("{{\"code\":\"invalid_token\",\"{more}\":\"\"}}");
+        let body = format!("{{\"code\":\"{code}\",\"{more}\":\"\"}}");
         rig.answer(&format!("HTTP/1.1 401 No\r\nContent-Length: {}\r\n\r\n{body}", body.len()));
         assert_eq!(rig.done, ends);
     }

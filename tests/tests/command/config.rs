@@ -243,6 +243,11 @@ fn listeners_that_cannot_be_meant_are_mistakes(on: &'static Runtime) {
             ":1:49: host-header: did you mean rewrite? A host that is called rewrit is written with its \
              port",
         ),
+        (
+            "truth",
+            "listeners: [{endpoint: a, addr: 1, host-header: true}]\n",
+            ":1:49: host-header: expected keep, rewrite or a host, not \"true\"",
+        ),
         ("same", same, ":4:5: this endpoint has this service already, at 2:5"),
         (
             "inner",

@@ -2,7 +2,6 @@
 //! body, answers of old devices, and services that know themselves by another name.
 
 use pico_sim::e2e::{Agent, Client, Pair, Scripted, Server};
-use std::path::PathBuf;
 
 pico_sim::on_each_pair!(
     a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it,
@@ -114,20 +113,16 @@ fn without_keep_alive_each_request_has_a_connection_of_its_own(on: Pair) {
 fn a_service_that_hears_its_own_name_sends_clients_where_they_came_from(on: Pair) {
     let service = Scripted::start();
     let server = Server::start(on.server, &[]);
-    let name = format!("{}-{}-rewrite.yaml", on.server.name, on.agent.name);
-    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let at = service.address;
-    let text = format!("listeners:\n- {{ endpoint: a, addr: \"{at}\", host-header: rewrite }}\n");
-    std::fs::write(&file, text).expect("it is written");
-    let (file, url) = (file.to_str().expect("a plain path"), format!("http://{}", server.upstream));
-    let mut agent = on.agent.run(&["agent", "start", "--config", file, "--connect.url", &url]);
+    let (at, url) = (service.address.to_string(), format!("http://{}\r", server.upstream));
+    let rewrite = "--service.host-header=rewrite";
+    let mut agent = on.agent.run(&["agent", "http", "a", &at, "--connect.url", &url, rewrite]);
     agent.wait_for("its being online", |line| line.contains(" online ").then_some(()));
     let mut client = server.client();
     client.head("GET", "/", "a", "origin: http://localhost\r\n");
     let mut local = service.accept();
     let asked = local.next_head();
     let own = format!("http://{at}");
-    assert_eq!((asked.get("host"), asked.get("origin")), (Some(&*at.to_string()), Some(&*own)));
+    assert_eq!((asked.get("host"), asked.get("origin")), (Some(&*at), Some(&*own)));
     let answer =
         format!("HTTP/1.1 302 Found\r\nlocation: {own}/login\r\ncontent-length: 0\r\n\r\n");
     local.send(answer).expect("it is taken");

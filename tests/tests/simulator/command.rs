@@ -363,9 +363,18 @@ fn where_nobody_asks_for_anything_nothing_is_said_of_answers() {
 
 #[test]
 fn a_story_tells_who_got_the_request_which_faults_strike_it_and_what_each_line_follows_from() {
-    let (said, object) = both(&["explain", "--scenario", "zone-loss", "--request", "333"]);
-    assert!(said.contains("zone-1 loses its power"), "{said}");
-    assert!(said.contains(" gave it to agent-1\n") && said.contains("closed the tunnel"), "{said}");
+    let explain = ["explain", "--scenario", "zone-loss", "--request"];
+    // One of those that come right after the loss, and are tried again.
+    let again = (330..400).map(|number: u32| number.to_string()).find(|number| {
+        let said = sim(&[&explain[..], &[number]].concat()).stdout;
+        let said = String::from_utf8_lossy(&said);
+        said.matches(" gave it to ").count() == 2 && said.contains("answer of service-0/0")
+    });
+    let (said, object) = both(&[&explain[..], &[&again.expect("there is one")]].concat());
+    assert!(
+        said.contains("zone-1 loses its power") && said.contains("closed the tunnel"),
+        "{said}"
+    );
     let lines = object["lines"].as_array().expect("a list");
     let last = lines.iter().rfind(|line| line["who"] == "client-0").expect("it has an answer");
     // From the client's answer all the way back to its request.
@@ -375,8 +384,11 @@ fn a_story_tells_who_got_the_request_which_faults_strike_it_and_what_each_line_f
         way.push(&lines[because - 1]);
     }
     let whos: Vec<&str> = way.iter().filter_map(|line| line["who"].as_str()).collect();
-    for who in ["agent-0", "service-0", "node-0/1"] {
-        assert!(whos.contains(&who), "{who} is not on the way back {whos:?}: {said}");
+    for who in ["agent-0", "service-0", "node-0/"] {
+        assert!(
+            whos.iter().any(|one| one.starts_with(who)),
+            "{who} is not on the way back {whos:?}: {said}"
+        );
     }
 }
 

@@ -8,11 +8,11 @@ use pico_sim::run::Run;
 /// change them, and is then to put the new ones here; a build for release comes to the same ones
 /// as any other.
 const PINNED: [(u64, &str); 5] = [
-    (1, "f312b5b3cdcb129b"),
-    (7, "786efa6fd166e0fe"),
-    (12, "7028f1d17d8b9ac5"),
+    (1, "bf2790a830da4b50"),
+    (7, "81e30010b787efcd"),
+    (12, "85d2727790b2a15d"),
     (500, "3d73929ac4acf116"),
-    (3133, "3963b3ee526ff814"),
+    (3133, "f76d3c9ceb2b363a"),
 ];
 
 #[test]

@@ -4,9 +4,10 @@ use pico_core::agent::Service;
 
 /// A service: a port of this machine, `host:port` or a URL. Says whether it is one of TLS.
 pub(super) fn service(addr: &str) -> Result<(Service, bool), String> {
-    let ((host, port), tls) = if !addr.is_empty() && addr.bytes().all(|byte| byte.is_ascii_digit())
+    let port = addr.strip_prefix(':').unwrap_or(addr);
+    let ((host, port), tls) = if !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit())
     {
-        let port = addr.parse::<u16>().ok().filter(|port| *port > 0);
+        let port = port.parse::<u16>().ok().filter(|port| *port > 0);
         let wrong = || format!("expected a port from 1 to 65535, not {addr:?}");
         (("localhost".to_owned(), port.ok_or_else(wrong)?), false)
     } else {
@@ -27,7 +28,8 @@ pub(crate) fn split_tls<'a>(
     text: &'a str,
     schemes: &[&str],
 ) -> Result<(Place, &'a str, bool), String> {
-    let (rest, port, tls) = match text.split_once("://") {
+    let parts = text.split_once("://").map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest));
+    let (rest, port, tls) = match parts.as_ref().map(|(scheme, rest)| (scheme.as_str(), *rest)) {
         // Only the scheme is repeated: what follows may hold a password, and so may what is none.
         Some((scheme, _)) if scheme.contains('@') => return Err(USER.into()),
         Some(("https" | "wss", rest)) => (rest, Some(443), true),
@@ -94,6 +96,8 @@ mod tests {
         let place = |addr| service(addr).map(|(service, _)| (service.host, service.port));
         let local = |host: &str, port| Ok((host.to_owned(), port));
         assert_eq!(place("3000"), local("localhost", 3000));
+        assert_eq!(place(":3000"), local("localhost", 3000));
+        assert_eq!(place("HTTPS://web"), local("web", 443));
         assert_eq!(place("10.0.0.1:80"), local("10.0.0.1", 80));
         assert_eq!(place("[::1]:80"), local("::1", 80));
         assert_eq!(place("http://web"), local("web", 80));

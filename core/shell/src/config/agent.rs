@@ -61,6 +61,8 @@ pub struct Agent {
     service_tls: ClientTls,
     /// What services speak, unless a listener says otherwise.
     spoken: Spoken,
+    /// What they hear as `Host`, unless a listener says otherwise.
+    host_header: HostHeader,
     /// Who may ask services for what, unless a listener says otherwise.
     access: OwnAccess,
     /// The files of names and passwords of which clients have to show one: each is read once.
@@ -85,9 +87,7 @@ impl Agent {
         }
         let (mut before, mut by_tls) = (BTreeMap::new(), false);
         for item in &layers.listeners {
-            let service_tls = agent.service_tls.clone();
-            let spoken = agent.spoken;
-            let found = item_listener(item, service_tls, spoken, &mut mistakes);
+            let found = item_listener(item, &agent, &mut mistakes);
             let Some((listener, tls, spoken)) = found else { continue };
             by_tls |= tls.is_some();
             let mut access = agent.access.clone();
@@ -142,7 +142,7 @@ impl Agent {
         }
         let tls = tls.then(|| self.service_tls.clone());
         let told = |why: String| format!("service.tls.{why}");
-        self.serve(listener, tls, self.spoken)
+        self.serve(Listener { host_header: self.host_header.clone(), ..listener }, tls, self.spoken)
             .map_err(|wrong| Refusal(wrong.into_iter().map(told).collect::<Vec<_>>().join("\n")))
     }
 
@@ -288,6 +288,7 @@ impl Default for Agent {
             proxy: ProxyChoice::default(),
             service_tls: ClientTls::default(),
             spoken: Spoken::default(),
+            host_header: HostHeader::Keep,
             access: OwnAccess::default(),
             users: BTreeMap::new(),
         }
@@ -324,10 +325,10 @@ const HTTPS: &str = "does not begin with https://, without which there is no TLS
 /// The listener that an item of the file describes, if it does.
 fn item_listener(
     item: &Item,
-    mut tls: ClientTls,
-    mut spoken: Spoken,
+    agent: &Agent,
     mistakes: &mut Mistakes,
 ) -> Option<(Listener, Option<ClientTls>, Spoken)> {
+    let (mut tls, mut spoken) = (agent.service_tls.clone(), agent.spoken);
     let place = |at| item.place(at);
     let (mut endpoint, mut addr, mut host_header) = (None, None, None);
     for entry in &item.entries {
@@ -363,7 +364,7 @@ fn item_listener(
     let told = |entry: &Entry, why| format!("{}: {}: {why}", place(entry.at), entry.name);
     let id = mistakes.take(endpoint_id(&endpoint.text).map_err(|why| told(endpoint, why)));
     let service = mistakes.take(service(&addr.text).map_err(|why| told(addr, why)));
-    let host_header = host_header.map_or(Some(HostHeader::Keep), |entry| {
+    let host_header = host_header.map_or(Some(agent.host_header.clone()), |entry| {
         mistakes.take(host_header_of(&entry.text).map_err(|why| told(entry, why)))
     });
     let (service, secure) = service?;
@@ -383,9 +384,9 @@ fn host_header_of(text: &str) -> Result<HostHeader, String> {
     let short =
         |word: &&&str| lower.len() < word.len() && strsim::damerau_levenshtein(&lower, word) == 1;
     match lower.as_str() {
-        "keep" => Ok(HostHeader::Keep),
+        "keep" | "preserve" => Ok(HostHeader::Keep),
         "rewrite" => Ok(HostHeader::Rewrite),
-        _ if !text.bytes().all(|byte| byte.is_ascii_graphic()) => {
+        _ if flag(text).is_ok() || !text.bytes().all(|b| b.is_ascii_graphic() && b != b'/') => {
             Err(format!("expected keep, rewrite or a host, not {text:?}"))
         }
         _ => match ["keep", "rewrite"].iter().find(short) {

@@ -121,9 +121,11 @@ impl<S> Keys<S> {
     ) {
         for key in self.rows() {
             let Some(texts) = matches.get_many::<String>(key.name) else { continue };
+            // A file of variables that was saved on Windows leaves this at the end of each.
+            let texts = texts.map(|text| text.trim_end_matches('\r'));
             let from = match matches.value_source(key.name) {
                 // An empty variable is as good as none.
-                Some(ValueSource::EnvVariable) if texts.clone().all(String::is_empty) => continue,
+                Some(ValueSource::EnvVariable) if texts.clone().all(str::is_empty) => continue,
                 Some(ValueSource::EnvVariable) => variable(key.name),
                 Some(_) | None => format!("--{}", key.name),
             };
@@ -136,7 +138,7 @@ impl<S> Keys<S> {
             for text in texts {
                 let set = (key.set)(settings, text);
                 mistakes.take(set.map_err(|why| format!("{}: {why}", given.from)));
-                given.texts.push(text.clone());
+                given.texts.push(text.to_owned());
             }
             layers.given.insert(key.name, given);
         }

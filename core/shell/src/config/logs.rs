@@ -136,6 +136,7 @@ impl Level {
     }
 
     fn parse(text: &str) -> Option<Self> {
+        let text = if text.eq_ignore_ascii_case("warning") { "warn" } else { text };
         Self::ALL.into_iter().find(|level| level.name().eq_ignore_ascii_case(text))
     }
 }
@@ -161,7 +162,7 @@ impl Part {
 impl Format {
     /// `auto`, `text` or `json`.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             "auto" => Ok(Self::Auto),
             "text" => Ok(Self::Text),
             "json" => Ok(Self::Json),

@@ -50,11 +50,11 @@ Written by `pico config reference`; a test holds it to the program.
 Every key can be given in a YAML file (`--config FILE` or `PICO_CONFIG`; keys nest at the dots), in \
 the environment, and as a flag `--key`; the later of these wins. A list that is given as a flag or \
 a variable replaces that of the file. In the file, `${VAR}` and `${VAR:default}` or `${VAR:-default}` stand for \
-environment variables. A key without a value is as good as none, and so is one whose variables are empty; for one of `auth`, `tls` or `endpoints-file` that has to be said, by `${VAR:}`.
+environment variables; `${VAR:?}` for one that must not be empty. A key without a value is as good as none, and so is one whose variables are empty; for one of `auth`, `tls` or `endpoints-file` that has to be said, by `${VAR:}`.
 
 | value | written as |
 | --- | --- |
-| `DURATION` | `100ms`, `10s`, `1m30s`, `2h`, `1d`; time-outs also `off` |
+| `DURATION` | `100ms`, `10s`, `1m30s`, `2h`, `1d`, `2w`, `1y`, also `5min` or `30 seconds`; time-outs also `off` |
 | `SIZE` | bytes, or `64KiB`, `1MiB`, `64kB`; `64k` and `1M` are `64KiB` and `1MiB` |
 | `HOST:PORT` | an address or a name and a port; `:8001` is every interface; port 0 is any free one |
 | `PERCENT` | `20%`, `0.5%` |
@@ -76,8 +76,7 @@ In the file, `listeners` is a list, each item of which is one endpoint that the 
 | --- | --- | --- | --- |
 | `endpoint` | `ENDPOINT` | | The name under which clients reach it |
 | `addr` | `SERVICE` | | The service: a port, HOST:PORT or a URL of http or https |
-| `host-header` | `keep\\|rewrite\\|VALUE` | `keep` | The `Host` that the service sees: the client's, \
-the service's own address, or a fixed one |
+| `host-header` | `keep\\|rewrite\\|HOST` | as `service.host-header` | The `Host` that this service hears |
 | `protocol` | `auto\\|http1\\|h2c\\|h2` | as `service.protocol` | What this service speaks |
 | `access.methods`, `access.paths`, `access.networks`, `access.users-file` | as of \
 `service.access` | as there | The same for this service alone |

@@ -21,11 +21,13 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
         let letters = after.find(number_has).unwrap_or(after.len());
         let (unit, after) = after.split_at(letters);
         let unit_ms = match unit.trim() {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
+            "ms" | "msec" => 1,
+            "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
+            "m" | "min" | "mins" | "minute" | "minutes" => 60_000,
+            "h" | "hr" | "hour" | "hours" => 3_600_000,
+            "d" | "day" | "days" => 86_400_000,
+            "w" | "week" | "weeks" => 7 * 86_400_000,
+            "y" | "year" | "years" => 365 * 86_400_000,
             _ => return Err(wrong()),
         };
         let span = times(number, unit_ms).map(Duration::from_millis).ok_or_else(wrong)?;
@@ -152,12 +154,16 @@ pub(super) fn reachable(text: &str) -> Result<SocketAddr, String> {
     found.ok_or_else(|| format!("expected an address like 10.0.0.1:8004, not {text:?}"))
 }
 
+/// The items of a list with commas between them, and perhaps one behind the last.
+fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.trim_end().strip_suffix(',').unwrap_or(text).split(',').map(str::trim)
+}
+
 /// Where another node may be found: a host name or an address, and a port; or a service, whose
 /// port its records say, and which is written without one. Several are separated by commas.
 pub(super) fn places(text: &str) -> Result<Vec<(String, u16)>, String> {
     let wrong = |text: &str| format!("expected HOST:PORT, such as node-1:8004, not {text:?}");
     let place = |text: &str| {
-        let text = text.trim();
         if text.contains('@') {
             // Not repeated: it may hold a password.
             return Err("expected HOST:PORT, without user information".into());
@@ -170,20 +176,21 @@ pub(super) fn places(text: &str) -> Result<Vec<(String, u16)>, String> {
         let port = port.parse::<u16>().ok().filter(|port| *port > 0);
         let host = bare.unwrap_or(host);
         match port {
-            Some(port) if !host.is_empty() && !host.contains('/') && !srv::is_service(host) => {
+            Some(port)
+                if !host.is_empty() && !host.contains(['/', ' ']) && !srv::is_service(host) =>
+            {
                 Ok((host.to_owned(), port))
             }
             Some(_) | None => Err(wrong(text)),
         }
     };
-    text.split(',').map(place).collect()
+    items(text).map(place).collect()
 }
 
 /// Networks, or single addresses, with commas between them. What is of IPv4 is of IPv4 however it
 /// is written, as peers' addresses are.
 pub(crate) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
     let network = |text: &str| {
-        let text = text.trim();
         let whole = |address: IpAddr| IpNet::from(address);
         let found = text.parse().or_else(|_| text.parse().map(whole)).map_err(|_| {
             format!("expected a network like 10.0.0.0/8, fd00::/8 or an address, not {text:?}")
@@ -197,7 +204,7 @@ pub(crate) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
         };
         Ok(mapped.map_or(found, IpNet::V4))
     };
-    text.split(',').map(network).collect()
+    items(text).map(network).collect()
 }
 
 /// A name for people and peers: what a header field carries without quotes, and short enough for
@@ -230,6 +237,7 @@ mod tests {
         assert_eq!(duration("0"), Ok(Duration::ZERO));
         assert_eq!(duration("1.5h"), Ok(Duration::from_mins(90)));
         assert_eq!(duration("1d"), Ok(Duration::from_hours(24)));
+        assert_eq!(duration("1y 2w 5min"), Ok(Duration::from_mins(379 * 24 * 60 + 5)));
         assert_eq!(duration("1 m 30 s"), Ok(Duration::from_secs(90)));
         for wrong in ["", "10", "s", "-1s", "1.2345s", "1..5s", "1 0s", "99999999999999999999s"] {
             assert!(duration(wrong).is_err(), "{wrong:?}");
@@ -277,7 +285,9 @@ mod tests {
             ("_pico-gossip._tcp.example.com", 0),
         ];
         assert_eq!(found, meant.map(|(host, port)| (host.to_owned(), port)));
-        for wrong in ["node-1", ":8004", "node-1:0", "http://x:1", "_x._tcp.example.com:8004", ""] {
+        for wrong in
+            ["node-1", "a:1 b:2", ":8004", "node-1:0", "http://x:1", "_x._tcp.example.com:8004", ""]
+        {
             assert!(places(wrong).is_err(), "{wrong:?}");
         }
     }
@@ -285,12 +295,13 @@ mod tests {
     #[test]
     fn a_network_is_a_prefix_or_an_address() {
         let written =
-            "10.0.0.0/8, 192.0.2.7,fd00::/8,::1, ::ffff:10.0.0.0/104, ::ffff:1.2.3.4,::/0";
+            "10.0.0.0/8, 192.0.2.7,fd00::/8,::1, ::ffff:10.0.0.0/104, ::ffff:1.2.3.4,::/0,";
         let found = networks(written).unwrap();
         let shown: Vec<_> = found.iter().map(ToString::to_string).collect();
         let meant = "10.0.0.0/8 192.0.2.7/32 fd00::/8 ::1/128 10.0.0.0/8 1.2.3.4/32 ::/0";
         assert_eq!(shown.join(" "), meant);
-        for wrong in ["", "10.0.0.0/33", "10/8", "::/129", "localhost", "10.0.0.0/8,", "0/0"] {
+        for wrong in ["", "10.0.0.0/33", "10/8", "::/129", "localhost", "10.0.0.0/8,,", ",", "0/0"]
+        {
             assert!(networks(wrong).unwrap_err().starts_with("expected a network"), "{wrong:?}");
         }
         let told = "10.1.0.0/8 has bits beyond its prefix: is 10.0.0.0/8 meant?";

@@ -217,7 +217,8 @@ impl Reader<'_> {
     }
 }
 
-/// Puts the values of `${VAR}`, `${VAR:default}` and a shell's `${VAR:-default}` in their places.
+/// Puts the values of `${VAR}` and `${VAR:default}` in their places, and of a shell's `${VAR:-default}`,
+/// `${VAR:=default}` and `${VAR:?message}`.
 fn expand(
     text: &str,
     env: &dyn Fn(&str) -> Option<String>,
@@ -228,7 +229,12 @@ fn expand(
     while let Some((before, after)) = rest.split_once("${") {
         let (inner, after) = after.split_once('}').ok_or("expected } after ${")?;
         let (name, default) = match inner.split_once(':') {
-            Some((name, default)) => (name, Some(default.strip_prefix('-').unwrap_or(default))),
+            Some((name, rest)) if rest.starts_with('?') => {
+                let missing = || format!("the environment variable {name} is empty or not set");
+                env(name).filter(|value| !value.is_empty()).ok_or_else(missing)?;
+                (name, None)
+            }
+            Some((name, rest)) => (name, Some(rest.strip_prefix(['-', '=']).unwrap_or(rest))),
             None => (inner, None),
         };
         done.push_str(before);
@@ -397,6 +403,8 @@ mod tests {
         assert_eq!(text("a: 127.0.0.1:${PORT}"), "127.0.0.1:9000");
         assert_eq!(text("a: ${HOST:localhost}:${PORT:1}"), "localhost:9000");
         assert_eq!(text("a: ${HOST:-localhost}:${PORT:-1}"), "localhost:9000");
+        assert_eq!(text("a: ${HOST:=localhost}:${PORT:?which}"), "localhost:9000");
+        assert!(expand("${HOST:?which}", &|_| Some(String::new()), false).is_err());
         assert_eq!(text("a: \"${NONE:}\""), "");
         assert_eq!(text("a: ${EMPTY}"), "");
         assert_eq!(text("a.tls.cert: ${EMPTY:}"), "");

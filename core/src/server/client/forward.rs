@@ -1,6 +1,6 @@
 //! What a node changes in the heads that it forwards.
 
-use crate::head::{Absolute, Fields, Line, RequestHead, ResponseHead, valid_authority};
+use crate::head::{Absolute, Fields, Line, RequestHead, ResponseHead, elements, valid_authority};
 use crate::http1::rules;
 use crate::server::settings::Settings;
 use alloc::format;
@@ -93,16 +93,17 @@ struct Told {
 impl Told {
     /// Reads what the fields say, before those go that `Connection` names: a client that has its
     /// proxy pass `Connection` on must not make the way forgotten. In no other spelling, because
-    /// only these names are known to be the proxy's own. What is said twice, or cannot be meant,
-    /// is not said.
+    /// only these names are known to be the proxy's own. Of several schemes or hosts that is
+    /// the last: any before it may be the client's word.
     fn by(fields: &Fields) -> Self {
         let mut way = Vec::new();
         for part in fields.all("x-forwarded-for").filter(|part| !part.is_empty()) {
             way.extend_from_slice(part);
             way.extend_from_slice(b", ");
         }
-        let scheme = only(fields, "x-forwarded-proto").filter(|scheme| valid_scheme(scheme));
-        let host = only(fields, "x-forwarded-host").filter(|host| valid_authority(host));
+        let last = |name| fields.all(name).flat_map(elements).last();
+        let scheme = last("x-forwarded-proto").filter(|scheme| valid_scheme(scheme));
+        let host = last("x-forwarded-host").filter(|host| valid_authority(host));
         let others = fields.lines().filter(|(name, _)| {
             let start = name.get(..OTHERS.len());
             let known = [&b"x-forwarded-for"[..], b"x-forwarded-proto", b"x-forwarded-host"];
@@ -191,7 +192,7 @@ pub(super) struct About<'a> {
 
 /// The request's ID: the client's, if it is short and plain, else a new one.
 pub(super) fn request_id(fields: &Fields, salt: u64) -> String {
-    let plain = |b: &u8| b.is_ascii_alphanumeric() || b"-._~".contains(b);
+    let plain = |b: &u8| b.is_ascii_alphanumeric() || b"-._~+/=:;@{|}".contains(b);
     let mut given = fields.all("x-request-id");
     match (given.next(), given.next()) {
         (Some(id), None) if (1..=128).contains(&id.len()) && id.iter().all(plain) => {
@@ -336,8 +337,11 @@ mod tests {
             (&[(FOR, "1"), ("Connection", "x-forwarded-for")], ["1, 192.0.2.1", "http", "a"]),
             (&[("X_Forwarded_For", "1"), ("X_Forwarded-Proto", "https")], ours),
             (&[(PROTO, "https"), (HOST, "b.c:1")], ["192.0.2.1", "https", "b.c:1"]),
-            (&[(PROTO, "https"), (PROTO, "https"), (HOST, "b"), (HOST, "b")], ours),
-            (&[(PROTO, "https,http"), (HOST, "b, c")], ours),
+            (
+                &[(PROTO, "https"), (PROTO, "https"), (HOST, "b"), (HOST, "c")],
+                ["192.0.2.1", "https", "c"],
+            ),
+            (&[(PROTO, "https,http"), (HOST, "b, c")], ["192.0.2.1", "http", "c"]),
             (&[(PROTO, ""), (HOST, "")], ours),
             (&[(HOST, "u@b"), ("Forwarded", "for=1"), ("X-Real-IP", "1")], ours),
         ];

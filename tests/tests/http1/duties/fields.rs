@@ -149,7 +149,7 @@ fn a_request_id_is_kept_if_it_is_valid_and_made_if_it_is_not() {
         assert_eq!(ids.next(), None, "one ID: {service}");
         id
     };
-    for kept in ["a", "A-b.c_d~9", &long] {
+    for kept in ["a", "A-b.c_d~9", "Root=1-a;b", "{A}", "host/a+b", &long] {
         assert_eq!(id(&format!("x-request-ID: {kept}\r\n")), kept);
     }
     let made = |text: &str| {

@@ -1,6 +1,6 @@
 //! The keys of `pico agent`.
 
-use super::{Agent, Spoken};
+use super::{Agent, Spoken, host_header_of};
 use crate::config::address::split_tls;
 use crate::config::key::{Key, Keys};
 use crate::config::proxy::{self, ProxyUrl};
@@ -104,6 +104,13 @@ const SERVICE: &[Key<Agent>] = &[
         default: "auto",
         help: "What services speak: h2 and h2c both mean HTTP/2; auto is that for gRPC alone",
         set: |a, text| Spoken::parse(text).map(|found| a.spoken = found),
+    },
+    Key {
+        name: "service.host-header",
+        value: "keep|rewrite|HOST",
+        default: "keep",
+        help: "The Host that services hear: the client's, their own address, or a fixed one",
+        set: |a, text| host_header_of(text).map(|found| a.host_header = found),
     },
     Key {
         name: "service.tls.insecure-skip-verify",
@@ -246,7 +253,7 @@ const PROCESS: &[Key<Agent>] = &[
         default: "text",
         help: "How these lines are written",
         set: |a, text| {
-            a.access_log.json = match text {
+            a.access_log.json = match text.to_ascii_lowercase().as_str() {
                 "text" => false,
                 "json" => true,
                 _ => return Err(format!("expected text or json, not {text:?}")),
