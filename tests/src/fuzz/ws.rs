@@ -84,9 +84,9 @@ impl<const SERVER: bool> Subject for World<SERVER> {
         let full = machine.outbox().len() > OUTBOX;
         vec![match step {
             Step::Frame { first, len, masked, key, payload } => {
-                Event::Bytes((), encode(*first, *len, masked.then_some(*key), payload))
+                return ping_by_ping(&encode(*first, *len, masked.then_some(*key), payload));
             }
-            Step::Raw(bytes) => Event::Bytes((), bytes.clone()),
+            Step::Raw(bytes) => return ping_by_ping(bytes),
             Step::Eof => Event::Eof(()),
             Step::Message { .. } | Step::Ping(_) if full => return Vec::new(),
             Step::Message { kind, len } => {
@@ -168,6 +168,13 @@ impl<const SERVER: bool> World<SERVER> {
         let whole = header + if SERVER { 0 } else { 4 } + len;
         (self.got.len() >= whole).then_some(whole)
     }
+}
+
+/// Of more pings at once than pongs may wait only some are answered (RFC 6455, section 5.5.3), and which
+/// hangs on the cuts. So the socket has its turn wherever one may begin.
+fn ping_by_ping<const SERVER: bool>(bytes: &[u8]) -> Vec<Event<World<SERVER>>> {
+    let pieces = bytes.split_inclusive(|byte| *byte == 0x89);
+    pieces.map(|piece| Event::Bytes((), piece.to_vec())).collect()
 }
 
 /// The size of a payload: seldom one whose length takes eight bytes.
