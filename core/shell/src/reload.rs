@@ -25,7 +25,7 @@ type Make<T> = Box<dyn Fn() -> Result<T, Vec<String>> + Send + Sync>;
 /// Which files they are: one may name others.
 type Files = Box<dyn Fn() -> Vec<PathBuf> + Send + Sync>;
 
-/// What the files held when they were looked at last, as hashes: nothing is kept of a key.
+/// What the files held when they were looked at last, as hashes.
 struct State {
     /// What the value was made of.
     taken: u64,

@@ -2,7 +2,7 @@
 //!
 //! Some services have a few workers, each of which stays with a connection: a new one is not looked at
 //! while idle ones hold them all. Others are merely slow, and must not lose their connections for that.
-//! The two are told apart by trial.
+//! So one makes way for each that waits for longer than the service's answers take.
 
 use crate::id::ConnId;
 use crate::time::Instant;
@@ -12,16 +12,14 @@ use core::time::Duration;
 /// The new connections to one service that have had no answer.
 #[derive(Default, Debug)]
 pub(super) struct Backlog {
-    /// Those for which none has made way, and when each was dialled.
+    /// Those that may be waiting for a worker, and when each was dialled.
     waiting: BTreeMap<ConnId, Instant>,
-    /// When one of them was last answered, or had way made for it.
-    moved: Instant,
-    /// The last one for which way was made after a long wait, and when.
-    trial: Option<(ConnId, Instant)>,
-    /// For how long that is believed if it helps: the longer, the more often it has in a row.
-    trust: Duration,
-    /// Until then waits are short. They show nothing: each quick answer seems to be their doing.
-    short_until: Instant,
+    /// Those for which the end of another has freed one: when they were dialled, and when that was.
+    freed: BTreeMap<ConnId, (Instant, Instant)>,
+    /// How long the slowest of the last answers took.
+    latency: Duration,
+    /// Until then the service is known to have few workers.
+    few_until: Instant,
 }
 
 impl Backlog {
@@ -32,44 +30,46 @@ impl Backlog {
 
     /// The service has begun to answer on a connection that was not used before.
     pub(super) fn answered(&mut self, now: Instant, conn: ConnId) {
-        if let Some(dialled) = self.waiting.remove(&conn) {
-            self.moved = now;
-            if now.since(dialled) >= LONG_WAIT {
-                // It takes so long by itself.
-                self.trust = Duration::ZERO;
-            }
-        } else if let Some((_, at)) = self.trial.take_if(|(other, _)| *other == conn) {
-            let longer = self.trust.saturating_mul(2).clamp(TRUST_MIN, TRUST_MAX);
-            self.trust = if now.since(at) < PROMPT { longer } else { Duration::ZERO };
-            self.short_until = now + self.trust;
+        let Some((dialled, freed)) = self.remove(conn) else { return };
+        let took = now.since(freed);
+        self.took(took);
+        if freed.since(dialled) >= MARGIN && took < PROMPT {
+            self.few_until = now + REMEMBERED;
         }
     }
 
-    /// A connection is no more.
-    pub(super) fn forget(&mut self, conn: ConnId) {
-        self.waiting.remove(&conn);
+    /// An answer took so long, with nothing in its way.
+    pub(super) fn took(&mut self, span: Duration) {
+        self.latency = span.min(LATENCY_MAX).max(self.latency / 4);
+    }
+
+    /// A connection is no more. If it had a worker, that is free for the one that has waited longest.
+    pub(super) fn closed(&mut self, now: Instant, conn: ConnId) {
+        if self.remove(conn).is_none()
+            && let Some((next, dialled)) = self.waiting.pop_first()
+        {
+            self.freed.insert(next, (dialled, now));
+        }
     }
 
     /// From when on an idle connection is to make way.
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
         let (_, dialled) = self.waiting.first_key_value()?;
-        let is_short = now < self.short_until;
-        Some(if is_short { *dialled + SHORT_WAIT } else { self.moved.max(*dialled) + LONG_WAIT })
+        let margin = if now < self.few_until { MARGIN_OF_FEW } else { MARGIN };
+        Some(*dialled + self.latency + self.latency / 4 + margin)
     }
 
-    /// An idle connection was closed for the one that has waited longest.
-    pub(super) fn made_way(&mut self, now: Instant) {
-        let first = self.waiting.pop_first().filter(|_| now >= self.short_until);
-        self.trial = first.map(|(conn, _)| (conn, now));
-        self.moved = now;
+    fn remove(&mut self, conn: ConnId) -> Option<(Instant, Instant)> {
+        self.waiting.remove(&conn).map(|at| (at, at)).or_else(|| self.freed.remove(&conn))
     }
 }
 
-/// How long the backlog stands still before an idle connection makes way: until that has outlasted a
-/// slow close. And how long one waits at a service that has few workers.
-const LONG_WAIT: Duration = Duration::from_millis(300);
-const SHORT_WAIT: Duration = Duration::from_millis(20);
-/// An answer that comes so soon after way was made is put down to that.
+/// By how much an answer has to be late: so that the idle connection has outlasted a slow close. And at
+/// a service that is known to have few workers.
+const MARGIN: Duration = Duration::from_millis(300);
+const MARGIN_OF_FEW: Duration = Duration::from_millis(20);
+/// An answer that comes so soon after way was made shows that, for so long.
 const PROMPT: Duration = Duration::from_millis(100);
-const TRUST_MIN: Duration = Duration::from_secs(2);
-const TRUST_MAX: Duration = Duration::from_mins(1);
+const REMEMBERED: Duration = Duration::from_mins(1);
+/// Beside answers that take longer, a new connection costs nothing.
+const LATENCY_MAX: Duration = Duration::from_secs(5);

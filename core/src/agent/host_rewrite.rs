@@ -71,7 +71,7 @@ impl HostRewrite {
                 Some(bracketed(value, |url| self.url(url)))
             } else if is(name, b"refresh") {
                 // Behind the time and whatever may stand before a URL.
-                let before = value.iter().take_while(|b| !b"hH/".contains(b)).count();
+                let before = value.iter().take_while(|b| !b"hH/?".contains(b)).count();
                 let (time, url) = value.split_at_checked(before)?;
                 Some([time, &self.url(url)?].concat())
             } else {
@@ -236,8 +236,8 @@ mod tests {
         let named = answered("Set-Cookie", "domain=localhost; Domain = localhost");
         assert_eq!(named, "domain=localhost; domain=shop.example.com");
         assert_eq!(
-            answered("Refresh", "0; /?to=http://localhost:3000"),
-            "0; /?to=http://localhost:3000"
+            answered("Refresh", "0; a?to=http://localhost:3000"),
+            "0; a?to=http://localhost:3000"
         );
     }
 

@@ -26,6 +26,7 @@ mod pool;
 mod redundancy;
 mod registration;
 mod service;
+mod service_dial;
 mod settings;
 mod shared;
 mod token;

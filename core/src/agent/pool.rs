@@ -35,7 +35,9 @@ impl Pool {
     /// When an idle connection is closed for a new one that waits.
     fn make_way_at(&self, now: Instant, idle: &ServiceConnection) -> Option<Instant> {
         let due = self.backlog.due(now)?;
-        Some(if idle.client.is_some() { due.max(idle.idle_since) + SIGNED_IN } else { due })
+        // A client may be in the middle of signing in.
+        let late = (due + SIGNED_IN).max(idle.idle_since + SLOW_CLOSE);
+        Some(if idle.client.is_some() { late } else { due })
     }
 
     /// A connection is still there after this time.
@@ -69,7 +71,7 @@ impl Agent {
     /// A connection to a service is no more.
     pub(super) fn forget_pooled(&mut self, conn: ConnId, local: &ServiceConnection) {
         let Some(Listener { pool, .. }) = self.listeners.get_mut(local.listener) else { return };
-        pool.backlog.forget(conn);
+        pool.backlog.closed(self.clock.now(), conn);
         if local.call.is_none()
             && let Some(place) = pool.idle.iter().position(|other| *other == conn)
         {
@@ -123,8 +125,9 @@ impl Agent {
                 listener.pool.survived(idle);
             }
             local.call = Some(id);
-            (local.due, local.sent, local.reused) = (None, false, true);
+            (local.due, local.sent, local.reused) = (None, false, Some(now));
             self.send_request(conn, id);
+            self.time_oldest(at);
             return true;
         }
     }
@@ -153,7 +156,6 @@ impl Agent {
         let Some(Listener { pool, .. }) = self.listeners.get_mut(at) else { return };
         if pool.make_way_at(now, local).is_some_and(|due| due <= now) {
             pool.survived(now.since(local.idle_since));
-            pool.backlog.made_way(now);
             self.remove(conn);
         } else if until <= now {
             self.remove(conn);
@@ -170,7 +172,8 @@ impl Agent {
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
         let idle = local.idle_since;
         // One that we have given up, or whose end was announced, has no call and was not in the pool.
-        let unannounced = if local.call.is_some() { local.reused } else { local.due.is_some() };
+        let unannounced =
+            if local.call.is_some() { local.reused.is_some() } else { local.due.is_some() };
         if unannounced
             && idle <= now
             && let Some(listener) = self.listeners.get_mut(local.listener)
@@ -234,7 +237,7 @@ pub(super) fn keep_alive(fields: &Fields, limits: &Limits) -> Duration {
 const TIMEOUT: &[u8] = b"timeout=";
 /// How late a service may end a connection that it meant to end behind an answer.
 const SLOW_CLOSE: Duration = Duration::from_millis(250);
-/// How much later one makes way on which a client has signed in, or is about to.
+/// How much later one makes way on which a client has signed in.
 const SIGNED_IN: Duration = Duration::from_secs(5);
 /// How long it is held against a service that it ended a connection.
 const REMEMBERED: Duration = Duration::from_mins(1);

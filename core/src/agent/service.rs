@@ -2,13 +2,11 @@
 
 use super::Agent;
 use super::call::{CallId, Manner, Path, Tail};
-use super::conn::{Conn, Kind};
-use super::names::{Lookup, Waiter};
+use super::conn::Conn;
 use super::pool::keep_alive;
-use super::shared::SharedConnection;
 use crate::call::{self, Response};
 use crate::head::ResponseHead;
-use crate::host::{Action, Event, Fault, Wire};
+use crate::host::{Action, Event, Fault};
 use crate::http1::{Defect, client, rules};
 use crate::id::ConnId;
 use crate::machine::Machine as _;
@@ -17,16 +15,12 @@ use crate::reason::Reason;
 use crate::rpc::Word;
 use crate::time::Instant;
 use crate::varint::wide;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::string::ToString as _;
-use alloc::sync::Arc;
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 
 /// One connection to a local service.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct ServiceConnection {
     /// Whose pool it belongs to.
     pub(super) listener: usize,
@@ -38,8 +32,8 @@ pub(super) struct ServiceConnection {
     pub(super) due: Option<Instant>,
     /// Whether any byte of the present call may have reached the service.
     pub(super) sent: bool,
-    /// Whether it has carried another call before.
-    pub(super) reused: bool,
+    /// When it was given its present call, if it has carried another before.
+    pub(super) reused: Option<Instant>,
     /// Whether a client signed in on it: the service may take it for that client's from then on.
     pub(super) signed_in: bool,
     /// The connection of that client, which it serves alone.
@@ -53,14 +47,14 @@ pub(super) struct ServiceConnection {
 }
 
 impl ServiceConnection {
-    fn new(listener: usize, call: CallId, due: Instant) -> Self {
+    pub(super) fn new(listener: usize, call: CallId, due: Instant) -> Self {
         Self {
             listener,
             call: Some(call),
             http: None,
             due: Some(due),
             sent: false,
-            reused: false,
+            reused: None,
             signed_in: false,
             client: None,
             expires: false,
@@ -95,131 +89,12 @@ impl ServiceConnection {
 }
 
 impl Agent {
-    /// Finds a connection for a call, or has one made.
-    pub(super) fn connect(&mut self, id: CallId) {
-        let Some(call) = self.calls.get_mut(id) else { return };
-        let (at, http2) = (call.listener, call.http2.is_some());
-        if http2 {
-            self.share(at, id);
-        } else if call.retries > 0 || !self.reuse(at, id) {
-            self.reach(id);
-        }
-    }
-
-    /// Looks for an address of the call's service, to dial it.
-    pub(super) fn reach(&mut self, id: CallId) {
-        let Some(service) = self.service_of(id) else { return };
-        match self.look(service, Waiter::Call(id)) {
-            Lookup::Known => self.dial_service(id, 0, true, Fault::NoSuchHost),
-            Lookup::Waiting | Lookup::Ask(..) => {}
-        }
-    }
-
-    /// The addresses of a call's service came, or why there are none.
-    pub(super) fn service_resolved(&mut self, id: CallId, result: Result<bool, Fault>) {
-        let Some(call) = self.calls.get_mut(id) else { return };
-        let Path::Resolving { stale } = call.path else { return };
-        match (result, stale) {
-            (Err(fault), _) | (Ok(false), Some(fault)) => self.unreachable_service(id, fault),
-            (Ok(_), _) => self.dial_service(id, 0, false, Fault::NoSuchHost),
-        }
-    }
-
-    /// Dials the next address of a call's service, after `tried` others, of which the last ended
-    /// with `fault`.
-    fn dial_service(&mut self, id: CallId, tried: usize, cached: bool, fault: Fault) {
-        let Some(service) = self.service_of(id) else { return };
-        let Some(to) = self.names.address(service, 0, tried) else {
-            return self.service_exhausted(id, cached, fault);
-        };
-        let due = self.clock.now() + self.limits.dial_timeout;
-        let conn = self.ids.issue();
-        let Some(call) = self.calls.get_mut(id) else { return };
-        call.path = Path::Dialing { conn, tried, cached };
-        let at = call.listener;
-        let (wire, kind) = if let Some(wire) = call.http2 {
-            (wire, Kind::Shared(Box::new(SharedConnection::new(at, id, due))))
-        } else {
-            self.await_answer(at, conn);
-            let wire = self.listeners.get(at).map_or(Wire::Plain, |listener| listener.wire);
-            (wire, Kind::Service(Box::new(ServiceConnection::new(at, id, due))))
-        };
-        self.conns.insert(conn, Conn::new(kind, wire));
-        self.actions.push_back(Action::Dial { conn, to, wire });
-        self.mark(conn);
-    }
-
-    /// No address worked: asks for new ones, if those were old.
-    fn service_exhausted(&mut self, id: CallId, cached: bool, fault: Fault) {
-        let Some(service) = self.service_of(id) else { return };
-        self.names.distrust(service);
-        if let Some(call) = self.calls.get_mut(id).filter(|_| cached) {
-            call.path = Path::Resolving { stale: Some(fault) };
-            match self.look(service, Waiter::Call(id)) {
-                Lookup::Waiting | Lookup::Ask(..) => return,
-                Lookup::Known => {}
-            }
-        }
-        self.unreachable_service(id, fault);
-    }
-
-    pub(super) fn unreachable_service(&mut self, id: CallId, fault: Fault) {
-        let Some(call) = self.calls.get_mut(id) else { return };
-        let (at, shares) = (call.listener, call.http2.is_some());
-        let failed = if shares { self.shared_undialed(at, id) } else { VecDeque::from([id]) };
-        let Some(listener) = self.listeners.get_mut(at).filter(|_| !failed.is_empty()) else {
-            return;
-        };
-        if !core::mem::replace(&mut listener.unreachable, true) {
-            let endpoint = listener.endpoint.to_string();
-            let service = listener.name.clone();
-            let note = Note::ServiceUnreachable { endpoint, service, fault };
-            self.actions.push_back(Action::Note(note));
-        }
-        for id in failed {
-            if let Some(call) = self.calls.get_mut(id) {
-                let started = call.started;
-                self.reset(id, Reason::ServiceUnreachable, started);
-            }
-        }
-    }
-
     /// The service's answer was refused.
     pub(super) fn note_defect(&mut self, id: CallId, defect: Defect) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let Some(listener) = self.listeners.get(call.listener) else { return };
         let (endpoint, service) = (listener.endpoint.to_string(), listener.authority.clone());
         self.actions.push_back(Action::Note(Note::BadResponse { endpoint, service, defect }));
-    }
-
-    /// A connection to a service is there: its call begins.
-    pub(super) fn local_connected(&mut self, conn: ConnId) {
-        let now = self.clock.now();
-        let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
-        if local.http.is_some() {
-            return;
-        }
-        local.http = Some(client::Machine::new(now, Arc::clone(&self.patient)));
-        local.due = None;
-        let call = local.call;
-        if let Some(listener) = self.listeners.get_mut(local.listener) {
-            listener.unreachable = false;
-        }
-        if let Some(id) = call {
-            self.send_request(conn, id);
-        }
-    }
-
-    /// A connection to a service never came to be.
-    pub(super) fn local_undialed(&mut self, conn: ConnId, fault: Fault) {
-        let call = self.conns.get_mut(conn).and_then(Conn::take_dialer);
-        self.remove(conn);
-        let Some(id) = call else { return };
-        let Some(call) = self.calls.get_mut(id) else { return };
-        match call.path {
-            Path::Dialing { tried, cached, .. } => self.dial_service(id, tried + 1, cached, fault),
-            Path::Resolving { .. } | Path::Open { .. } => {}
-        }
     }
 
     /// The driver has lost a connection to a service.
@@ -238,7 +113,7 @@ impl Agent {
         let Some(held) = self.conns.get_mut(conn) else { return };
         held.lost = Some(fault);
         let Some(local) = held.service_mut() else { return };
-        let (call, reused, sent) = (local.call.take(), local.reused, local.sent);
+        let (call, reused, sent) = (local.call.take(), local.reused.is_some(), local.sent);
         self.remove(conn);
         if let Some(id) = call {
             self.broken(id, Reason::ConnectionLost, reused, sent);
@@ -272,7 +147,7 @@ impl Agent {
         let upgrade = call.manner == Manner::Upgrade;
         let has_body = if upgrade { call.body.0 > 0 } else { !replay.end };
         *keep = if has_body { Duration::ZERO } else { self.limits.pool_timeout };
-        if *reused || upgrade {
+        if reused.is_some() || upgrade {
             call.replay = Some(replay.clone());
         }
         let (head, end) = (replay.head, replay.end);
@@ -349,8 +224,11 @@ impl Agent {
         let Some(ServiceConnection { http: Some(http), keep, reused, .. }) = local else {
             return;
         };
-        if let Some(listener) = self.listeners.get_mut(call.listener).filter(|_| !*reused) {
-            listener.pool.backlog.answered(now, conn);
+        if let Some(listener) = self.listeners.get_mut(call.listener) {
+            match reused {
+                Some(since) => listener.pool.backlog.took(now.since(*since)),
+                None => listener.pool.backlog.answered(now, conn),
+            }
         }
         let upgraded = head.status == http::StatusCode::SWITCHING_PROTOCOLS;
         let replay = call.replay.take();
@@ -442,7 +320,7 @@ impl Agent {
     fn local_failed(&mut self, conn: ConnId, call: Option<CallId>, reason: Reason) {
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
         local.call = None;
-        let (reused, sent) = (local.reused, local.sent);
+        let (reused, sent) = (local.reused.is_some(), local.sent);
         if let Some(id) = call {
             self.broken(id, reason, reused, sent);
         }
@@ -474,11 +352,6 @@ impl Agent {
         } else {
             self.reset(id, reason, true);
         }
-    }
-
-    fn service_of(&mut self, id: CallId) -> Option<super::names::NameId> {
-        let listener = self.calls.get_mut(id)?.listener;
-        self.listeners.get(listener).map(|listener| listener.service)
     }
 }
 

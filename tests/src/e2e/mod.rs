@@ -230,6 +230,15 @@ pub fn listening(line: &str, port: &str) -> Option<SocketAddr> {
     named.then(|| words.find_map(|word| word.parse().ok()))?
 }
 
+/// Asks again and again until something holds, which has to be in time.
+pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let clock = pico_shell::Clock::start();
+    let end = clock.now() + PATIENCE;
+    while !holds() {
+        assert!(clock.now() < end, "no {what} in time");
+    }
+}
+
 /// An address at which nobody listens and which no other test is given.
 pub fn dead_address() -> SocketAddr {
     // An address of its own, where the platform has more than one for loopback: another test may

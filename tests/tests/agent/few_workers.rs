@@ -60,39 +60,45 @@ fn an_idle_connection_makes_way_for_a_new_one() {
 }
 
 #[test]
-fn where_that_helps_it_does_so_soon_and_for_longer_each_time() {
+fn it_does_so_when_an_answer_is_later_than_the_last_and_soon_once_that_has_helped() {
     let (mut rig, mut node) = start();
     let mut busy = post(&mut rig, &mut node).0;
-    // After a pause: how long the next one waits, and how long its answer takes then.
-    for (pause, wait, takes) in [
-        (0, PATIENCE, SOON),
-        (1, SOON, SOON),
-        (1, PATIENCE, SOON),
-        (3, SOON, SOON),
-        (1, PATIENCE, PATIENCE),
-        (0, PATIENCE, SOON),
-        (2, PATIENCE, SOON),
-    ] {
-        rig.wait(Duration::from_secs(pause));
+    rig.receive(busy, b"HTTP/1.1 102 \r\n\r\n");
+    // Milliseconds: how long the next one waits, and how long its answer takes then.
+    for (wait, takes) in [(300, 400), (800, 0), (145, 8), (51, 0)] {
         let new = post(&mut rig, &mut node).0;
         answer(&mut rig, &mut node, busy);
-        rig.wait(wait.saturating_sub(Duration::from_millis(1)));
-        assert!(!rig.closed.contains(&busy), "{pause} {wait:?}");
-        rig.wait(Duration::from_millis(1));
-        assert!(rig.closed.contains(&busy), "{pause} {wait:?}");
-        rig.wait(takes);
+        rig.wait(Duration::from_millis(wait - 1));
+        assert!(!rig.closed.contains(&busy), "{wait}");
+        rig.wait(Duration::from_millis(2));
+        assert!(rig.closed.contains(&busy), "{wait}");
+        rig.wait(Duration::from_millis(takes).saturating_sub(Duration::from_millis(1)));
         rig.receive(new, b"HTTP/1.1 102 \r\n\r\n");
         busy = new;
     }
 }
 
 #[test]
-fn one_does_for_each_that_waits_though_another_is_closed_meanwhile() {
+fn after_one_wait_a_burst_keeps_all_workers_busy() {
+    let (mut rig, mut node) = start();
+    let all = [0; 20].map(|_| post(&mut rig, &mut node).0);
+    for (round, batch) in all.chunks(4).enumerate() {
+        rig.wait(PATIENCE / 2);
+        for conn in batch {
+            answer(&mut rig, &mut node, *conn);
+        }
+        rig.wait(if round == 0 { PATIENCE + SOON * 2 } else { Duration::ZERO });
+        assert!(batch.iter().all(|conn| rig.closed.contains(conn) == (round < 4)), "{round}");
+    }
+}
+
+#[test]
+fn one_does_for_each_that_waits_and_one_that_the_service_closes_counts() {
     let (mut rig, mut node) = start();
     let (idle, _) = lasting::<4, 2>(&mut rig, &mut node);
     rig.input(Input::Eof { conn: idle[0] });
     rig.wait(PATIENCE * 10);
-    assert_eq!(idle.map(|conn| rig.closed.contains(&conn)), [true, true, true, false]);
+    assert_eq!(idle.map(|conn| rig.closed.contains(&conn)), [true, true, false, false]);
 }
 
 #[test]
@@ -108,6 +114,29 @@ fn one_on_which_a_client_has_signed_in_is_the_last_to_do_so() {
     assert!(rig.closed.contains(&other) && !rig.closed.contains(&signed_in));
     rig.wait(PATIENCE * 2);
     assert!(rig.closed.contains(&signed_in));
+}
+
+#[test]
+fn it_does_so_though_it_is_used_now_and_then_and_another_was_taken_for_a_long_call() {
+    let fields = [("Authorization", "NTLM TlRMTVNTUAAB"), ("x-pico-connection", "1")];
+    for polls in [false, true] {
+        let (mut rig, mut node) = start();
+        node.call(&mut rig, "GET", &fields, true);
+        let signed_in = rig.dialed(SERVICE);
+        rig.connect(signed_in);
+        answer(&mut rig, &mut node, signed_in);
+        lasting::<1, 1>(&mut rig, &mut node);
+        node.call(&mut rig, "GET", &[], true);
+        for _ in 0..2 {
+            rig.wait(Duration::from_secs(2));
+            if polls {
+                node.call(&mut rig, "GET", &fields, true);
+                answer(&mut rig, &mut node, signed_in);
+            }
+        }
+        rig.wait(Duration::from_secs(2));
+        assert!(rig.closed.contains(&signed_in), "{polls}");
+    }
 }
 
 /// Of 400 requests in ten seconds, the first of which takes 350 ms.
@@ -140,7 +169,7 @@ fn a_service_that_is_only_slow_keeps_its_connections() {
             }
             rig.wait(Duration::from_millis(15));
         }
-        assert!(open.len() <= 100, "{} connections for {ticks} at once", open.len());
+        assert!(open.len() <= ticks + 8, "{} connections for {ticks} at once", open.len());
     }
 }
 

@@ -3,7 +3,9 @@
 
 use pico_core::Instant;
 use pico_shell::clock::Clock;
-use pico_sim::e2e::{Agent, Client, Load, Local, PATIENCE, Pace, Pair, Runtime, Service, Tally};
+use pico_sim::e2e::{
+    Agent, Client, Load, Local, PATIENCE, Pace, Pair, Runtime, Service, Tally, until,
+};
 use std::fs;
 use std::io::Read as _;
 use std::net::{SocketAddr, TcpStream};
@@ -141,7 +143,7 @@ fn an_endpoint_with_one_agent_stays_online_when_a_node_that_holds_it_is_killed(o
     let proxy = local.row(third).proxy;
     wait_until_served(proxy);
     let (mut admin, spare) = (Client::connect(local.row(third).admin), format!("node-{second}"));
-    while !admin.call("GET", "/status/endpoints/web", "", "").text().contains(&spare) {}
+    until(&spare, || admin.call("GET", "/status/endpoints/web", "", "").text().contains(&spare));
     let pace = Pace { per_second: 100, clients: 4, method: "POST" };
     let load = Load::start(proxy, "web", &["only"], pace);
     load.wait_for_more(20);

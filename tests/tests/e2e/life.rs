@@ -1,6 +1,6 @@
 //! Processes that start, fail to start, share, and die.
 
-use pico_sim::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address};
+use pico_sim::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until};
 use pico_sim::table;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -31,7 +31,7 @@ fn two_agents_of_one_endpoint_share_its_requests(on: Pair) {
     let mut client = server.client();
     // The first is avoided until it has shown that it is still there.
     for name in ["two", "one"] {
-        while client.call("GET", "/", "shared", "").text() != name {}
+        until(name, || client.call("GET", "/", "shared", "").text() == name);
     }
     for _ in 0..200 {
         let got = client.call("GET", "/", "shared", "");

@@ -386,7 +386,10 @@ fn host_header_of(text: &str) -> Result<HostHeader, String> {
     match lower.as_str() {
         "keep" | "preserve" => Ok(HostHeader::Keep),
         "rewrite" => Ok(HostHeader::Rewrite),
-        _ if flag(text).is_ok() || !text.bytes().all(|b| b.is_ascii_graphic() && b != b'/') => {
+        _ if text.is_empty()
+            || flag(text).is_ok()
+            || !text.bytes().all(|b| b.is_ascii_graphic() && b != b'/') =>
+        {
             Err(format!("expected keep, rewrite or a host, not {text:?}"))
         }
         _ => match ["keep", "rewrite"].iter().find(short) {

@@ -45,7 +45,8 @@ impl Machine {
             (false, true) => b"Connection: TE\r\nTE: trailers\r\n",
             (true, true) => b"Connection: Upgrade, TE\r\nTE: trailers\r\n",
         };
-        let is_last = self.conn.limits.pool_idle == 0 && !upgrade;
+        // With a body, an early answer that repeats it would say that the rest is not wanted.
+        let is_last = self.conn.limits.pool_idle == 0 && end;
         let close: &[u8] = if is_last { b"Connection: close\r\n" } else { b"" };
         let keep = |name: &[u8]| {
             let other = name.eq_ignore_ascii_case(b"upgrade") && !upgrade;
