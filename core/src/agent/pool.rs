@@ -26,8 +26,10 @@ pub(super) struct Pool {
     pub(super) idle: VecDeque<ConnId>,
     /// The longest time that one was idle and still there.
     survived: Duration,
-    /// When the service last ended one, and how long that had been idle.
+    /// When the service last ended one, and how long that had been idle: the shortest of late.
     ended: Option<(Instant, Duration)>,
+    /// Whether it has ever answered a second request on one.
+    pub(super) answers_again: bool,
     pub(super) backlog: Backlog,
 }
 
@@ -47,16 +49,22 @@ impl Pool {
 
     /// The service has ended one.
     pub(super) fn ended(&mut self, now: Instant, idle: Duration) {
-        self.ended = Some((now, idle));
+        if self.soonest_end(now).is_none_or(|soonest| idle <= soonest) {
+            self.ended = Some((now, idle));
+        }
+    }
+
+    fn soonest_end(&self, now: Instant) -> Option<Duration> {
+        let remembered = if self.answers_again { REMEMBERED } else { REMEMBERED * 60 };
+        self.ended.filter(|(at, _)| now.since(*at) < remembered).map(|(_, idle)| idle)
     }
 
     /// Whether one that was idle for so long is sure to be there: others were for at least twice
     /// that, and for as long as a busy service may take to close.
     pub(super) fn is_sure(&self, now: Instant, idle: Duration) -> bool {
         let twice = idle.saturating_mul(2);
-        let ended = self.ended.filter(|(at, _)| now.since(*at) < REMEMBERED);
         let lasts = |span: Duration| span >= twice.saturating_add(SLOW_CLOSE);
-        lasts(self.survived) && ended.is_none_or(|(_, idle)| lasts(idle))
+        lasts(self.survived) && self.soonest_end(now).is_none_or(lasts)
     }
 }
 
@@ -174,11 +182,13 @@ impl Agent {
         // One that we have given up, or whose end was announced, has no call and was not in the pool.
         let unannounced =
             if local.call.is_some() { local.reused.is_some() } else { local.due.is_some() };
+        // A service may have stopped to read long before it closes.
+        let end = local.call.and(local.reused).unwrap_or(now);
         if unannounced
             && idle <= now
             && let Some(listener) = self.listeners.get_mut(local.listener)
         {
-            listener.pool.ended(now, now.since(idle));
+            listener.pool.ended(now, end.since(idle));
         }
     }
 
@@ -239,5 +249,5 @@ const TIMEOUT: &[u8] = b"timeout=";
 const SLOW_CLOSE: Duration = Duration::from_millis(250);
 /// How much later one makes way on which a client has signed in.
 const SIGNED_IN: Duration = Duration::from_secs(5);
-/// How long it is held against a service that it ended a connection.
+/// How long it is held against a service that it ended a connection, if it is known to keep any.
 const REMEMBERED: Duration = Duration::from_mins(1);

@@ -225,6 +225,7 @@ impl Agent {
             return;
         };
         if let Some(listener) = self.listeners.get_mut(call.listener) {
+            listener.pool.answers_again |= reused.is_some();
             match reused {
                 Some(since) => listener.pool.backlog.took(now.since(*since)),
                 None => listener.pool.backlog.answered(now, conn),

@@ -183,3 +183,26 @@ fn a_service_is_told_that_no_connection_is_kept() {
     answered(&mut rig, &mut node, conn, call);
     assert!(rig.closed.contains(&conn));
 }
+
+#[test]
+fn a_service_that_reads_no_more_and_closes_later_costs_one_request_and_no_other() {
+    let (mut rig, mut node) = start();
+    let ([kept], []) = lasting(&mut rig, &mut node);
+    rig.wait(PATIENCE);
+    let ([second], []) = lasting(&mut rig, &mut node);
+    rig.text(second);
+    node.call(&mut rig, "POST", &[], true);
+    assert!(rig.text(second).starts_with("POST "));
+    for conn in [second, kept] {
+        rig.wait(PATIENCE * 2);
+        rig.input(Input::Eof { conn });
+    }
+    for _ in 0..200 {
+        let ([conn], []) = lasting(&mut rig, &mut node);
+        let ([next], []) = lasting(&mut rig, &mut node);
+        rig.wait(PATIENCE * 2);
+        rig.input(Input::Eof { conn });
+        rig.input(Input::Eof { conn: next });
+        node.pump(&mut rig);
+    }
+}

@@ -8,11 +8,11 @@ use pico_sim::run::Run;
 /// change them, and is then to put the new ones here; a build for release comes to the same ones
 /// as any other.
 const PINNED: [(u64, &str); 5] = [
-    (1, "bf2790a830da4b50"),
-    (7, "81e30010b787efcd"),
-    (12, "85d2727790b2a15d"),
+    (1, "176b89d3d71f9a25"),
+    (7, "0d6fdc36584f388a"),
+    (12, "81dd3a3c6cf307f1"),
     (500, "3d73929ac4acf116"),
-    (3133, "f76d3c9ceb2b363a"),
+    (3133, "b2e75bd365267690"),
 ];
 
 #[test]
