@@ -3,7 +3,7 @@
 use super::access::Access;
 use super::admit::Admission;
 use super::answer::{self, Reply};
-use super::connection::{Action, Connection, Role, Step};
+use super::connection::{Action, Connection, Inactivity, Role, Step};
 use super::settings::Settings;
 use super::status::{Format, Page, Query, Route, methods, route};
 use crate::auth::{Revocation, Token};
@@ -21,10 +21,14 @@ use alloc::sync::Arc;
 
 /// An operator's connection.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct AdminConnection {
     http: http1::Machine,
     actions: VecDeque<Action>,
     clock: Monotonic,
+    /// When anything last happened on its socket.
+    active: Instant,
+    answered: bool,
     ready: bool,
     /// Whether something is being found out.
     waiting: bool,
@@ -45,6 +49,8 @@ impl AdminConnection {
             http: http1::Machine::new(now, Arc::clone(&settings.limits)),
             actions: VecDeque::new(),
             clock,
+            active: now,
+            answered: false,
             ready,
             waiting: false,
             wanted: None,
@@ -149,6 +155,7 @@ impl AdminConnection {
 
     fn answer(&mut self, (head, bytes): Reply) {
         let now = self.clock.now();
+        self.answered = true;
         self.http.handle(now, http1::Input::Respond { head, end: false });
         self.http.handle(now, http1::Input::Data { bytes, end: true });
     }
@@ -162,8 +169,23 @@ impl AdminConnection {
 }
 
 impl Connection for AdminConnection {
+    fn inactivity(&self) -> Option<Inactivity> {
+        let stalled = self.http.waits_for_client().then_some(Inactivity::Stalled(self.active));
+        // Who has yet to ask is not sent away for that.
+        let idle = (self.http.is_idle() && self.answered).then_some(Inactivity::Idle(self.active));
+        idle.or(stalled).filter(|_| self.actions.is_empty())
+    }
+
+    fn evict(&mut self, _now: Instant) {
+        if self.http.is_idle() {
+            self.actions.push_back(Action::Finish);
+        }
+        self.close();
+    }
+
     fn event(&mut self, now: Instant, event: Event) {
         let now = self.clock.advance(now);
+        self.active = now;
         if self.closed {
             return;
         }

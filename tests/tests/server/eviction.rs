@@ -93,3 +93,17 @@ fn however_many_clients_come_they_leave_room_for_agents() {
         assert_eq!(Agent::online(&mut rig, 0, "b").closed, None);
     }
 }
+
+#[test]
+fn operators_who_leave_their_connections_open_make_room_too() {
+    let (mut rig, mut agent) = node(2);
+    let all = [(); 100].map(|()| {
+        let operator = rig.accept(0, Port::Admin);
+        rig.receive(operator, b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n");
+        assert!(rig.text(operator).starts_with("HTTP/1.1 200 "));
+        rig.pass(SECOND / 100);
+        operator
+    });
+    assert_eq!(all.iter().position(|operator| !rig.closed.contains(operator)), Some(100 - 34));
+    assert_eq!(newcomer(&mut rig, &mut agent, &all), all[66..99]);
+}

@@ -30,9 +30,10 @@ enum EvictionOrder {
 
 impl Worker {
     /// Closes connections of clients that do nothing with them until there is room for one more, if there
-    /// are enough of them.
-    pub(super) fn make_room(&mut self) {
-        let (now, most) = (self.clock.now(), self.settings.limits.connections);
+    /// are enough of them. It may go so far `beyond` the limit.
+    pub(super) fn make_room(&mut self, beyond: usize) {
+        let (now, most) =
+            (self.clock.now(), self.settings.limits.connections.saturating_add(beyond));
         while let Some(excess) = self.conns.len().checked_sub(most) {
             let EvictionCandidates { ranked, at, none_until } = &mut self.evictable;
             if now < *none_until {

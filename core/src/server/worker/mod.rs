@@ -132,9 +132,7 @@ impl Worker {
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
         let now = self.clock.now();
-        if port != Port::Admin {
-            self.make_room();
-        }
+        self.make_room(if port == Port::Admin { admit::RESERVE / 2 } else { 0 });
         let limits = &self.settings.limits;
         let full = match admit::connection(self.conns.len(), self.callers, port, limits) {
             Ok(full) => full,
