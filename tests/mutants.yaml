@@ -184,8 +184,8 @@
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: lingering-has-no-end
   file: core/src/http1/server/ending.rs
-  find: self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout));
-  replace: let _ = last.min(now + limits.linger_timeout);
+  find: self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(share)));
+  replace: let _ = last.min(now + limits.linger_timeout.max(share));
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: a-body-time-out-is-not-set-again
   file: core/src/http1/server/ending.rs

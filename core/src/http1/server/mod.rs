@@ -115,6 +115,7 @@ pub struct Request {
 
 /// The server side of one HTTP/1 connection.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct Machine {
     conn: Connection<Action>,
     life: Life,
@@ -129,6 +130,8 @@ pub struct Machine {
     wall: Option<Wall>,
     /// How long a client may go on sending after all was said to it.
     discard_until: Option<Instant>,
+    /// Whether it was answered before the end of its body.
+    is_early: bool,
 }
 
 /// What the connection as a whole is at.
@@ -169,6 +172,7 @@ impl Machine {
             truncated: false,
             wall: None,
             discard_until: None,
+            is_early: false,
         }
     }
 

@@ -40,6 +40,7 @@ impl Machine {
     /// The response is complete. What the client still sends of its request is of no interest.
     fn end_response(&mut self) {
         if matches!(self.conn.reading, Reading::Body(_)) {
+            self.is_early = true;
             self.discard_input();
         }
         if !self.exchange.persist || matches!(self.conn.reading, Reading::Discard) {
