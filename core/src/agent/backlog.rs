@@ -14,7 +14,7 @@ use core::time::Duration;
 pub(super) struct Backlog {
     /// Those that may be waiting for a worker, and when each was dialled.
     waiting: BTreeMap<ConnId, Instant>,
-    /// Those for which the end of another has freed one: when they were dialled, and when that was.
+    /// Those for which an idle one has made way: when they were dialled, and when that was.
     freed: BTreeMap<ConnId, (Instant, Instant)>,
     /// How long the slowest of the last answers took.
     latency: Duration,
@@ -30,11 +30,15 @@ impl Backlog {
 
     /// The service has begun to answer on a connection that was not used before.
     pub(super) fn answered(&mut self, now: Instant, conn: ConnId) {
-        let Some((dialled, freed)) = self.remove(conn) else { return };
-        let took = now.since(freed);
-        self.took(took);
-        if freed.since(dialled) >= MARGIN && took < PROMPT {
-            self.few_until = now + REMEMBERED;
+        if let Some(dialled) = self.waiting.remove(&conn) {
+            self.took(now.since(dialled));
+        } else if let Some((dialled, freed)) = self.freed.remove(&conn) {
+            // The service may have been at it all the time, and is no faster than this.
+            let least = now.since(freed);
+            self.latency = least.min(LATENCY_MAX).max(self.latency);
+            if now >= self.few_until && freed.since(dialled) >= MARGIN && least < PROMPT {
+                self.few_until = now + REMEMBERED;
+            }
         }
     }
 
@@ -43,11 +47,9 @@ impl Backlog {
         self.latency = span.min(LATENCY_MAX).max(self.latency / 4);
     }
 
-    /// A connection is no more. If it had a worker, that is free for the one that has waited longest.
-    pub(super) fn closed(&mut self, now: Instant, conn: ConnId) {
-        if self.remove(conn).is_none()
-            && let Some((next, dialled)) = self.waiting.pop_first()
-        {
+    /// An idle connection is no more: its worker is free for the one that has waited longest.
+    pub(super) fn made_way(&mut self, now: Instant) {
+        if let Some((next, dialled)) = self.waiting.pop_first() {
             self.freed.insert(next, (dialled, now));
         }
     }
@@ -59,8 +61,10 @@ impl Backlog {
         Some(*dialled + self.latency + self.latency / 4 + margin)
     }
 
-    fn remove(&mut self, conn: ConnId) -> Option<(Instant, Instant)> {
-        self.waiting.remove(&conn).map(|at| (at, at)).or_else(|| self.freed.remove(&conn))
+    /// A connection is no more.
+    pub(super) fn forget(&mut self, conn: ConnId) {
+        self.waiting.remove(&conn);
+        self.freed.remove(&conn);
     }
 }
 
@@ -71,5 +75,5 @@ const MARGIN_OF_FEW: Duration = Duration::from_millis(20);
 /// An answer that comes so soon after way was made shows that, for so long.
 const PROMPT: Duration = Duration::from_millis(100);
 const REMEMBERED: Duration = Duration::from_mins(1);
-/// Beside answers that take longer, a new connection costs nothing.
-const LATENCY_MAX: Duration = Duration::from_secs(5);
+/// Beside answers that take longer, a new connection costs little, and to wait for one of them much.
+const LATENCY_MAX: Duration = Duration::from_millis(500);

@@ -7,6 +7,7 @@ use super::call::{CallId, Manner};
 use super::conn::Conn;
 use super::listener::Listener;
 use super::service::ServiceConnection;
+use crate::call::Response;
 use crate::head::{Fields, elements};
 use crate::http1::client;
 use crate::id::ConnId;
@@ -26,7 +27,7 @@ pub(super) struct Pool {
     pub(super) idle: VecDeque<ConnId>,
     /// The longest time that one was idle and still there.
     survived: Duration,
-    /// When the service last ended one, and how long that had been idle: the shortest of late.
+    /// Until when it is held against the service that it ended one, and how long that had been idle.
     ended: Option<(Instant, Duration)>,
     /// Whether it has ever answered a second request on one.
     pub(super) answers_again: bool,
@@ -47,16 +48,14 @@ impl Pool {
         self.survived = self.survived.max(idle);
     }
 
-    /// The service has ended one.
-    pub(super) fn ended(&mut self, now: Instant, idle: Duration) {
-        if self.soonest_end(now).is_none_or(|soonest| idle <= soonest) {
-            self.ended = Some((now, idle));
+    /// The service has ended one, and perhaps `lost` a request by that. The soonest end counts.
+    fn ended(&mut self, now: Instant, idle: Duration, lost: bool) {
+        let until = now + if lost && !self.answers_again { NEVER_KEPT } else { REMEMBERED };
+        match self.ended.filter(|(until, _)| now < *until) {
+            Some((_, soonest)) if idle > soonest.saturating_add(SLOW_CLOSE) => {}
+            Some((longer, _)) => self.ended = Some((until.max(longer), idle)),
+            None => self.ended = Some((until, idle)),
         }
-    }
-
-    fn soonest_end(&self, now: Instant) -> Option<Duration> {
-        let remembered = if self.answers_again { REMEMBERED } else { REMEMBERED * 60 };
-        self.ended.filter(|(at, _)| now.since(*at) < remembered).map(|(_, idle)| idle)
     }
 
     /// Whether one that was idle for so long is sure to be there: others were for at least twice
@@ -64,7 +63,7 @@ impl Pool {
     pub(super) fn is_sure(&self, now: Instant, idle: Duration) -> bool {
         let twice = idle.saturating_mul(2);
         let lasts = |span: Duration| span >= twice.saturating_add(SLOW_CLOSE);
-        lasts(self.survived) && self.soonest_end(now).is_none_or(lasts)
+        lasts(self.survived) && self.ended.is_none_or(|(until, idle)| now >= until || lasts(idle))
     }
 }
 
@@ -79,11 +78,12 @@ impl Agent {
     /// A connection to a service is no more.
     pub(super) fn forget_pooled(&mut self, conn: ConnId, local: &ServiceConnection) {
         let Some(Listener { pool, .. }) = self.listeners.get_mut(local.listener) else { return };
-        pool.backlog.closed(self.clock.now(), conn);
+        pool.backlog.forget(conn);
         if local.call.is_none()
             && let Some(place) = pool.idle.iter().position(|other| *other == conn)
         {
             pool.idle.remove(place);
+            pool.backlog.made_way(self.clock.now());
             self.time_oldest(local.listener);
         }
     }
@@ -178,17 +178,17 @@ impl Agent {
     pub(super) fn note_end(&mut self, conn: ConnId) {
         let now = self.clock.now();
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
-        let idle = local.idle_since;
-        // One that we have given up, or whose end was announced, has no call and was not in the pool.
-        let unannounced =
-            if local.call.is_some() { local.reused.is_some() } else { local.due.is_some() };
-        // A service may have stopped to read long before it closes.
-        let end = local.call.and(local.reused).unwrap_or(now);
-        if unannounced
-            && idle <= now
+        let call = local.call.and_then(|id| self.calls.get_mut(id));
+        let end = match call {
+            // A service may have stopped to read long before it closes.
+            Some(call) => local.reused.filter(|_| call.response == Response::None),
+            // One that we have given up, or whose end was announced, was not in the pool.
+            None => local.due.and(Some(now)),
+        };
+        if let Some(end) = end.filter(|end| local.idle_since <= *end)
             && let Some(listener) = self.listeners.get_mut(local.listener)
         {
-            listener.pool.ended(now, end.since(idle));
+            listener.pool.ended(now, end.since(local.idle_since), local.call.is_some());
         }
     }
 
@@ -249,5 +249,7 @@ const TIMEOUT: &[u8] = b"timeout=";
 const SLOW_CLOSE: Duration = Duration::from_millis(250);
 /// How much later one makes way on which a client has signed in.
 const SIGNED_IN: Duration = Duration::from_secs(5);
-/// How long it is held against a service that it ended a connection, if it is known to keep any.
+/// How long it is held against a service that it ended a connection; and that it lost a request so,
+/// if it has never answered a second one.
 const REMEMBERED: Duration = Duration::from_mins(1);
+const NEVER_KEPT: Duration = Duration::from_hours(1);

@@ -1,9 +1,10 @@
-//! Services that have few workers, each of which stays with a connection.
+//! Connections to services that have few workers, each of which stays with one, or that end them.
 
 use crate::kit::{Node, Rig, SERVICE, answered, pooled, settings};
-use pico_core::Limits;
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
+use pico_core::rpc::{Reset, Word};
+use pico_core::{Limits, Reason};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ fn it_does_so_when_an_answer_is_later_than_the_last_and_soon_once_that_has_helpe
     let mut busy = post(&mut rig, &mut node).0;
     rig.receive(busy, b"HTTP/1.1 102 \r\n\r\n");
     // Milliseconds: how long the next one waits, and how long its answer takes then.
-    for (wait, takes) in [(300, 400), (800, 0), (145, 8), (51, 0)] {
+    for (wait, takes) in [(300, 40), (70, 400), (520, 900), (645, 0)] {
         let new = post(&mut rig, &mut node).0;
         answer(&mut rig, &mut node, busy);
         rig.wait(Duration::from_millis(wait - 1));
@@ -142,7 +143,7 @@ fn it_does_so_though_it_is_used_now_and_then_and_another_was_taken_for_a_long_ca
 /// Of 400 requests in ten seconds, the first of which takes 350 ms.
 #[test]
 fn a_service_that_is_only_slow_keeps_its_connections() {
-    for ticks in [2, 13, 15, 20, 60] {
+    for ticks in [2, 13, 15, 20, 24] {
         let (mut rig, mut node) = start();
         let (mut open, mut busy) =
             (lasting::<1, 0>(&mut rig, &mut node).0.to_vec(), VecDeque::new());
@@ -205,4 +206,36 @@ fn a_service_that_reads_no_more_and_closes_later_costs_one_request_and_no_other(
         rig.input(Input::Eof { conn: next });
         node.pump(&mut rig);
     }
+}
+
+#[test]
+fn a_call_that_is_given_up_frees_no_worker() {
+    let (mut rig, mut node) = start();
+    let (busy, call) = post(&mut rig, &mut node);
+    rig.receive(busy, b"HTTP/1.1 102 \r\n\r\n");
+    let ([idle], [_]) = lasting(&mut rig, &mut node);
+    node.say(&mut rig, call, Word::Reset(Reset { reason: Reason::Canceled, started: true }));
+    rig.wait(PATIENCE);
+    assert!(rig.closed.contains(&busy) && rig.closed.contains(&idle));
+}
+
+#[test]
+fn neither_a_restart_long_ago_nor_an_answer_that_breaks_off_is_held_against_a_service() {
+    let (mut rig, mut node) = start();
+    let ([conn], []) = lasting(&mut rig, &mut node);
+    rig.input(Input::Eof { conn });
+    for _ in 0..12 {
+        rig.wait(Duration::from_secs(5));
+        node.pump(&mut rig);
+    }
+    let ([_, kept, last], []) = lasting(&mut rig, &mut node);
+    rig.wait(PATIENCE);
+    node.call(&mut rig, "GET", &[], true);
+    node.call(&mut rig, "GET", &[], true);
+    rig.receive(last, b"HTTP/1.1 200 \r\nContent-Length: 9\r\n\r\n");
+    rig.lose(last);
+    answer(&mut rig, &mut node, kept);
+    rig.text(kept);
+    node.call(&mut rig, "POST", &[], true);
+    assert!(rig.text(kept).starts_with("POST "));
 }

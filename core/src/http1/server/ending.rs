@@ -128,7 +128,8 @@ impl Machine {
         let (now, limits) = (self.conn.clock.now(), &self.conn.limits);
         let last = *self.discard_until.get_or_insert(now + limits.discard_timeout);
         if moved == Moved::In || self.conn.timers.get(Timer::Linger).is_none() {
-            let share = if self.is_early { limits.discard_timeout / 30 } else { Duration::ZERO };
+            let share = limits.body_timeout.min(limits.discard_timeout / 30);
+            let share = if self.is_early { share } else { Duration::ZERO };
             self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(share)));
         }
     }
