@@ -282,7 +282,9 @@ impl<A: Common> Connection<A> {
             Side::Client => limits.stall_timeout,
             Side::Server => limits.body_timeout,
         };
-        self.time(Timer::Frame, self.is_amid_frame(), progress, rest);
+        // The last of them may have ended since the wait began.
+        let sooner = self.timers.get(Timer::Frame).is_some_and(|at| at > self.clock.now() + rest);
+        self.time(Timer::Frame, self.is_amid_frame(), progress || sooner, rest);
         let open = !matches!(self.life, Life::Closing(_));
         // How long a client keeps a connection that it does not use is for its parent to say.
         let serves = self.side == Side::Server;
