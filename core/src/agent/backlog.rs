@@ -1,4 +1,5 @@
-//! New connections that a service has not answered yet, and when an idle one makes way for them.
+//! New connections that a service has not answered yet, which may lie in the backlog of its `listen`,
+//! and when an idle one makes way for them.
 //!
 //! Some services have a few workers, each of which stays with a connection: a new one is not looked at
 //! while idle ones hold them all. Others are merely slow, and must not lose their connections for that.

@@ -28,6 +28,7 @@ pub(super) struct AdminConnection {
     clock: Monotonic,
     /// When anything last happened on its socket.
     active: Instant,
+    /// Whether any request on it was answered.
     answered: bool,
     ready: bool,
     /// Whether something is being found out.
