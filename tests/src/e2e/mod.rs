@@ -231,11 +231,22 @@ pub fn listening(line: &str, port: &str) -> Option<SocketAddr> {
 }
 
 /// Asks again and again until something holds, which has to be in time.
+#[track_caller]
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    until_some(what, || holds().then_some(()));
+}
+
+/// Asks again and again until something is found, which has to be in time.
+#[track_caller]
+pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
     let clock = pico_shell::Clock::start();
     let end = clock.now() + PATIENCE;
-    while !holds() {
+    loop {
+        if let Some(found) = find() {
+            return found;
+        }
         assert!(clock.now() < end, "no {what} in time");
+        std::thread::yield_now();
     }
 }
 

@@ -1,7 +1,7 @@
 //! `pico token`, and the file from which an agent takes its token.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use pico_sim::e2e::{Answer, ConnectProxy, Runtime, skip_without};
+use pico_sim::e2e::{Answer, ConnectProxy, Runtime, skip_without, until};
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -183,5 +183,5 @@ fn an_agent_that_was_refused_shows_what_its_file_holds_by_then(on: &'static Runt
     fs::write(&file, "").unwrap();
     assert!(server.request().contains("Authorization: Bearer old\r\n"));
     fs::write(&file, "new\n").unwrap();
-    while !server.request().contains("Authorization: Bearer new\r\n") {}
+    until("new token", || server.request().contains("Authorization: Bearer new\r\n"));
 }

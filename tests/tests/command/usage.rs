@@ -2,7 +2,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{Pair, Runtime, behind_time};
+use pico_sim::e2e::{Pair, Runtime, behind_time, until, until_some};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -206,21 +206,17 @@ fn a_node_that_drains_closes_its_ports_before_it_ends(on: Pair) {
     // The worker that a client comes to may hear of the upstream a moment later.
     service.set_nonblocking(true).unwrap();
     let mut clients = Vec::new();
-    let mut call = loop {
+    let (mut call, _) = until_some("call", || {
         let mut client = TcpStream::connect(&proxy).unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\nx-pico-endpoint: web\r\n\r\n").unwrap();
         clients.push(client);
-        if let Ok((call, _)) = service.accept() {
-            break call;
-        }
-    };
+        service.accept().ok()
+    });
     call.set_nonblocking(false).unwrap();
     assert!(call.read(&mut [0; 10]).unwrap() > 0);
 
     kill_process(Pid::from_child(&server.child), Signal::TERM).unwrap();
-    while TcpStream::connect(&proxy).is_ok() {
-        thread::yield_now();
-    }
+    until("closed port", || TcpStream::connect(&proxy).is_err());
     assert_eq!(server.child.try_wait().unwrap(), None, "it waits for the call");
 }
 

@@ -2,9 +2,7 @@
 
 use super::tokens::{Folder, KEY, own};
 use data_encoding::BASE64;
-use pico_core::Instant;
-use pico_shell::clock::Clock;
-use pico_sim::e2e::{Agent, Client, PATIENCE, Response, Runtime, Server, Service};
+use pico_sim::e2e::{Agent, Client, Response, Runtime, Server, Service, until};
 
 pico_sim::on_each_runtime!(
     a_host_that_is_an_endpoints_own_stands_above_its_first_label,
@@ -167,7 +165,8 @@ fn rules_change_while_the_node_runs_and_a_mistake_changes_nothing(on: &Runtime) 
     assert_eq!(ask(&mut client, &one), 405);
     folder.write("rules", basic);
     server.process.hang_up();
-    until(&mut client, &one, 502);
+    // Workers hear of new rules in their time.
+    until("502", || ask(&mut client, &one) == 502);
     assert_eq!(ask(&mut client, ""), 401);
     folder.write("rules", &[basic, "- endpoint: b\n  paths: [b]\n"].concat());
     server.process.hang_up();
@@ -180,7 +179,7 @@ fn rules_change_while_the_node_runs_and_a_mistake_changes_nothing(on: &Runtime) 
     folder.write("rules", basic);
     folder.write("users", "ann:two\n");
     server.process.hang_up();
-    until(&mut client, &one, 401);
+    until("401", || ask(&mut client, &one) == 401);
     until_counted(&server, 0);
 }
 
@@ -191,16 +190,8 @@ fn ask(client: &mut Client, fields: &str) -> u16 {
 
 /// Waits until so many files are counted that cannot be used.
 fn until_counted(server: &Server, count: u8) {
-    let (clock, line) = (Clock::start(), format!("\npico_files_unusable {count}\n"));
-    while !Client::connect(server.admin).call("GET", "/metrics", "", "").text().contains(&line) {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "not {count} in time");
-    }
-}
-
-/// Asks until this is the answer: workers hear of new rules in their time.
-fn until(client: &mut Client, fields: &str, status: u16) {
-    let clock = Clock::start();
-    while ask(client, fields) != status {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "no {status} in time");
-    }
+    let line = format!("\npico_files_unusable {count}\n");
+    until(line.trim(), || {
+        Client::connect(server.admin).call("GET", "/metrics", "", "").text().contains(&line)
+    });
 }

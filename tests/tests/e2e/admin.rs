@@ -1,8 +1,6 @@
 //! The admin port and `pico status`, over real processes.
 
-use pico_core::Instant;
-use pico_shell::clock::Clock;
-use pico_sim::e2e::{Agent, Client, Ended, PATIENCE, Pair, Runtime, Server, Service, dead_address};
+use pico_sim::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until};
 use pico_sim::{scrape, table};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -42,14 +40,6 @@ fn json(at: SocketAddr, path: &str) -> Value {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{path}: {error}: {text}"))
 }
 
-/// Asks until it holds.
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let clock = Clock::start();
-    while !holds() {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "not in time: {what}");
-    }
-}
-
 fn a_scrape_of_a_node_has_every_metric_and_adds_up(on: Pair) {
     let service = Service::start("one");
     let server = node(on.server, "n1", &[]);
@@ -68,7 +58,7 @@ fn a_scrape_of_a_node_has_every_metric_and_adds_up(on: Pair) {
     assert_eq!(told, rows);
     assert!(text.contains(&format!("runtime=\"{}\"", on.server.name)), "{text}");
     // A response is over for its client a little before it is for the node.
-    wait_until("all are over", || {
+    until("end of all responses", || {
         let samples = scrape::samples(&get(server.admin, "/metrics").1);
         let sum = |name: &str| scrape::sum(&samples, name);
         let (accepted, answered) =
@@ -94,14 +84,14 @@ fn a_node_asks_another_for_what_its_operator_wants_to_know(on: Pair) {
     let third = node(on.server, "n3", &[&second]);
     let _agent = Agent::start(on.agent, &second, "web", &service.target());
     for server in [&first, &second, &third] {
-        wait_until("all know each other", || {
+        until("list of all nodes", || {
             let list = json(server.admin, "/status/nodes");
             list["nodes"].as_array().is_some_and(|nodes| {
                 nodes.len() == 3 && nodes.iter().all(|node| node["state"] == "alive")
             })
         });
     }
-    wait_until("all know the endpoint", || get(third.admin, "/status/endpoints/web").0 == 200);
+    until("word of the endpoint", || get(third.admin, "/status/endpoints/web").0 == 200);
     assert_eq!(third.client().call("GET", "/", "web", "").text(), "far");
     let tunnels = json(third.admin, "/status/tunnels?node=n2");
     assert_eq!((&tunnels["node"], &tunnels["total"]), (&"n2".into(), &1.into()));
@@ -127,7 +117,7 @@ fn a_node_asks_another_for_what_its_operator_wants_to_know(on: Pair) {
     let dead = |line: &str| line.contains("node is dead").then_some(());
     first.process.wait_for("word of its death", dead);
     // The worker that answers hears of it a little later than the log.
-    wait_until("nobody knows it", || get(first.admin, "/status/nodes?node=n2").0 == 404);
+    until("404 for the dead node", || get(first.admin, "/status/nodes?node=n2").0 == 404);
 }
 
 fn each_request_is_one_line_of_the_log_that_hides_what_may_be_secret(on: Pair) {
@@ -172,7 +162,7 @@ fn status_is_a_table_or_json_and_fits_eighty_columns(on: &'static Runtime) {
     let service = Service::start("one");
     let server = node(on, "n1", &[]);
     let _agent = Agent::start(on, &server, "web", &service.target());
-    wait_until("it is known", || get(server.admin, "/status/endpoints/web").0 == 200);
+    until("word of the endpoint", || get(server.admin, "/status/endpoints/web").0 == 200);
     let cases: [(&[&str], &[&str]); 5] = [
         (&["nodes"], &["NODE", "n1*", "alive"]),
         (&["endpoints"], &["ENDPOINT", "web", "n1"]),

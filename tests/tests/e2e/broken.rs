@@ -1,7 +1,7 @@
 //! Services that break off, say too little, too much or nonsense, answer early or stand still, and
 //! clients that do: nothing that is short looks whole, and whoever takes too long is told so.
 
-use pico_sim::e2e::{Agent, Client, Pair, Pattern, Scripted, Server, Service};
+use pico_sim::e2e::{Agent, Client, Pair, Pattern, Scripted, Server, Service, until};
 use socket2::SockRef;
 use std::io;
 use std::thread;
@@ -301,7 +301,7 @@ fn serve(on: Pair, near: &Server, far: &Server, service: &Scripted) -> Agent {
     let order = Service::start("order");
     let last = Agent::start(on.agent, far, "order", &order.target());
     // Nodes hear of endpoints in the order in which they came.
-    while near.client().call("GET", "/", "order", "").status != 200 {}
+    until("upstream of order", || near.client().call("GET", "/", "order", "").status == 200);
     drop(last);
     agent
 }

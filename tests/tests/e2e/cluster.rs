@@ -2,7 +2,7 @@
 
 use pico_core::Instant;
 use pico_shell::clock::Clock;
-use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Pattern, Runtime, Server, Service};
+use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Pattern, Runtime, Server, Service, until};
 use std::io::Read as _;
 use std::net::SocketAddr;
 
@@ -26,11 +26,11 @@ fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {
 }
 
 /// Waits until a node knows who serves the endpoint.
-fn wait_until_served(at: SocketAddr, endpoint: &str) {
-    let (clock, mut client) = (Clock::start(), Client::connect(at));
-    while client.call("GET", "/", endpoint, "").status != 200 {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "nobody serves {endpoint}");
-    }
+pub(crate) fn wait_until_served(at: SocketAddr, endpoint: &str) {
+    let mut client = Client::connect(at);
+    until(&format!("upstream of {endpoint}"), || {
+        client.call("GET", "/", endpoint, "").status == 200
+    });
 }
 
 fn a_request_finds_its_node_by_any_other(on: Pair) {
@@ -66,14 +66,13 @@ fn when_a_node_is_killed_its_requests_go_elsewhere(on: Pair) {
     let _one = Agent::start(on.agent, &dies, "web", &one.target());
     let _two = Agent::start(on.server, &stays, "web", &two.target());
     let mut client = entry.client();
-    let clock = Clock::start();
     let mut seen = [false; 2];
-    while seen != [true; 2] {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "only {seen:?} were reached");
+    until("answer of each service", || {
         let got = client.call("GET", "/", "web", "");
         seen[0] |= got.status == 200 && got.text() == "one";
         seen[1] |= got.status == 200 && got.text() == "two";
-    }
+        seen == [true; 2]
+    });
     dies.process.kill();
     for at in 0..200 {
         let got = client.call("GET", "/", "web", "");

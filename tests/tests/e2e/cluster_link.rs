@@ -1,6 +1,6 @@
 //! Bodies, streams and ends of calls that cross from one node to another.
 
-use pico_sim::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, Upgrades};
+use pico_sim::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, Upgrades, until};
 use std::io::{self, Read as _};
 use std::net::TcpStream;
 use std::thread;
@@ -29,7 +29,7 @@ fn two(on: Pair, target: &str) -> Two {
     let agent = Agent::start(on.agent, &holder, "far", target);
     entry.process.wait_for("readiness", |line| line.contains("ready").then_some(()));
     // An answer of nobody says that it has not been heard of yet.
-    while entry.client().call("GET", "/", "far", "").code() == "no_upstream" {}
+    until("upstream of far", || entry.client().call("GET", "/", "far", "").code() != "no_upstream");
     Two { _holder: holder, entry, _agent: agent }
 }
 

@@ -1,8 +1,6 @@
 //! A cluster whose nodes are killed, paused, drained and started again while requests pass.
 #![cfg(unix)]
 
-use pico_core::Instant;
-use pico_shell::clock::Clock;
 use pico_sim::e2e::{
     Agent, Client, Load, Local, PATIENCE, Pace, Pair, Runtime, Service, Tally, until,
 };
@@ -45,10 +43,7 @@ fn agent(on: &Runtime, local: &Local, service: &Service) -> Agent {
 
 /// Waits until a node knows who serves the endpoint.
 fn wait_until_served(at: SocketAddr) {
-    let clock = Clock::start();
-    while Client::connect(at).call("GET", "/", "web", "").status != 200 {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "nobody serves it");
-    }
+    until("upstream of web", || Client::connect(at).call("GET", "/", "web", "").status == 200);
 }
 
 fn a_rolling_restart_under_load_loses_no_request(on: Pair) {
@@ -244,13 +239,13 @@ fn nodes_end_with_the_process_that_holds_them(on: &'static Runtime) {
     local.wait_for(2, "is paused");
     local.process.kill();
     for row in rows {
-        let clock = Clock::start();
-        while let Ok(mut stream) = TcpStream::connect(row.admin) {
-            assert!(clock.now() < Instant::ZERO + PATIENCE, "{row:?} lives on");
+        until(&format!("end of {row:?}"), || {
+            let Ok(mut stream) = TcpStream::connect(row.admin) else { return true };
             // It ends when the node does.
             stream.set_read_timeout(Some(PATIENCE)).expect("a positive time");
             let _ = stream.read(&mut [0]);
-        }
+            false
+        });
     }
 }
 

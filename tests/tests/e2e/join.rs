@@ -1,8 +1,6 @@
 //! Nodes that look for others, over real processes: by IPv6, in vain, and at the wrong place.
 
-use pico_core::Instant;
-use pico_shell::clock::Clock;
-use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Runtime, Server, Service, dead_address};
+use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, dead_address, until};
 
 pico_sim::on_each_runtime!(
     a_node_that_is_to_end_without_others_says_why_and_ends_with_1,
@@ -42,9 +40,6 @@ fn nodes_find_each_other_by_ipv6(on: Pair) {
     let mut second = Server::start_at(on.agent, "[::1]:0", &["--cluster.join", &join]);
     second.process.wait_for("the other", |line| line.contains("node found").then_some(()));
     let _agent = Agent::start(on.agent, &first, "web", &service.target());
-    let clock = Clock::start();
     let mut client = Client::connect(second.proxy);
-    while client.call("GET", "/", "web", "").text() != "far" {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "nobody serves it");
-    }
+    until("answer from afar", || client.call("GET", "/", "web", "").text() == "far");
 }

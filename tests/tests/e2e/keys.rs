@@ -1,11 +1,10 @@
 //! Nodes under keys, over real processes: requests that cross encrypted links, and those who do
 //! not have the keys.
 
-use pico_core::Instant;
-use pico_shell::clock::Clock;
+use crate::cluster::wait_until_served;
 use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Pattern, Process, Runtime, Server, Service};
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -38,14 +37,6 @@ fn start(runtime: &Runtime, id: &str, keys: &[&str], join: &[&Server]) -> Server
     }
     args.extend(keys.iter().flat_map(|key| ["--cluster.keys", key]));
     Server::start(runtime, &args)
-}
-
-/// Waits until a node knows who serves the endpoint.
-fn wait_until_served(at: SocketAddr, endpoint: &str) {
-    let (clock, mut client) = (Clock::start(), Client::connect(at));
-    while client.call("GET", "/", endpoint, "").status != 200 {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "nobody serves {endpoint}");
-    }
 }
 
 /// Waits for word that somebody is not trusted, and why.

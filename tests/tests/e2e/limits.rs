@@ -1,10 +1,8 @@
 //! Limits that are reached: what is beyond is refused as it is written, what is within goes on,
 //! and once there is room again all is as before.
 
-use pico_core::Instant;
-use pico_shell::clock::Clock;
 use pico_sim::e2e::{
-    Agent, Check, Client, Load, PATIENCE, Pace, Pair, Pattern, Scripted, Server, Service,
+    Agent, Check, Client, Load, PATIENCE, Pace, Pair, Pattern, Scripted, Server, Service, until,
 };
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -40,10 +38,7 @@ fn connections_beyond_the_limit_are_refused_and_the_others_go_on(on: Pair) {
     assert_eq!(Client::connect(server.admin).call("GET", "/ready", "", "").status, 200);
     busy.pop();
     // The node hears of the end in its time.
-    let clock = Clock::start();
-    while !said(server.proxy, request).ends_with(b"one") {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "there is room again");
-    }
+    until("room", || said(server.proxy, request).ends_with(b"one"));
     // Whoever is idle makes room for who asks.
     let mut idle = server.client();
     assert_eq!(idle.call("GET", "/", "a", "").text(), "one");
@@ -103,10 +98,8 @@ fn calls_beyond_what_a_tunnel_takes_are_refused_or_go_elsewhere(on: Pair) {
     drop(other);
     drop(calls.pop());
     full.hung_up();
-    let (clock, mut client) = (Clock::start(), server.client());
-    while client.call("POST", "/", "a", "").text() != "full" {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "there is room again");
-    }
+    let mut client = server.client();
+    until("room", || client.call("POST", "/", "a", "").text() == "full");
 }
 
 fn a_head_beyond_the_limits_is_refused_in_either_direction(on: Pair) {

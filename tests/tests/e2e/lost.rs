@@ -6,7 +6,7 @@ use pico_core::Instant;
 use pico_shell::clock::Clock;
 use pico_sim::e2e::{
     Agent, Client, Load, PATIENCE, Pace, Pair, Process, Relay, Server, Service, behind_time,
-    dead_address,
+    dead_address, until,
 };
 use std::io;
 use std::net::TcpListener;
@@ -258,10 +258,7 @@ fn an_agent_that_lacks_descriptors_says_so_to_whom_it_concerns_and_recovers(on: 
 
 /// Asks until the service of this name answers.
 pub(crate) fn answered(client: &mut Client, name: &str) {
-    let clock = Clock::start();
-    while client.call("GET", "/", "a", "").text() != name {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "{name} does not answer");
-    }
+    until(&format!("answer of {name}"), || client.call("GET", "/", "a", "").text() == name);
 }
 
 fn wait_until(process: &mut Process, word: &str) {

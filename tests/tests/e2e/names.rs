@@ -2,9 +2,8 @@
 //! families: in a process whose list of hosts is the test's.
 #![cfg(target_os = "linux")]
 
-use pico_core::Instant;
-use pico_shell::clock::Clock;
-use pico_sim::e2e::{Client, PATIENCE, Pair, Process, Runtime, Server, Service, skip_without};
+use crate::lost::answered;
+use pico_sim::e2e::{Client, Pair, Process, Runtime, Server, Service, skip_without};
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -242,14 +241,6 @@ fn port(server: &mut Process, name: &str) -> SocketAddr {
         let address = event["address"].as_str()?.parse().ok()?;
         (event["port"] == name).then_some(address)
     })
-}
-
-/// Asks until the service of this name answers.
-fn answered(client: &mut Client, name: &str) {
-    let clock = Clock::start();
-    while client.call("GET", "/", "a", "").text() != name {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "{name} does not answer");
-    }
 }
 
 fn wait_until(process: &mut Process, word: &str) {

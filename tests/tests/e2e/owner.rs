@@ -3,7 +3,7 @@
 
 use crate::tokens::Folder;
 use data_encoding::BASE64;
-use pico_sim::e2e::{Agent, Client, Pair, Process, Runtime, Server, Service};
+use pico_sim::e2e::{Agent, Client, Pair, Process, Runtime, Server, Service, until};
 use serde_json::Value;
 use std::fs;
 
@@ -34,13 +34,13 @@ fn a_paused_endpoint_says_so_to_clients_and_keeps_its_tunnel(on: Pair) {
         agent.process.signal("USR1");
         agent.process.wait_for_next("its pause", |line| line.contains("Paused").then_some(()));
         // The agent's worker hears of it a moment later.
-        while ask().0 == 200 {}
+        until("refusal", || ask().0 != 200);
         assert_eq!(ask(), (503, "paused".into()));
         let tunnels = Client::connect(server.admin).call("GET", "/status/tunnels", "-", "").text();
         assert!(tunnels.contains("\"paused\": true"), "{tunnels}");
         agent.process.signal("USR2");
         agent.process.wait_for_next("its end", |line| line.contains("Resumed").then_some(()));
-        while ask().0 != 200 {}
+        until("answer", || ask().0 == 200);
     }
     agent.process.terminate();
     let ended = agent.process.wait();
@@ -130,7 +130,7 @@ fn names_and_passwords_that_have_changed_hold(on: Pair) {
     agent.wait_for("what is wrong", |line| line.contains("cannot be used").then_some(()));
     assert_eq!(asked(b"ann:open sesame"), [200, 200], "they stay as they were");
     folder.write("users", "eve:plugh\n");
-    while asked(b"eve:plugh") != [200, 200] {}
+    until("welcome for the new user", || asked(b"eve:plugh") == [200, 200]);
     assert_eq!(asked(b"ann:open sesame"), [401, 401]);
 }
 
@@ -206,9 +206,9 @@ fn a_log_that_was_renamed_goes_on_in_a_new_file(on: &Runtime) {
     let read = |name: &str| fs::read_to_string(name).unwrap_or_default();
     let old = format!("{file}.1");
     assert_eq!(server.client().call("GET", "/a", "shop", "").status, 404);
-    while read(&file).is_empty() {}
+    until("line in the log", || !read(&file).is_empty());
     fs::rename(&file, &old).expect("it is there");
     assert_eq!(server.client().call("GET", "/b", "shop", "").status, 404);
-    while read(&file).is_empty() {}
+    until("line in the log", || !read(&file).is_empty());
     assert!(read(&old).contains(" /a ") && read(&file).contains(" /b "));
 }

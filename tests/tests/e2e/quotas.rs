@@ -1,9 +1,7 @@
 //! How much one address, token or endpoint may have of a node (`spec/access.md`).
 
 use super::tokens::{Folder, KEY, own};
-use pico_core::Instant;
-use pico_shell::clock::Clock;
-use pico_sim::e2e::{Client, PATIENCE, Response, Runtime, Server};
+use pico_sim::e2e::{Client, Response, Runtime, Server, until, until_some};
 
 pico_sim::on_each_runtime!(
     whoever_asks_for_too_much_is_told_when_to_ask_again,
@@ -17,12 +15,12 @@ pico_sim::on_each_runtime!(
 fn whoever_asks_for_too_much_is_told_when_to_ask_again(on: &Runtime) {
     let mut server = Server::start(on, &["--proxy.quota.address.requests", "5"]);
     let mut client = server.client();
-    let exceeded = until(&mut client, "", 429);
+    let exceeded = ask_until(&mut client, "", 429);
     assert_eq!(exceeded.code(), "quota_exceeded");
     assert_eq!(exceeded.head.get("retry-after"), Some("1"));
     let told = exceeded.text();
     assert!(told.contains("your address asks more often in a second than it may"), "{told}");
-    until(&mut client, "", 502);
+    ask_until(&mut client, "", 502);
     server.process.wait_for("the quota by its name", |line| {
         let named = line.contains("a quota is used up") && line.contains("127.0.0.1");
         (named && line.contains("proxy.quota.address.requests")).then_some(())
@@ -41,7 +39,7 @@ fn guesses_count_like_other_requests(on: &Runtime) {
     let server = Server::start(on, &[&["--proxy.auth.keys-file", &keys], &quota[..]].concat());
     let mut client = server.client();
     assert_eq!(ask(&mut client, "").status, 401);
-    until(&mut client, "authorization: Bearer x\r\n", 429);
+    ask_until(&mut client, "authorization: Bearer x\r\n", 429);
 }
 
 fn a_trusted_proxy_has_each_client_counted_for_itself(on: &Runtime) {
@@ -49,7 +47,7 @@ fn a_trusted_proxy_has_each_client_counted_for_itself(on: &Runtime) {
     let quotas = ["--proxy.quota.address.requests", "5", "--proxy.quota.address.connections", "1"];
     let server = Server::start(on, &[&trusted[..], &quotas].concat());
     let mut clients = [(); 3].map(|()| server.client());
-    until(&mut clients[0], "x-forwarded-for: 192.0.2.1\r\n", 429);
+    ask_until(&mut clients[0], "x-forwarded-for: 192.0.2.1\r\n", 429);
     for (at, client) in clients.iter_mut().enumerate() {
         // One of IPv6 has a whole network.
         let fields = format!("x-forwarded-for: 2001:db8:{at}::1\r\n");
@@ -65,10 +63,7 @@ fn an_address_has_so_many_connections(on: &Runtime) {
     assert_eq!(ask(&mut more, "").code(), "quota_exceeded");
     assert!(more.until_closed().is_empty(), "it is not kept");
     drop(first);
-    let clock = Clock::start();
-    while ask(&mut server.client(), "").status != 502 {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "there is room again");
-    }
+    until("room", || ask(&mut server.client(), "").status == 502);
 }
 
 fn a_token_serves_so_many_endpoints(on: &Runtime) {
@@ -109,13 +104,6 @@ fn ask(client: &mut Client, fields: &str) -> Response {
 
 /// Asks until this is the answer: other workers hear of it in their time, and a quota is there again
 /// after a while.
-fn until(client: &mut Client, fields: &str, status: u16) -> Response {
-    let clock = Clock::start();
-    loop {
-        let answer = ask(client, fields);
-        if answer.status == status {
-            return answer;
-        }
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "no {status} in time");
-    }
+fn ask_until(client: &mut Client, fields: &str, status: u16) -> Response {
+    until_some(&status.to_string(), || Some(ask(client, fields)).filter(|got| got.status == status))
 }

@@ -3,7 +3,7 @@
 //! twice.
 
 use pico_sim::e2e::{
-    Agent, Client, Head, Pair, Process, Scripted, Server, Service, behind_time, dead_address,
+    Agent, Client, Head, Pair, Process, Scripted, Server, Service, behind_time, dead_address, until,
 };
 use std::collections::BTreeMap;
 use std::io::{BufReader, Read as _, Write as _};
@@ -86,7 +86,7 @@ fn lose_all(on: Pair, near: &Server, far: &Server) {
     let order = Service::start("order");
     let _last = Agent::start(on.agent, far, "order", &order.target());
     // Nodes hear of endpoints in the order in which they came.
-    while near.client().call("GET", "/", "order", "").status != 200 {}
+    until("upstream of order", || near.client().call("GET", "/", "order", "").status == 200);
     let mut calls: Vec<(Client, Client)> = Vec::new();
     for (at, (method, moment, _)) in ROWS.into_iter().enumerate() {
         let mut client = near.client();

@@ -2,7 +2,7 @@
 //! a restart.
 
 use crate::tokens::{Folder, KEY, now, sign};
-use pico_sim::e2e::{Ended, Pair, Process, Runtime, Server, Service, closing_answer};
+use pico_sim::e2e::{Ended, Pair, Process, Runtime, Server, Service, closing_answer, until};
 use serde_json::{Value, json};
 
 pico_sim::on_each_pair!(
@@ -113,14 +113,14 @@ fn what_was_revoked_is_refused_after_a_restart(on: &Runtime) {
     assert_eq!(ask(&server, old()), "no_upstream");
     let ended = operate(on, &server, &folder, &["revoke", "endpoint", "A"]);
     assert!(ended.status.success(), "{ended:?}");
-    while ask(&server, old()) != "forbidden" {}
+    until("refusal of the endpoint", || ask(&server, old()) == "forbidden");
     assert_eq!(ask(&server, 100), "no_upstream");
     server.process.kill();
     let server = Server::start(on, &args);
-    while ask(&server, old()) != "forbidden" {}
+    until("refusal of the endpoint", || ask(&server, old()) == "forbidden");
     let ended = operate(on, &server, &folder, &["revoke", "token", "T1"]);
     assert!(ended.status.success(), "{ended:?}");
-    while ask(&server, 100) != "unauthenticated" {}
+    until("refusal of the token", || ask(&server, 100) == "unauthenticated");
 }
 
 fn whoever_has_no_token_ends_nothing(on: &Runtime) {

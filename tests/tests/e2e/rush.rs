@@ -1,10 +1,9 @@
 //! A node that is killed and comes back, and a thousand tunnels that come back with it.
 #![cfg(unix)]
 
-use pico_core::Instant;
-use pico_shell::clock::Clock;
+use crate::cluster::wait_until_served;
 use pico_sim::e2e::{
-    Agent, Client, Load, PATIENCE, Pace, Pair, Process, Server, Service, behind_time, dead_address,
+    Agent, Client, Load, Pace, Pair, Process, Server, Service, behind_time, dead_address,
 };
 use std::net::SocketAddr;
 
@@ -36,7 +35,7 @@ fn a_thousand_tunnels_that_come_back_cost_no_request(on: Pair) {
     drop(server);
     let _again = start();
     steady.wait_until_online();
-    served(proxy, "here");
+    wait_until_served(proxy, "here");
     let load = Load::start(proxy, "here", &["here"], pace);
     all_online(&mut crowd);
     load.wait_for_more(10);
@@ -46,7 +45,7 @@ fn a_thousand_tunnels_that_come_back_cost_no_request(on: Pair) {
     }
     let last = format!("many-{}", MANY - 1);
     assert_eq!(Client::connect(proxy).call("GET", "/", &last, "").text(), "many");
-    served(other.proxy, &last);
+    wait_until_served(other.proxy, &last);
 }
 
 /// An agent with so many endpoints.
@@ -65,13 +64,6 @@ fn all_online(crowd: &mut Process) {
             let said = behind_time(line)?;
             (said.starts_with("Status ") && said.contains(" online ")).then_some(())
         });
-    }
-}
-
-fn served(at: SocketAddr, endpoint: &str) {
-    let (clock, mut client) = (Clock::start(), Client::connect(at));
-    while client.call("GET", "/", endpoint, "").status != 200 {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "nobody serves {endpoint}");
     }
 }
 

@@ -1,8 +1,6 @@
 //! What processes do when they are asked to end.
 
-use pico_core::Instant;
-use pico_shell::clock::Clock;
-use pico_sim::e2e::{Agent, PATIENCE, Pair, Process, Runtime, Server, Service, skip_without};
+use pico_sim::e2e::{Agent, Pair, Process, Runtime, Server, Service, skip_without, until};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -111,11 +109,7 @@ fn a_name_that_is_looked_up_does_not_keep_an_agent(on: &'static Runtime) {
     agent.wait_for("its endpoint", |line| line.contains("Endpoint").then_some(()));
     // It asks, by a socket to port 53.
     let sockets = format!("/proc/{}/net/udp", agent.id());
-    let clock = Clock::start();
-    while !fs::read_to_string(&sockets).expect("it runs").contains(":0035 ") {
-        assert!(clock.now() < Instant::ZERO + PATIENCE, "it never asked");
-        std::thread::yield_now();
-    }
+    until("look-up", || fs::read_to_string(&sockets).expect("it runs").contains(":0035 "));
     agent.terminate();
     let ended = agent.wait();
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");

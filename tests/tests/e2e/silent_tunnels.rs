@@ -2,9 +2,7 @@
 #![cfg(unix)]
 
 use crate::lost::answered;
-use pico_core::Instant;
-use pico_shell::clock::Clock;
-use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Server, Service};
+use pico_sim::e2e::{Agent, Client, Pair, Server, Service, until};
 
 pico_sim::on_each_pair!(
     a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node
@@ -22,10 +20,10 @@ fn a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node(
     before.process.pause();
     let _after = Agent::start(on.agent, &new, "a", &service.target());
     for node in [&old, &third] {
-        let (clock, mut admin) = (Clock::start(), Client::connect(node.admin));
-        while !admin.call("GET", "/status/endpoints/a", "", "").text().contains("newer") {
-            assert!(clock.now() < Instant::ZERO + PATIENCE, "it hears of the new tunnel");
-        }
+        let mut admin = Client::connect(node.admin);
+        until("word of the new tunnel", || {
+            admin.call("GET", "/status/endpoints/a", "", "").text().contains("newer")
+        });
     }
     for node in [&old, &new, &third] {
         let mut client = node.client();

@@ -4,9 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
-use pico_core::Instant;
-use pico_shell::clock::Clock;
-use pico_sim::e2e::{PATIENCE, Process, Runtime, skip_without};
+use pico_sim::e2e::{Process, Runtime, skip_without, until};
 use rustix::fd::OwnedFd;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
@@ -49,10 +47,7 @@ fn a_terminal_shows_what_is_typed_again_however_its_agent_ends(on: &'static Runt
         let run =
             format!("ulimit -c 0; export TERM=vt100; exec {IN_A_SESSION} {agent} <>{name} >&0");
         let agent = Process::start("an agent", Command::new("sh").args(["-c", &run]));
-        let clock = Clock::start();
-        while echoes() {
-            assert!(clock.now() < Instant::ZERO + PATIENCE, "it takes the terminal's keys");
-        }
+        until("end of the terminal's echo", || !echoes());
         agent.signal(signal);
         agent.wait();
         assert!(echoes(), "{signal}");

@@ -2,7 +2,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::tokens::{Folder, KEY, own};
-use pico_sim::e2e::{Pair, Server, Service, skip_without};
+use pico_sim::e2e::{Pair, Server, Service, skip_without, until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
@@ -48,12 +48,12 @@ fn tokens_are_verified_anew_when_the_time_of_day_is_set(on: Pair) {
     for wrong in ["3600", "-3600"] {
         set(wrong);
         if wrong == "3600" {
-            while ask() != 401 {}
+            until("401", || ask() == 401);
             agent.wait_for_next("its end", |line| line.contains(" offline ").then_some(()));
         } else {
             // A token that has no beginning is valid early on.
             agent.wait_for_next("its return", |line| line.contains(" online ").then_some(()));
         }
     }
-    while ask() != 200 {}
+    until("200", || ask() == 200);
 }

@@ -3,12 +3,11 @@
 #![cfg(unix)]
 
 use crate::kit::Authority;
-use pico_sim::e2e::{Head, Process, Runtime, Server, Service, skip_without};
+use pico_sim::e2e::{Head, Process, Runtime, Server, Service, skip_without, until};
 use std::io::{BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command};
-use std::thread;
 
 pico_sim::on_each_runtime!(
     clients_of_others_speak_with_it,
@@ -135,9 +134,9 @@ fn around(on: &'static Runtime, program: &str, options: &[&str], write: fn(&Rig,
         let mut command = Command::new(program);
         command.args(options).arg(rig.file("configuration"));
         let mut program = Program(command.spawn().unwrap());
-        while program.0.try_wait().unwrap().is_none() && TcpStream::connect(at).is_err() {
-            thread::yield_now();
-        }
+        until("open port or end of the program", || {
+            program.0.try_wait().unwrap().is_some() || TcpStream::connect(at).is_ok()
+        });
         if program.0.try_wait().unwrap().is_none() {
             break (at, program);
         }

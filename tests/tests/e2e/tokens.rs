@@ -5,7 +5,7 @@ use crate::issuer::{Signer, Source};
 use data_encoding::BASE64URL_NOPAD;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use pico_shell::clock::Clock;
-use pico_sim::e2e::{Agent, Client, Pair, Process, Runtime, Server, Service};
+use pico_sim::e2e::{Agent, Client, Pair, Process, Runtime, Server, Service, until};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -258,9 +258,9 @@ fn people_are_told_that_a_token_ends_until_there_is_a_fresh_one(on: Pair) {
         let told = format!("\npico_tunnels_ending {count}\n");
         client.call("GET", "/metrics", "a", "").text().contains(&told)
     };
-    while !ending(1) {}
+    until("tunnel that ends soon", || ending(1));
     folder.write("token", &token(0));
-    while !ending(0) {}
+    until("renewal of its token", || ending(0));
     agent.terminate();
     let ended = agent.wait();
     let moved = |line: &String| line.contains(" offline ") || line.contains(" moving ");
