@@ -2,6 +2,7 @@
 
 use pico_sim::e2e::{Agent, Pair, Process, Runtime, Server, Service, skip_without, until};
 use std::fs;
+use std::io::{self, Read as _, Write as _};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -41,23 +42,39 @@ fn a_second_signal_ends_a_process_that_waits_for_a_call(on: Pair) {
 
 fn a_hangup_during_a_drain_ends_no_call(on: Pair) {
     let service = Service::start("slow");
-    let server = Server::start(on.server, &["--drain-delay", "0s"]);
+    // With one worker, as the agent has, the thread that heeds signals carries the call.
+    let server = Server::start(on.server, &["--drain-delay", "0s", "--workers", "1"]);
     let agent = Agent::start(on.agent, &server, "slow", &service.target());
     let mut client = server.client();
-    client.head("GET", "/events", "slow", "");
-    client.response_head();
+    let mut writer = client.writer();
+    client.head("POST", "/echo", "slow", "transfer-encoding: chunked\r\n");
+    let head = client.response_head();
+    let mut echo = client.body(&head, "POST");
     let mut both = [agent.process, server.process];
     for (process, word) in both.iter_mut().zip(["Stopping", "draining"]) {
         process.terminate();
         process.wait_for("word of the drain", |line| line.contains(word).then_some(()));
         process.hang_up();
+        until("delivery of the signal", || !has_pending_signal(process));
+        // The first byte may pass in the turn in which the runtime learns of the signal.
+        for _ in 0..2 {
+            writer.write_all(b"1\r\nx\r\n").expect("it is not cut");
+            echo.read_exact(&mut [0]).expect("it is not cut");
+        }
     }
-    service.release();
-    std::io::copy(&mut client.writer(), &mut std::io::sink()).expect("it is not cut");
+    writer.write_all(b"0\r\n\r\n").expect("it is not cut");
+    io::copy(&mut echo.chain(writer), &mut io::sink()).expect("it is not cut");
     for process in both {
         let ended = process.wait();
         assert!(ended.status.success(), "{ended:?}");
     }
+}
+
+/// Whether a signal was sent to it that no thread has taken yet, which only Linux tells.
+fn has_pending_signal(process: &Process) -> bool {
+    let status = fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap_or_default();
+    let pending = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"));
+    pending.is_some_and(|mask| mask.trim().chars().any(|digit| digit != '0'))
 }
 
 fn a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that(
