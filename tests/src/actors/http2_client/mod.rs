@@ -3,18 +3,20 @@
 //! What it asks for and how it judges the answers is its own, as with HTTP/1. Frames are read and
 //! written by the client's side in core, which `tests/tests/http2` holds against another one.
 
-use super::addresses::{Addresses, CONNECT};
+mod dial;
+
+use super::addresses::Addresses;
 use super::body::Step;
 use super::client::GIVE_UP;
 use super::exchange::{Exchange, Where};
 use super::record::{Outcome, Record, Watch};
 use super::wire::Head;
-use super::workload::{Orders, Target};
+use super::workload::Orders;
 use crate::draw::Draw as _;
-use core::net::SocketAddr;
 use core::time::Duration;
+use dial::Way;
 use pico_core::head::{Fields, ResponseHead};
-use pico_core::host::{Action, App, Held, Input, Io};
+use pico_core::host::{Action, App, Input, Io};
 use pico_core::http2::{StreamId, client as http2};
 use pico_core::id::{AskId, ConnId};
 use pico_core::{Instant, Limits, Reason, Seed};
@@ -51,15 +53,6 @@ struct Call {
     at: Option<(ConnId, StreamId)>,
     /// Bytes that it has yet to welcome, for it pauses.
     owed: usize,
-}
-
-/// Where a connection leads.
-#[derive(Debug, Default)]
-pub struct Way {
-    /// Addresses that were not tried yet.
-    left: VecDeque<SocketAddr>,
-    tried: Vec<ConnId>,
-    to: Option<SocketAddr>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -307,76 +300,6 @@ impl Http2Client {
         let place = Where { conn, tried, to };
         self.records.push(call.exchange.record(place, now, outcome, |at| watch.read(at)));
         self.await_due();
-    }
-
-    /// Makes a connection.
-    fn connect(&mut self) {
-        let conn = self.reserve(Way::default());
-        match self.orders.to.clone() {
-            Target::Addresses(all) => self.dial_all(conn, all),
-            Target::Name { host, port } => {
-                let ask = self.addresses.ask();
-                self.asks.insert(ask, conn);
-                self.io.timers.set(Key::Connect(conn), self.io.clock.now() + CONNECT);
-                self.io.actions.push_back(Action::Resolve { ask, host, port });
-            }
-        }
-    }
-
-    fn reserve(&mut self, way: Way) -> ConnId {
-        let http = http2::Machine::new(self.io.clock.now(), Arc::clone(&self.limits));
-        let conn = self.io.reserve(http, way);
-        self.latest = Some(conn);
-        conn
-    }
-
-    fn dial_all(&mut self, conn: ConnId, all: Vec<SocketAddr>) {
-        let left = self.addresses.order(self.io.clock.now(), all);
-        if let Some(way) = self.io.conns.get_mut(conn) {
-            way.left = left;
-            self.dial(conn);
-        }
-    }
-
-    fn dial(&mut self, conn: ConnId) {
-        let now = self.io.clock.now();
-        let Some(way) = self.io.conns.get_mut(conn) else { return };
-        let Some(to) = way.left.pop_front() else { return self.unreachable(conn) };
-        way.to = Some(to);
-        let patience = self.addresses.dial(now, to);
-        self.io.timers.set(Key::Connect(conn), now + patience);
-        self.io.actions.push_back(Action::Dial { conn, to, wire: self.orders.wire });
-    }
-
-    /// An address does not answer: tries the next one, on a connection of another name.
-    fn unreachable(&mut self, conn: ConnId) {
-        self.io.timers.clear(Key::Connect(conn));
-        self.asks.retain(|_, asker| *asker != conn);
-        if self.io.conns.get(conn).is_some_and(|way| way.left.is_empty()) {
-            for id in core::mem::take(&mut self.waiting) {
-                self.over(id, Outcome::Unreachable);
-            }
-            self.io.forget(conn);
-        } else if let Some(held) = self.io.forget(conn) {
-            let mut way = held.own;
-            way.tried.push(conn);
-            let conn = self.reserve(way);
-            self.dial(conn);
-        }
-    }
-
-    /// Lets go of connections for which there is nothing left to do.
-    fn leave(&mut self) {
-        for conn in self.io.conns.iter().map(|(conn, _)| conn).collect::<Vec<_>>() {
-            if self.io.conns.get(conn).is_some_and(Held::is_open) {
-                self.io.say(conn, http2::Input::Drain);
-                self.run(conn);
-            } else {
-                self.io.timers.clear(Key::Connect(conn));
-                self.asks.retain(|_, asker| *asker != conn);
-                self.close(conn);
-            }
-        }
     }
 }
 
