@@ -1,12 +1,11 @@
 //! The control plane of a node under law: other nodes, of which a few boots and names are spoken,
 //! its workers, and those whom it consults.
 
-use super::gossip::{CLUSTER, GENERATION, ME, MOST, addr, draw_boot, draw_messages, draw_packet};
+use super::gossip::{CLUSTER, GENERATION, ME, MOST, addr};
 use super::wires::wires_of_host;
 use super::{Event, Seen, Subject};
 use crate::check::truth::known;
 use crate::choices::Choices;
-use crate::fuzz::http1_text;
 use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -23,6 +22,10 @@ use pico_core::server::{CallId, Letter, Membership, Node as Machine, PendingCall
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+
+mod step;
+
+pub use step::{Reply, Step};
 
 /// Whom a node meets.
 #[derive(Debug)]
@@ -53,64 +56,7 @@ pub struct Node {
     over: bool,
 }
 
-/// Something that happens to a node. A first number says to which connection.
-#[derive(Debug)]
-pub enum Step {
-    /// A datagram from one of a few addresses.
-    Datagram(u16, Vec<u8>),
-    /// A ping that was sent is answered, perhaps with more.
-    Ack(usize, Vec<u8>),
-    /// What the node dialled is there, or is not.
-    Dialed(bool),
-    /// Somebody who is consulted answers so, in the name of this boot if not in its own.
-    Answer(usize, Reply, Option<Boot>, Vec<u8>),
-    /// It says something else.
-    Said(usize, Vec<u8>),
-    /// It sends FIN.
-    Eof(usize),
-    /// The connection breaks.
-    Lost(usize),
-    /// It takes nothing, or everything again.
-    Stall(usize, bool),
-    /// A name stands for so many addresses, or for none.
-    Resolved(Option<u16>),
-    /// A worker passes a consultation on.
-    Asked(Vec<u8>),
-    /// A tunnel comes.
-    Came(&'static str),
-    /// A tunnel goes.
-    Went(usize),
-    /// A worker's link breaks.
-    LinkLost(Boot),
-    /// A worker knows no upstream for a call.
-    Seek(&'static str),
-    /// The node is told to stop.
-    Drain,
-    /// A worker says how many calls it had.
-    Draining(u64),
-    /// A worker has no client left.
-    Quiet(WorkerId),
-    /// A worker has closed everything.
-    Parted(u64),
-    /// The node sleeps for so long, whatever it wanted.
-    Sleep(Duration),
-}
-
-/// How somebody answers a consultation.
-#[derive(Clone, Copy, Debug)]
-pub enum Reply {
-    /// As it should.
-    Whole,
-    /// The same, without a length before it.
-    Chunked,
-    /// With an error.
-    Refusal,
-    /// With less than it said.
-    Cut,
-}
-
 const WORKERS: u16 = 2;
-const NAMES: [&str; 4] = ["a", "ab", "web-1", "web-2"];
 
 impl Node {
     fn consult(&self, which: usize) -> Option<(ConnId, SocketAddr)> {
@@ -316,34 +262,7 @@ impl Subject for Node {
     }
 
     fn draw(choices: &mut Choices) -> Step {
-        let which = choices.below(8);
-        let few = u16::try_from(which).expect("few");
-        match choices.below(40) {
-            0..=9 => Step::Datagram(few, draw_packet(choices)),
-            10..=13 => Step::Ack(which, draw_messages(choices)),
-            14..=16 => Step::Dialed(!choices.chance(1, 4)),
-            17..=20 => {
-                let replies = [Reply::Whole, Reply::Whole, Reply::Chunked, Reply::Refusal];
-                let other = choices.chance(1, 8).then(|| draw_boot(choices));
-                let reply = if choices.chance(1, 8) { Reply::Cut } else { *choices.pick(&replies) };
-                Step::Answer(which, reply, other, draw_messages(choices))
-            }
-            21 => Step::Said(which, http1_text::said(choices, true)),
-            22 => Step::Eof(which),
-            23 => Step::Lost(which),
-            24 => Step::Stall(which, choices.chance(1, 2)),
-            25 | 26 => Step::Resolved((!choices.chance(1, 4)).then_some(few)),
-            27..=29 => Step::Asked(draw_packet(choices)),
-            30 | 31 => Step::Came(NAMES[choices.below(NAMES.len())]),
-            32 => Step::Went(which),
-            33 => Step::LinkLost(draw_boot(choices)),
-            34 => Step::Seek(NAMES[choices.below(NAMES.len())]),
-            35 => Step::Sleep(choices.span()),
-            36 if choices.chance(1, 2) => Step::Drain,
-            36 | 37 => Step::Quiet(WorkerId(few % WORKERS)),
-            38 => Step::Parted(u64::from(few)),
-            _ => Step::Draining(u64::from(few)),
-        }
+        Step::draw(choices)
     }
 
     fn perform(&mut self, machine: &mut Machine, _now: Instant, step: &Step) -> Vec<Event<Self>> {
