@@ -172,8 +172,8 @@ impl AdminConnection {
 impl Connection for AdminConnection {
     fn inactivity(&self) -> Option<Inactivity> {
         let stalled = self.http.waits_for_client().then_some(Inactivity::Stalled(self.active));
-        // Who has yet to ask is not sent away for that.
-        let idle = (self.http.is_idle() && self.answered).then_some(Inactivity::Idle(self.active));
+        let idle = if self.answered { Inactivity::Idle } else { Inactivity::Silent };
+        let idle = self.http.is_idle().then_some(idle(self.active));
         idle.or(stalled).filter(|_| self.actions.is_empty())
     }
 

@@ -150,6 +150,8 @@ pub(super) trait Connection {
 pub(super) enum Inactivity {
     /// It asks for nothing: its connection could be closed without a loss.
     Idle(Instant),
+    /// An agent or an operator has yet to say anything, and is not sent away for that at once.
+    Silent(Instant),
     /// All waits for it, to send more or to read.
     Stalled(Instant),
 }

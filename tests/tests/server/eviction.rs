@@ -107,3 +107,34 @@ fn operators_who_leave_their_connections_open_make_room_too() {
     assert_eq!(all.iter().position(|operator| !rig.closed.contains(operator)), Some(100 - 34));
     assert_eq!(newcomer(&mut rig, &mut agent, &all), all[66..99]);
 }
+
+#[test]
+fn who_says_nothing_at_the_ports_of_agents_and_operators_makes_room_after_a_second() {
+    for port in [Port::Upstream, Port::Admin] {
+        let (mut rig, mut agent) = node(2);
+        let all = [(); 2].map(|()| rig.accept(0, port));
+        rig.pass(SECOND / 2);
+        let early = rig.ask(0, GET);
+        assert!(rig.text(early).starts_with("HTTP/1.1 503 "), "both may be about to ask");
+        rig.lose(early);
+        rig.pass(SECOND / 2);
+        assert_eq!(Agent::online(&mut rig, 0, "b").closed, None);
+        assert!(rig.closed.contains(&all[0]));
+        assert_eq!(newcomer(&mut rig, &mut agent, &all), [all[1]]);
+    }
+}
+
+#[test]
+fn a_large_worker_in_which_nobody_could_go_is_not_looked_through_again_at_once() {
+    let (mut rig, mut agent) = node(1_000);
+    let silent = [(); 1_000].map(|()| rig.accept(0, Port::Upstream));
+    let half = Duration::from_micros(500);
+    for wait in [SECOND.saturating_sub(half), half] {
+        rig.pass(wait);
+        let early = rig.ask(0, GET);
+        assert!(rig.text(early).starts_with("HTTP/1.1 503 "));
+        rig.lose(early);
+    }
+    rig.pass(half);
+    assert_eq!(newcomer(&mut rig, &mut agent, &silent), silent[..1]);
+}

@@ -21,7 +21,7 @@ use crate::seed::Seed;
 use crate::server::access::{Access, Lease};
 use crate::server::admit::Admission;
 use crate::server::answer;
-use crate::server::connection::{Action, Admitted, Connection, Role, Step};
+use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
 use crate::server::letter::CallId;
 use crate::server::settings::Settings;
 use crate::server::status::TunnelRow;
@@ -99,7 +99,7 @@ impl AgentConnection {
         admitted: Admitted,
     ) {
         let limits = Arc::clone(&self.settings.limits);
-        self.stage = Stage::Opening(ServerHandshake::of(http, limits));
+        self.stage = Stage::Opening(ServerHandshake::of(now, http, limits));
         self.claim(now, admitted);
     }
 
@@ -401,6 +401,14 @@ impl Connection for AgentConnection {
 
     fn role(&self) -> Role {
         Role::Agent
+    }
+
+    fn inactivity(&self) -> Option<Inactivity> {
+        if let Stage::Opening(handshake) = &self.stage { handshake.inactivity() } else { None }
+    }
+
+    fn evict(&mut self, _now: Instant) {
+        self.close(Reason::Overloaded);
     }
 
     fn expire(&mut self, now: Instant) {

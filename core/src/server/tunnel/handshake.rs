@@ -15,6 +15,7 @@ use crate::reason::Reason;
 use crate::seed::Seed;
 use crate::server::admit::Question;
 use crate::server::answer::{self, Reply};
+use crate::server::connection::Inactivity;
 use crate::time::Instant;
 use crate::tunnel::{self, stage::Handshake};
 use crate::wall::Wall;
@@ -31,6 +32,7 @@ pub(super) struct ServerHandshake {
     question: Option<(Question, BytesMut)>,
     /// When a question must have been answered: only one that asks has this.
     due: Option<Instant>,
+    since: Instant,
     limits: Arc<Limits>,
 }
 
@@ -52,12 +54,17 @@ pub(super) enum Event {
 impl ServerHandshake {
     /// A connection that was just accepted.
     pub(super) fn new(now: Instant, limits: Arc<Limits>) -> Self {
-        Self::of(http1::Machine::new(now, Arc::clone(&limits)), limits)
+        Self::of(now, http1::Machine::new(now, Arc::clone(&limits)), limits)
     }
 
     /// A connection on which HTTP was spoken before.
-    pub(super) fn of(http: http1::Machine, limits: Arc<Limits>) -> Self {
-        Self { http: Box::new(http), question: None, due: None, limits }
+    pub(super) fn of(now: Instant, http: http1::Machine, limits: Arc<Limits>) -> Self {
+        Self { http: Box::new(http), question: None, due: None, since: now, limits }
+    }
+
+    /// Since when it is there, if nothing has been asked.
+    pub(super) fn inactivity(&self) -> Option<Inactivity> {
+        self.http.is_idle().then_some(Inactivity::Silent(self.since))
     }
 
     /// Whether another node has begun to ask something, and be it that it has its answer.

@@ -1,4 +1,4 @@
-//! Room for one more connection: a client makes it that has long been idle, or stalled.
+//! Room for one more connection: whoever has long been idle, or stalled, makes it.
 
 use super::{Entry, Worker};
 use crate::id::ConnId;
@@ -29,7 +29,7 @@ enum EvictionOrder {
 }
 
 impl Worker {
-    /// Closes connections of clients that do nothing with them until there is room for one more, if there
+    /// Closes connections with which nothing is done until there is room for one more, if there
     /// are enough of them. It may go so far `beyond` the limit.
     pub(super) fn make_room(&mut self, beyond: usize) {
         let (now, most) =
@@ -69,7 +69,8 @@ fn rank(entry: &Entry, now: Instant) -> Option<EvictionOrder> {
         Inactivity::Idle(since) if now.since(since) < MOMENT => {
             Some(EvictionOrder::JustIdle(since))
         }
-        Inactivity::Idle(since) => Some(EvictionOrder::Idle(since)),
+        Inactivity::Silent(since) if now.since(since) < MOMENT => None,
+        Inactivity::Idle(since) | Inactivity::Silent(since) => Some(EvictionOrder::Idle(since)),
         Inactivity::Stalled(since) => {
             (now.since(since) >= STALLED).then_some(EvictionOrder::Stalled(since))
         }
