@@ -88,8 +88,11 @@ pub enum Reason {
     /// The body stopped arriving.
     #[error("the request's body stopped arriving (proxy.timeout.body)")]
     BodyTimeout,
-    /// The response did not begin in time.
-    #[error("the service did not begin its response in time (proxy.timeout.response)")]
+    /// The response did not begin in time, or the request was not taken.
+    #[error(
+        "the service did not begin its response in time (proxy.timeout.response), or stopped \
+         reading the request (service.timeout.write)"
+    )]
     UpstreamTimeout,
     /// The peer stopped taking bytes.
     #[error("the peer stopped taking bytes")]

@@ -343,9 +343,15 @@ impl Agent {
             call.retries += 1;
             self.connect(id);
         } else if call.response < Response::Begun {
-            // Unless the request was at fault: whatever came, it was not a response.
-            let told = matches!(reason, Reason::WriteTimeout | Reason::BadFraming);
-            self.reset(id, if told { reason } else { Reason::BadResponse }, started);
+            let told = if reason == Reason::WriteTimeout {
+                Reason::UpstreamTimeout
+            } else if reason == Reason::BadFraming {
+                reason
+            } else {
+                // Whatever came, it was not a response.
+                Reason::BadResponse
+            };
+            self.reset(id, told, started);
         } else if call.response == Response::Ended {
             // The service did not want the rest of the request.
             self.say(id, rest_unwanted());

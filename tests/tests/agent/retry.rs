@@ -4,10 +4,10 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
-use pico_core::Reason;
 use pico_core::host::{Fault, Input};
 use pico_core::note::Note;
 use pico_core::rpc::{Reset, Word};
+use pico_core::{Limits, Reason};
 use std::time::Duration;
 
 #[test]
@@ -39,6 +39,21 @@ fn a_dead_service_is_a_reset_and_one_note_until_it_is_back() {
     assert!(rig.closed.contains(&local), "dialling takes only so long");
     assert_eq!(node.heard(call), ["ServiceUnreachable false"]);
     assert_eq!(rig.take_notes().len(), 1, "it was back, and is gone again");
+}
+
+#[test]
+fn a_service_that_stops_reading_has_timed_out_and_is_not_lost() {
+    let write_timeout = Duration::from_secs(1);
+    let mut rig = Rig::limited(settings(&["a"]), 1, Limits { write_timeout, ..Limits::default() });
+    let mut node = rig.online();
+    let call = node.call(&mut rig, "POST", &[], false);
+    let local = rig.dialed(SERVICE);
+    rig.connect(local);
+    rig.stuck.push(local);
+    node.say(&mut rig, call, data(b"body", true));
+    rig.wait(write_timeout);
+    node.pump(&mut rig);
+    assert_eq!(node.heard(call).last().unwrap(), "UpstreamTimeout true");
 }
 
 #[test]
