@@ -17,6 +17,7 @@ pico_sim::on_each_runtime!(
     bash_completes_keys_and_their_words,
     every_command_has_its_manual_page,
     listeners_that_cannot_be_meant_are_mistakes,
+    a_doubtful_host_header_is_taken_with_a_warning,
     a_part_of_the_log_that_the_process_lacks_is_a_mistake,
     a_key_that_is_given_twice_hides_no_other_mistake,
     a_key_whose_variable_is_empty_has_its_default,
@@ -158,6 +159,23 @@ fn a_secret_may_stand_in_a_file_of_its_own(on: &'static Runtime) {
     }
 }
 
+fn a_doubtful_host_header_is_taken_with_a_warning(on: &'static Runtime) {
+    for (value, why) in [
+        ("rewrit", "did you mean rewrite? A host that is called rewrit is written with its port"),
+        ("true", "expected keep, rewrite or a host, not \"true\""),
+    ] {
+        let text = format!("listeners: [{{endpoint: a, addr: 1, host-header: {value}}}]\n");
+        let file = file(on, "doubtful.yaml", &text);
+        let output = pico(on, &["config", "check", &file]);
+        let told = format!("{file}:1:49: host-header: {why}; it is sent as it stands");
+        assert_eq!(String::from_utf8_lossy(&output.stderr), format!("pico: warning: {told}\n"));
+        assert_eq!(output.status.code(), Some(0));
+        let output = pico(on, &["config", "show", "agent", "--service.host-header", value]);
+        assert!(String::from_utf8_lossy(&output.stderr).contains(why));
+        assert_eq!(output.status.code(), Some(2));
+    }
+}
+
 fn the_reference_is_the_program_s(on: &'static Runtime) {
     let output = pico(on, &["config", "reference"]);
     let written = include_str!("../../../spec/configuration.md");
@@ -236,17 +254,6 @@ fn listeners_that_cannot_be_meant_are_mistakes(on: &'static Runtime) {
             "listeners: 3\n",
             ":1:12: listeners: expected a list of endpoints and their services, each behind a dash, \
              such as: - endpoint: my-endpoint",
-        ),
-        (
-            "near",
-            "listeners: [{endpoint: a, addr: 1, host-header: rewrit}]\n",
-            ":1:49: host-header: did you mean rewrite? A host that is called rewrit is written with its \
-             port",
-        ),
-        (
-            "truth",
-            "listeners: [{endpoint: a, addr: 1, host-header: true}]\n",
-            ":1:49: host-header: expected keep, rewrite or a host, not \"true\"",
         ),
         ("same", same, ":4:5: this endpoint has this service already, at 2:5"),
         (

@@ -10,6 +10,7 @@ pico_sim::on_each_pair!(
     without_keep_alive_each_request_has_a_connection_of_its_own,
     a_service_that_accepts_first_and_reads_then_gets_the_whole_body,
     a_service_that_hears_its_own_name_sends_clients_where_they_came_from,
+    a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_own,
 );
 
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
@@ -127,4 +128,25 @@ fn a_service_that_hears_its_own_name_sends_clients_where_they_came_from(on: Pair
         format!("HTTP/1.1 302 Found\r\nlocation: {own}/login\r\ncontent-length: 0\r\n\r\n");
     local.send(answer).expect("it is taken");
     assert_eq!(client.response("GET").head.get("location"), Some("http://localhost/login"));
+}
+
+fn a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_own(on: Pair) {
+    let service = Scripted::start();
+    let server = Server::start(on.server, &[]);
+    let (at, url) = (service.address, server.upstream);
+    let text = format!(
+        "connect.url: http://{url}\nservice.host-header: all.test\nlisteners:\n\
+         - {{endpoint: a, addr: '{at}'}}\n- {{endpoint: b, addr: '{at}', host-header: b.test}}\n"
+    );
+    let file = format!("{}/host-header-{}.yaml", env!("CARGO_TARGET_TMPDIR"), url.port());
+    std::fs::write(&file, text).expect("it can be written");
+    let mut agent = on.agent.run(&["agent", "start", "--config", &file]);
+    for (endpoint, host) in [("a", "all.test"), ("b", "b.test")] {
+        let online =
+            |line: &str| line.contains(" online ") && line.contains(&format!(" {endpoint} "));
+        agent.wait_for("its being online", |line| online(line).then_some(()));
+        let mut client = server.client();
+        client.head("GET", "/", endpoint, "");
+        assert_eq!(service.accept().next_head().get("host"), Some(host));
+    }
 }

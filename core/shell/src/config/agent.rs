@@ -67,6 +67,8 @@ pub struct Agent {
     access: OwnAccess,
     /// The files of names and passwords of which clients have to show one: each is read once.
     pub(crate) users: BTreeMap<PathBuf, Users>,
+    /// What was taken of its file, and can hardly be meant.
+    pub(super) warnings: Vec<String>,
 }
 
 /// A log of requests in a file of its own.
@@ -87,7 +89,7 @@ impl Agent {
         }
         let (mut before, mut by_tls) = (BTreeMap::new(), false);
         for item in &layers.listeners {
-            let found = item_listener(item, &agent, &mut mistakes);
+            let found = item_listener(item, &mut agent, &mut mistakes);
             let Some((listener, tls, spoken)) = found else { continue };
             by_tls |= tls.is_some();
             let mut access = agent.access.clone();
@@ -146,8 +148,10 @@ impl Agent {
             .map_err(|wrong| Refusal(wrong.into_iter().map(told).collect::<Vec<_>>().join("\n")))
     }
 
-    /// Says of what it is told to trust blindly, and of a proxy that it cannot use.
+    /// Says what is doubtful in its file, whom it is told to trust blindly, and of a proxy that it cannot
+    /// use.
     pub(crate) fn warn(&self) {
+        self.warnings.iter().for_each(|warning| log::doubtful(warning));
         for (listener, wire) in self.settings.listeners.iter().zip(&self.settings.service_wires) {
             if self.tls_of(*wire).is_some_and(|profile| profile.config.tls.insecure) {
                 log::trusts_anybody(&service_name(&listener.service, *wire));
@@ -289,6 +293,7 @@ impl Default for Agent {
             service_tls: ClientTls::default(),
             spoken: Spoken::default(),
             host_header: HostHeader::Keep,
+            warnings: Vec::new(),
             access: OwnAccess::default(),
             users: BTreeMap::new(),
         }
@@ -325,7 +330,7 @@ const HTTPS: &str = "does not begin with https://, without which there is no TLS
 /// The listener that an item of the file describes, if it does.
 fn item_listener(
     item: &Item,
-    agent: &Agent,
+    agent: &mut Agent,
     mistakes: &mut Mistakes,
 ) -> Option<(Listener, Option<ClientTls>, Spoken)> {
     let (mut tls, mut spoken) = (agent.service_tls.clone(), agent.spoken);
@@ -364,8 +369,12 @@ fn item_listener(
     let told = |entry: &Entry, why| format!("{}: {}: {why}", place(entry.at), entry.name);
     let id = mistakes.take(endpoint_id(&endpoint.text).map_err(|why| told(endpoint, why)));
     let service = mistakes.take(service(&addr.text).map_err(|why| told(addr, why)));
-    let host_header = host_header.map_or(Some(agent.host_header.clone()), |entry| {
-        mistakes.take(host_header_of(&entry.text).map_err(|why| told(entry, why)))
+    let host_header = host_header.map_or(agent.host_header.clone(), |entry| {
+        host_header_of(&entry.text).unwrap_or_else(|why| {
+            // Files of format 1 may say anything here.
+            agent.warnings.push(format!("{}; it is sent as it stands", told(entry, why)));
+            HostHeader::Value(entry.text.clone())
+        })
     });
     let (service, secure) = service?;
     if let Some(entry) = item.entries.iter().find(|entry| entry.name.starts_with("tls."))
@@ -373,7 +382,7 @@ fn item_listener(
     {
         mistakes.add(told(entry, format!("addr {HTTPS}")));
     }
-    let listener = Listener { endpoint: id?, service, host_header: host_header? };
+    let listener = Listener { endpoint: id?, service, host_header };
     Some((listener, secure.then_some(tls), spoken))
 }
 

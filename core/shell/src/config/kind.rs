@@ -3,7 +3,7 @@
 use super::{AGENT_KEYS, Agent, Refusal, SERVER_KEYS, Server, Setting, yaml};
 #[cfg(unix)]
 use super::{CLUSTER_KEYS, Cluster};
-use crate::process;
+use crate::{log, process};
 use clap::{Arg, ArgMatches};
 use std::path::Path;
 
@@ -56,7 +56,8 @@ impl Kind {
         }
     }
 
-    /// What each of its keys comes to be. If they are `whole`, a process can run with them.
+    /// What each of its keys comes to be. If they are `whole`, a process can run with them. What is
+    /// doubtful is said on standard error.
     pub(crate) fn settings(
         self,
         matches: &ArgMatches,
@@ -67,7 +68,13 @@ impl Kind {
                 let (server, settings) = Server::load(matches, whole)?;
                 in_force(server, settings)
             }
-            Self::Agent => Agent::load(matches, whole)?.1,
+            Self::Agent => {
+                let (agent, settings) = Agent::load(matches, whole)?;
+                for warning in agent.warnings {
+                    log::complain(&format!("warning: {warning}"));
+                }
+                settings
+            }
             #[cfg(unix)]
             Self::Cluster => Cluster::load(matches)?.1,
         })

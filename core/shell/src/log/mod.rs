@@ -162,6 +162,11 @@ pub(crate) fn endpoints_unusable(why: &str) {
     tracing::warn!(target: PROCESS, why, "{what}");
 }
 
+/// Says that something in the configuration can hardly be meant.
+pub(crate) fn doubtful(what: &str) {
+    tracing::warn!(target: PROCESS, "{what}");
+}
+
 /// Says that whoever answers in a service's place will not be noticed.
 pub(crate) fn trusts_anybody(service: &str) {
     let what = "tls.insecure-skip-verify: whoever answers in this service's place is believed";
