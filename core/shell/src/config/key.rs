@@ -134,7 +134,7 @@ mod tests {
             "DURATION" => vec!["7s", "7m"],
             "NUMBER" => vec!["2", "3"],
             "NUMBER|off" => vec!["2", "off"],
-            "SIZE" => vec!["2KiB"],
+            "SIZE" => vec!["256KiB"],
             "PERCENT|off" => vec!["30%", "off"],
             "PERCENT" => vec!["30%"],
             "NETWORK..." => vec!["10.0.0.0/8"],

@@ -1,6 +1,6 @@
 //! The reference of all keys, written from their tables.
 
-use super::key::{Keys, variable};
+use super::key::{Key, Keys, variable};
 use super::{AGENT_KEYS, SERVER_KEYS};
 use std::fmt::Write as _;
 
@@ -15,7 +15,7 @@ pub(crate) fn reference() -> String {
     page
 }
 
-fn section<S>(page: &mut String, title: &str, keys: &Keys<S>) {
+fn section<S: Default>(page: &mut String, title: &str, keys: &Keys<S>) {
     let _ = write!(
         page,
         "\n## `{title}`\n\n| key | variable | value | default | what |\n\
@@ -34,12 +34,29 @@ fn section<S>(page: &mut String, title: &str, keys: &Keys<S>) {
             if marks.is_empty() { String::new() } else { format!(" ({})", marks.join(", ")) };
         let _ = writeln!(
             page,
-            "| `{}` | `{}` | `{value}`{marks} | {default} | {} |",
+            "| `{}` | `{}` | `{value}`{marks}{} | {default} | {} |",
             key.name,
             variable(key.name),
+            range(key).map(|range| format!(", {range}")).unwrap_or_default(),
             key.help.replace('|', "\\|"),
         );
     }
+}
+
+/// Which values a key takes, if not all: as it says itself when it refuses zero.
+fn range<S: Default>(key: &Key<S>) -> Option<String> {
+    let refusal = |zero| (key.set)(&mut S::default(), zero).err();
+    let told = match key.shape().trim_end_matches("|off") {
+        "DURATION" => {
+            let or_off = if refusal("off").is_none() { " or `off`" } else { "" };
+            return refusal("0s").map(|_| format!("above 0{or_off}"));
+        }
+        "NUMBER" | "SIZE" => refusal("0")?,
+        "PERCENT" => refusal("0%")?,
+        _ => return None,
+    };
+    let from = told.find(|c: char| c.is_ascii_digit())?;
+    told[from..].split(',').next().map(str::to_owned)
 }
 
 const INTRODUCTION: &str = "\
@@ -54,7 +71,7 @@ environment variables; `${VAR:?}` for one that must not be empty. A key without 
 
 | value | written as |
 | --- | --- |
-| `DURATION` | `100ms`, `10s`, `1m30s`, `2h`, `1d`, `2w`, `1y`, also `5min` or `30 seconds`; time-outs also `off` |
+| `DURATION` | `100ms`, `10s`, `1m30s`, `2h`, `1d`, `2w`, `1y`, also `5min` or `30 seconds`; up to 100 years |
 | `SIZE` | bytes, or `64KiB`, `1MiB`, `64kB`; `64k` and `1M` are `64KiB` and `1MiB` |
 | `HOST:PORT` | an address or a name and a port; `:8001` is every interface; port 0 is any free one |
 | `PERCENT` | `20%`, `0.5%` |

@@ -113,9 +113,6 @@ impl Server {
                  twice upstream.limit.streams times 64KiB"
             ));
         }
-        if limits.window_bytes_max < limits.window_bytes {
-            mistakes.add("upstream.limit.stream-window must be at least 64KiB".into());
-        }
         if let Some(file) = &self.keys_file {
             self.keys.extend(mistakes.take(keys_of("cluster.keys-file", file)).unwrap_or_default());
         }

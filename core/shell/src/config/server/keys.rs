@@ -259,14 +259,16 @@ const UPSTREAM: &[Key<Server>] = &[
         value: "SIZE",
         default: "16MiB",
         help: "Bytes that one call may have under way",
-        set: |s, text| within(text, 1024, 1 << 30).map(|found| s.limits.window_bytes_max = found),
+        set: |s, text| {
+            within(text, 1 << 16, 1 << 30).map(|found| s.limits.window_bytes_max = found)
+        },
     },
     Key {
         name: "upstream.limit.tunnel-window",
         value: "SIZE",
         default: "256MiB",
-        help: "Bytes that all calls of a tunnel may have under way",
-        set: |s, text| within(text, 1024, 1 << 36).map(|found| s.limits.tunnel_bytes = found),
+        help: "Bytes that all calls of a tunnel may have under way; 128KiB at least for each of upstream.limit.streams",
+        set: |s, text| within(text, 1 << 17, 1 << 36).map(|found| s.limits.tunnel_bytes = found),
     },
     Key {
         name: "upstream.rebalance.threshold",
