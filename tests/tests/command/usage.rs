@@ -255,7 +255,8 @@ fn a_node_that_lacks_descriptors_ends_and_says_so(on: &'static Runtime) {
         let mut command = Command::new("sh");
         let output = command.args(["-c", &script]).stdin(Stdio::null()).output().unwrap();
         let told = String::from_utf8_lossy(&output.stderr);
-        assert!(told.contains("pico: "), "{most}: {told}");
+        assert!(told.contains("pico: 16 workers cannot start: "), "{most}: {told}");
+        assert!(told.contains("raise ulimit -n"), "{most}: {told}");
         assert_eq!(output.status.code(), Some(1), "{most}: {told}");
     }
 }

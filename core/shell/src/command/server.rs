@@ -5,6 +5,7 @@ use crate::admin;
 use crate::auth::{self, Verifier, fetcher};
 use crate::clock::Clock;
 use crate::config::{Refusal, Server};
+use crate::connection::fault;
 use crate::driver::{Driver, Notes, Wiring};
 #[cfg(unix)]
 use crate::hangup;
@@ -17,7 +18,7 @@ use crate::tls;
 use crate::wire::Wires;
 use pico_core::Seed;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
-use pico_core::host::{Address, Port};
+use pico_core::host::{Address, Fault, Port};
 use pico_core::id::{Boot, WorkerId};
 use pico_core::note::Note;
 use pico_core::server::{Letter, Membership, Node, Worker};
@@ -64,7 +65,14 @@ pub(super) fn run<P: Platform>(mut server: Server) -> Result<(), Failure> {
         log::tokens_without_keys();
     }
     log::flush();
-    plan.run::<P>(true)?;
+    let workers = plan.server.workers;
+    plan.run::<P>(true).map_err(|error| {
+        if fault(&error) != Fault::Exhausted {
+            return error;
+        }
+        let mend = "raise ulimit -n, or have fewer workers";
+        io::Error::other(format!("{workers} workers cannot start: {error}; {mend}"))
+    })?;
     end.get().map_or(Ok(()), |why| Err(io::Error::other(why.clone()).into()))
 }
 
