@@ -1,9 +1,9 @@
 //! Several tunnels for one listener, each to another node, so that it stays online when one of
 //! them dies. (`extra_tunnel.rs` has those to the same node.)
 //!
-//! A listener has a fixed number of registrations. While none is online a single one tries. The
-//! others begin once a node has said that there are more nodes than the listener has tunnels, and
-//! rest again when there are none left for them.
+//! A listener has a fixed number of registrations. While none is online a single one tries, unless
+//! its address is slow. The others begin once a node has said that there are more nodes than the
+//! listener has tunnels, and rest again when there are none left for them.
 
 use super::Agent;
 use super::conn::Conn;
@@ -71,6 +71,26 @@ impl Agent {
         registration.failures = registration.failures.min(fewest.unwrap_or(u32::MAX));
         let listener = registration.listener;
         self.rest_waiting(listener);
+    }
+
+    /// The attempt of a registration is slow at the last of the addresses that it has `tried`: if nobody
+    /// serves the listener, one that rests begins at the next (RFC 8305).
+    pub(super) fn race(&mut self, at: usize, tried: usize) {
+        let Some(&Registration { listener, first, failures, .. }) = self.registrations.get(at)
+        else {
+            return;
+        };
+        let further =
+            self.proxy.is_none() && self.names.address(self.server, first, tried).is_some();
+        if further
+            && !self.tunnels(listener).any(Registration::is_online)
+            && let Some(&at) = self.with_stage(listener, |stage| *stage == Stage::Resting).first()
+            && let Some(other) = self.registrations.get_mut(at)
+        {
+            (other.first, other.failures, other.extra) =
+                (first.wrapping_add(tried), failures, false);
+            self.wait(at, Duration::ZERO);
+        }
     }
 
     /// Whether another registration of the same listener has a tunnel to this run of a node.

@@ -35,7 +35,7 @@ pub(super) struct Registration {
     /// Which of the agent's tokens its last attempt was refused for, if it was for that.
     pub(super) refused: Option<usize>,
     /// With which of the server's addresses an attempt begins.
-    first: usize,
+    pub(super) first: usize,
     /// What the node of its tunnel is called, if it had one since it was last said to be down.
     pub(super) node: String,
     /// The address that was dialled last, unless the name has led to none since.
@@ -173,7 +173,8 @@ impl Agent {
             return self.agenda.want(Alarm::Registration(at), Some(until));
         }
         if let Stage::Trying { conn, tried, after, .. } = registration.stage {
-            return self.stage(at, Stage::Trying { conn, tried, counts: Counts::No, after });
+            self.stage(at, Stage::Trying { conn, tried, counts: Counts::No, after });
+            return self.race(at, tried + 1);
         }
         if self.is_surplus(at) {
             return self.rest(at);

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::{self, Node, Rig, SERVER, settings};
+use pico_core::host::Input;
 use pico_core::note::{Note, Why};
 use pico_core::rpc;
 use std::time::Duration;
@@ -136,4 +137,68 @@ fn who_is_asked_to_leave_one_of_two_nodes_does_so_soon_though_there_is_no_third(
     assert!(first.peer_drains, "the second serves");
     let call = second.call(&mut rig, "GET", &[], true);
     assert!(second.heard(call).is_empty());
+}
+
+/// An agent that dials the first of two addresses.
+fn dialling_one_of_two() -> Rig {
+    let mut settings = settings(&["a"]);
+    settings.server.host = "pico.test".into();
+    let mut rig = Rig::new(settings);
+    resolve(&mut rig);
+    rig
+}
+
+fn resolve(rig: &mut Rig) {
+    while let Some((ask, _)) = rig.asks.pop_front() {
+        let both = ["10.0.0.1:8002", "10.0.0.2:8002"].map(|address| address.parse().unwrap());
+        rig.input(Input::Resolved { ask, result: Ok(both.into()) });
+    }
+}
+
+#[test]
+fn an_address_that_says_nothing_costs_a_second() {
+    for accepts in [false, true] {
+        let mut rig = dialling_one_of_two();
+        let (silent, address) = rig.dials.pop_front().unwrap();
+        if accepts {
+            rig.connect(silent);
+        }
+        let since = rig.now;
+        rig.redial();
+        assert_eq!(rig.now - since, Duration::from_secs(1));
+        assert_ne!(rig.dials[0].1, address);
+        rig.reach(1).pump(&mut rig);
+        assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
+    }
+}
+
+#[test]
+fn of_two_addresses_of_one_slow_node_one_tunnel_stays() {
+    let mut rig = dialling_one_of_two();
+    rig.wait(Duration::from_secs(1));
+    let mut first = rig.reach(1);
+    first.pump(&mut rig);
+    assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
+    for _ in 0..2 {
+        let mut same = rig.reach(1);
+        same.pump(&mut rig);
+        assert!(rig.closed.contains(&same.conn));
+    }
+    pass(&mut rig, &mut first, 600);
+    assert_eq!((rig.dials.len(), rig.take_notes()), (0, Vec::new()));
+}
+
+#[test]
+fn addresses_that_all_say_nothing_are_tried_less_and_less_often() {
+    let mut rig = dialling_one_of_two();
+    let mut dialled = |secs| {
+        rig.dials.clear();
+        for _ in 0..secs {
+            rig.wait(Duration::from_secs(1));
+            resolve(&mut rig);
+        }
+        rig.dials.len()
+    };
+    let (early, _, late) = (dialled(30), dialled(600), dialled(3000));
+    assert!(late > 0 && late / 100 < early * 2 / 3, "{early} in 30 s, then {late} in 3,000");
 }

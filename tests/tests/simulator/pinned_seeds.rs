@@ -9,7 +9,7 @@ use pico_sim::run::Run;
 /// as any other.
 const PINNED: [(u64, &str); 5] = [
     (1, "176b89d3d71f9a25"),
-    (7, "0d6fdc36584f388a"),
+    (7, "0af76cc6b3f77e1d"),
     (12, "647166d2d3948c90"),
     (500, "3d73929ac4acf116"),
     (3133, "b2e75bd365267690"),
