@@ -38,6 +38,10 @@ impl Agent {
     /// those that wait begin anew.
     pub(super) fn look_again(&mut self, listener: usize) {
         if self.tunnels(listener).any(Registration::is_online) {
+            // One that was refused while another tried has no reason to stay away.
+            for at in self.with_stage(listener, |stage| *stage == Stage::Ended) {
+                self.rest(at);
+            }
             self.rest_waiting(listener);
             self.add_tunnels(listener);
         }
@@ -73,8 +77,8 @@ impl Agent {
         self.rest_waiting(listener);
     }
 
-    /// The attempt of a registration is slow at the last of the addresses that it has `tried`: if nobody
-    /// serves the listener, one that rests begins at the next (RFC 8305).
+    /// The attempt of a registration is slow at the last of the addresses that it has `tried`: if it is the
+    /// listener's only one, another begins at the next (RFC 8305).
     pub(super) fn race(&mut self, at: usize, tried: usize) {
         let Some(&Registration { listener, first, failures, .. }) = self.registrations.get(at)
         else {
@@ -83,7 +87,7 @@ impl Agent {
         let further =
             self.proxy.is_none() && self.names.address(self.server, first, tried).is_some();
         if further
-            && !self.tunnels(listener).any(Registration::is_online)
+            && self.others(at).all(Registration::rests)
             && let Some(&at) = self.with_stage(listener, |stage| *stage == Stage::Resting).first()
             && let Some(other) = self.registrations.get_mut(at)
         {
@@ -93,11 +97,15 @@ impl Agent {
         }
     }
 
-    /// Whether another registration of the same listener has a tunnel to this run of a node.
-    pub(super) fn is_taken(&self, at: usize, node: Boot) -> bool {
+    /// Whether another registration of the same listener has a tunnel to this run of a node. Nodes that
+    /// do not name themselves count as one, unless they say that there are more.
+    pub(super) fn is_taken(&self, at: usize, node: Option<Boot>) -> bool {
+        let alone = self.others(at).all(|other| other.nodes < 2);
         self.others(at).filter_map(Registration::conn).any(|conn| {
             let uplink = self.conns.get(conn).and_then(Conn::uplink);
-            uplink.is_some_and(|uplink| uplink.boot == Some(node))
+            uplink.is_some_and(|uplink| {
+                uplink.boot == node && (node.is_some() || alone && uplink.stage.is_open())
+            })
         })
     }
 

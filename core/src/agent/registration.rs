@@ -352,10 +352,15 @@ impl Agent {
     /// An attempt failed, or a tunnel that was up is down.
     fn set_back(&mut self, at: usize, failure: Failure) {
         let now = self.clock.now();
-        let served = self.served_but_by(at);
+        let (served, surplus) = (self.served_but_by(at), self.is_surplus(at));
+        let raced = self.others(at).any(|other| matches!(other.stage, Stage::Trying { .. }));
         let Some(registration) = self.registrations.get_mut(at) else { return };
         if core::mem::take(&mut registration.extra) && served == Served::Beside {
             return self.lacks_extra(at, failure.after);
+        }
+        if !registration.is_online() && (surplus || raced && served == Served::No) {
+            // Another has done without it, or will say how it went.
+            return self.rest(at);
         }
         if registration.has_held(now, self.limits.backoff_reset) {
             registration.failures = 0;

@@ -12,7 +12,7 @@ use crate::id::ConnId;
 use crate::machine::Machine as _;
 use crate::note::Note;
 use crate::reason::Reason;
-use crate::rpc::Word;
+use crate::rpc::{Reset, Word};
 use crate::time::Instant;
 use crate::varint::wide;
 use alloc::string::ToString as _;
@@ -342,16 +342,14 @@ impl Agent {
             call.skip = call.taken;
             call.retries += 1;
             self.connect(id);
+        } else if call.response < Response::Begun && reason == Reason::WriteTimeout {
+            // A node would take that reason for one of its tunnel.
+            self.say(id, Word::Reset(Reset { reason: Reason::UpstreamTimeout, started }));
+            self.finish(id, Some(reason));
         } else if call.response < Response::Begun {
-            let told = if reason == Reason::WriteTimeout {
-                Reason::UpstreamTimeout
-            } else if reason == Reason::BadFraming {
-                reason
-            } else {
-                // Whatever came, it was not a response.
-                Reason::BadResponse
-            };
-            self.reset(id, told, started);
+            // Unless the request was at fault: whatever came, it was not a response.
+            let told = reason == Reason::BadFraming;
+            self.reset(id, if told { reason } else { Reason::BadResponse }, started);
         } else if call.response == Response::Ended {
             // The service did not want the rest of the request.
             self.say(id, rest_unwanted());
@@ -364,7 +362,7 @@ impl Agent {
 
 /// The service has answered, and wants no more of the request.
 pub(super) fn rest_unwanted() -> Word {
-    Word::Reset(crate::rpc::Reset { reason: Reason::Closed, started: true })
+    Word::Reset(Reset { reason: Reason::Closed, started: true })
 }
 
 fn send_body(http: &mut client::Machine, now: Instant, body: BytesMut, tail: Tail) {

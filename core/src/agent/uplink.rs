@@ -198,7 +198,7 @@ impl Agent {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         uplink.boot = boot;
         let at = uplink.registration;
-        let taken = boot.is_some_and(|boot| self.is_taken(at, boot));
+        let taken = self.is_taken(at, boot);
         let extra = self.registrations.get(at).is_some_and(|one| one.extra);
         if taken && !extra {
             self.remove(conn);

@@ -140,9 +140,10 @@ fn who_is_asked_to_leave_one_of_two_nodes_does_so_soon_though_there_is_no_third(
 }
 
 /// An agent that dials the first of two addresses.
-fn dialling_one_of_two() -> Rig {
+fn dialling_one_of_two(tunnels: usize) -> Rig {
     let mut settings = settings(&["a"]);
     settings.server.host = "pico.test".into();
+    settings.tunnels = tunnels;
     let mut rig = Rig::new(settings);
     resolve(&mut rig);
     rig
@@ -158,7 +159,7 @@ fn resolve(rig: &mut Rig) {
 #[test]
 fn an_address_that_says_nothing_costs_a_second() {
     for accepts in [false, true] {
-        let mut rig = dialling_one_of_two();
+        let mut rig = dialling_one_of_two(2);
         let (silent, address) = rig.dials.pop_front().unwrap();
         if accepts {
             rig.connect(silent);
@@ -167,38 +168,63 @@ fn an_address_that_says_nothing_costs_a_second() {
         rig.redial();
         assert_eq!(rig.now - since, Duration::from_secs(1));
         assert_ne!(rig.dials[0].1, address);
-        rig.reach(1).pump(&mut rig);
+        let mut node = rig.reach(1);
+        node.pump(&mut rig);
+        pass(&mut rig, &mut node, 30);
+        assert!(rig.closed.contains(&silent));
         assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
     }
 }
 
 #[test]
-fn of_two_addresses_of_one_slow_node_one_tunnel_stays() {
-    let mut rig = dialling_one_of_two();
-    rig.wait(Duration::from_secs(1));
-    let mut first = rig.reach(1);
-    first.pump(&mut rig);
-    assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
-    for _ in 0..2 {
-        let mut same = rig.reach(1);
-        same.pump(&mut rig);
-        assert!(rig.closed.contains(&same.conn));
+fn of_two_addresses_of_one_slow_node_one_tunnel_stays_whether_it_names_itself_or_not() {
+    for boot in [1, 0] {
+        let mut rig = dialling_one_of_two(2);
+        rig.wait(Duration::from_secs(1));
+        let mut first = rig.reach(boot);
+        first.pump(&mut rig);
+        assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
+        for _ in 0..2 {
+            let mut same = rig.reach(boot);
+            same.pump(&mut rig);
+            assert!(rig.closed.contains(&same.conn));
+        }
+        pass(&mut rig, &mut first, 600);
+        assert_eq!((rig.dials.len(), rig.take_notes()), (0, Vec::new()));
     }
-    pass(&mut rig, &mut first, 600);
-    assert_eq!((rig.dials.len(), rig.take_notes()), (0, Vec::new()));
 }
 
 #[test]
-fn addresses_that_all_say_nothing_are_tried_less_and_less_often() {
-    let mut rig = dialling_one_of_two();
-    let mut dialled = |secs| {
-        rig.dials.clear();
-        for _ in 0..secs {
-            rig.wait(Duration::from_secs(1));
+fn a_refusal_at_the_second_address_costs_no_tunnel_if_the_first_serves() {
+    let mut rig = dialling_one_of_two(2);
+    rig.wait(Duration::from_secs(1));
+    rig.dials.swap(0, 1);
+    rig.answer("HTTP/1.1 401 No\r\nContent-Length: 26\r\n\r\n{\"code\":\"unauthenticated\"}");
+    let mut first = rig.reach(1);
+    first.pump(&mut rig);
+    first.rpc(&mut rig, rpc::Input::Nodes(2));
+    pass(&mut rig, &mut first, 2);
+    rig.reach(2).pump(&mut rig);
+    assert!(matches!(rig.take_notes()[..], [Note::Online { .. }, Note::TunnelUp { .. }]));
+}
+
+#[test]
+fn addresses_that_all_say_nothing_have_two_attempts_at_once_and_each_wait_is_as_was_said() {
+    let mut rig = dialling_one_of_two(8);
+    let mut waits = Vec::new();
+    for _ in 0..12 {
+        let (step, mut most) = (Duration::from_millis(10), 0);
+        while rig.notes.is_empty() {
+            rig.wait(step);
             resolve(&mut rig);
+            most = most.max(rig.dials.len());
         }
-        rig.dials.len()
-    };
-    let (early, _, late) = (dialled(30), dialled(600), dialled(3000));
-    assert!(late > 0 && late / 100 < early * 2 / 3, "{early} in 30 s, then {late} in 3,000");
+        let notes = rig.take_notes();
+        let [Note::Offline { retry, .. }] = notes[..] else { panic!("{notes:?}") };
+        assert_eq!(most, 2);
+        rig.wait(retry.saturating_sub(step));
+        assert_eq!((rig.dials.len(), rig.asks.len()), (0, 0));
+        waits.push(retry);
+    }
+    assert!(waits.iter().any(|wait| *wait > Duration::from_secs(5)), "{waits:?}");
 }

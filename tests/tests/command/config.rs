@@ -255,6 +255,11 @@ fn listeners_that_cannot_be_meant_are_mistakes(on: &'static Runtime) {
             ":1:12: listeners: expected a list of endpoints and their services, each behind a dash, \
              such as: - endpoint: my-endpoint",
         ),
+        (
+            "blank",
+            "listeners: [{endpoint: a, addr: 1, host-header: ' a'}]\n",
+            ":1:49: host-header: expected keep, rewrite or a host, not \" a\"",
+        ),
         ("same", same, ":4:5: this endpoint has this service already, at 2:5"),
         (
             "inner",

@@ -27,6 +27,7 @@ use clap::ArgMatches;
 use pico_core::Limits;
 use pico_core::agent::{HostHeader, Listener, Proxy, Server, Service, Settings, service_name};
 use pico_core::endpoints::Users;
+use pico_core::head::valid_value;
 use pico_core::host::Wire;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
@@ -371,7 +372,11 @@ fn item_listener(
     let service = mistakes.take(service(&addr.text).map_err(|why| told(addr, why)));
     let host_header = host_header.map_or(agent.host_header.clone(), |entry| {
         host_header_of(&entry.text).unwrap_or_else(|why| {
-            // Files of format 1 may say anything here.
+            // Files of format 1 may say anything here that a field can hold.
+            if entry.text.is_empty() || !valid_value(entry.text.as_bytes()) {
+                mistakes.add(told(entry, why));
+                return HostHeader::Keep;
+            }
             agent.warnings.push(format!("{}; it is sent as it stands", told(entry, why)));
             HostHeader::Value(entry.text.clone())
         })
