@@ -80,20 +80,20 @@ impl Agent {
     /// The attempt of a registration is slow at the last of the addresses that it has `tried`: if it is the
     /// listener's only one, another begins at the next (RFC 8305).
     pub(super) fn race(&mut self, at: usize, tried: usize) {
-        let Some(&Registration { listener, first, failures, .. }) = self.registrations.get(at)
+        let Some(&Registration { listener, first, failures, races: false, .. }) =
+            self.registrations.get(at)
         else {
             return;
         };
-        let further =
-            self.proxy.is_none() && self.names.address(self.server, first, tried).is_some();
-        if further
+        if self.proxy.is_none()
+            && self.names.address(self.server, first, tried).is_some()
             && self.others(at).all(Registration::rests)
             && let Some(&at) = self.with_stage(listener, |stage| *stage == Stage::Resting).first()
             && let Some(other) = self.registrations.get_mut(at)
         {
-            (other.first, other.failures, other.extra) =
-                (first.wrapping_add(tried), failures, false);
-            self.wait(at, Duration::ZERO);
+            (other.first, other.failures) = (first.wrapping_add(tried), failures);
+            (other.extra, other.races) = (false, true);
+            self.attempt(at);
         }
     }
 

@@ -28,6 +28,8 @@ pub(super) struct Registration {
     pub(super) extra: bool,
     /// Until when it is not tried to have one of these.
     pub(super) no_extra_before: Instant,
+    /// Whether its attempt races another one. It is not raced in turn, or nobody would ever wait.
+    pub(super) races: bool,
     /// Tunnels whose node drains, or that we drain: calls under way end there.
     pub(super) old: Vec<ConnId>,
     /// Attempts since one has held.
@@ -80,6 +82,7 @@ impl Registration {
             stage: now.map_or(Stage::Resting, Stage::Waiting),
             extra: false,
             no_extra_before: Instant::ZERO,
+            races: false,
             old: Vec::new(),
             failures: 0,
             refused: None,
@@ -179,6 +182,11 @@ impl Agent {
         if self.is_surplus(at) {
             return self.rest(at);
         }
+        self.attempt(at);
+    }
+
+    /// Begins an attempt to register.
+    pub(super) fn attempt(&mut self, at: usize) {
         self.stage(at, Stage::Resolving);
         match self.look(self.server, Waiter::Registration(at)) {
             Lookup::Known => self.queue(at),
@@ -336,6 +344,8 @@ impl Agent {
         let Some(registration) = self.registrations.get_mut(at) else { return };
         let counted = registration.is_counted();
         registration.stage = stage;
+        registration.races &=
+            matches!(stage, Stage::Resolving | Stage::Queued | Stage::Trying { .. });
         if !matches!(stage, Stage::Trying { .. } | Stage::Waiting(_)) {
             registration.refused = None;
         }

@@ -228,3 +228,19 @@ fn addresses_that_all_say_nothing_have_two_attempts_at_once_and_each_wait_is_as_
     }
     assert!(waits.iter().any(|wait| *wait > Duration::from_secs(5)), "{waits:?}");
 }
+
+#[test]
+fn the_second_attempt_is_not_raced_in_turn_when_the_first_has_failed() {
+    let mut rig = dialling_one_of_two(2);
+    let half = Duration::from_millis(500);
+    let first = rig.dialed(SERVER);
+    rig.connect(first);
+    rig.wait(half * 3);
+    let second = rig.dialed(SERVER);
+    rig.connect(second);
+    rig.lose(first);
+    rig.wait(half * 2);
+    assert_eq!((rig.dials.len(), rig.take_notes()), (0, Vec::new()));
+    rig.lose(second);
+    assert!(matches!(rig.take_notes()[..], [Note::Offline { .. }]));
+}
