@@ -573,8 +573,8 @@
   killed-by: { tests: [simulator::found] }
 - name: an-interim-response-is-taken-for-an-answer
   file: core/src/agent/service.rs
-  find: call.response < Response::Begun
-  replace: call.response == Response::None
+  find: call.response < Response::Begun {
+  replace: call.response == Response::None {
   killed-by: { tests: [agent::retry::a_call_is_tried_again_only_if_it_cannot_run_twice] }
 - name: a-second-holds-twice-as-many-requests-as-a-quota-allows
   file: core/src/quotas/rates.rs

@@ -315,7 +315,8 @@ fn a_service_that_reads_no_more_of_a_body_is_late_itself() {
     }
     way.pass(limits.write_timeout);
     let heard = way.heard(client);
-    assert_eq!((status(&heard), code(&heard)), (502, "upstream_lost"));
+    assert_eq!((status(&heard), code(&heard)), (504, "upstream_timeout"));
+    assert!(heard.contains("service.timeout.write"), "{heard}");
 }
 
 #[test]
