@@ -2,7 +2,6 @@
 
 use super::Agent;
 use super::names::NameId;
-use super::pool::Pool;
 use super::registration::Registration;
 use super::settings::{self, HostHeader, Protocol};
 use super::shared::Sharing;
@@ -38,9 +37,7 @@ pub(super) struct Listener {
     pub(super) rule: Option<Box<EndpointRule>>,
     /// By which URLs clients reach it, as a node says; and whether people have yet to be told.
     urls: (Vec<String>, bool),
-    /// Idle connections to the service.
-    pub(super) pool: Pool,
-    /// Those that many calls share.
+    /// Connections to the service that many calls share.
     pub(super) sharing: Sharing,
     /// Whether the last dial to the service failed.
     pub(super) unreachable: bool,
@@ -73,7 +70,6 @@ impl Listener {
             name,
             rule: rule.map(Box::new),
             urls: (Vec::new(), false),
-            pool: Pool::default(),
             sharing: Sharing::default(),
             unreachable: false,
         }

@@ -48,7 +48,7 @@ use crate::rpc::Identity;
 use crate::seed::{Dice, Seed};
 use crate::time::{Instant, Monotonic};
 use crate::timers::Agenda;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::{String, ToString as _};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -57,6 +57,7 @@ use conn::{Conn, Kind};
 use core::time::Duration;
 use dials::Dials;
 use names::{NameId, Names};
+use pool::Pool;
 use registration::Registration;
 
 /// One agent, or one worker's share of it.
@@ -108,6 +109,8 @@ pub struct Agent {
     /// Whether any listener was ever served.
     served: bool,
     names: Names,
+    /// Of the services that were dialled so far.
+    pools: BTreeMap<NameId, Pool>,
     dials: Dials,
     calls: Calls,
 
@@ -216,6 +219,7 @@ impl Agent {
             rejections: 0,
             served: false,
             names,
+            pools: BTreeMap::new(),
             dials,
             calls: Calls::new(),
             ids: ConnIds::new(Side::Dialed),

@@ -1,11 +1,14 @@
 //! The pool of idle connections to a service: which of them a call may use, and for how long each
 //! is kept.
+//!
+//! Endpoints of one service share its pool, so that none keeps the service's workers from the others.
+//! They share no connection: a service may take the first request for the one that says whose it is.
 
 use super::Agent;
 use super::backlog::Backlog;
 use super::call::{CallId, Manner};
 use super::conn::Conn;
-use super::listener::Listener;
+use super::names::NameId;
 use super::service::ServiceConnection;
 use crate::call::Response;
 use crate::head::{Fields, elements};
@@ -24,7 +27,7 @@ use core::time::Duration;
 #[derive(Default, Debug)]
 pub(super) struct Pool {
     /// The latest used last.
-    pub(super) idle: VecDeque<ConnId>,
+    idle: VecDeque<Idle>,
     /// The longest time that one was idle and still there.
     survived: Duration,
     /// Until when it is held against the service that it ended one, and how long that had been idle.
@@ -34,18 +37,50 @@ pub(super) struct Pool {
     pub(super) backlog: Backlog,
 }
 
+/// A connection that waits for its next call.
+#[derive(Clone, Copy, Debug)]
+struct Idle {
+    conn: ConnId,
+    listener: usize,
+    /// The connection of a client who has signed in on it.
+    client: Option<u64>,
+    since: Instant,
+}
+
 impl Pool {
-    /// When an idle connection is closed for a new one that waits.
-    fn make_way_at(&self, now: Instant, idle: &ServiceConnection) -> Option<Instant> {
-        let due = self.backlog.due(now)?;
-        // A client may be in the middle of signing in.
-        let late = (due + SIGNED_IN).max(idle.idle_since + SLOW_CLOSE);
-        Some(if idle.client.is_some() { late } else { due })
+    /// Takes the connection that was used last for this listener and client, if a request may go there
+    /// that can be sent only `once`, or more often.
+    fn take(
+        &mut self,
+        now: Instant,
+        listener: usize,
+        client: Option<u64>,
+        once: bool,
+    ) -> Option<ConnId> {
+        let suits = |(_, idle): &(usize, &Idle)| idle.listener == listener && idle.client == client;
+        let (place, &Idle { conn, since, .. }) = self.idle.iter().enumerate().rfind(suits)?;
+        self.survived(now);
+        if once && client.is_none() && !self.is_sure(now, now.since(since)) {
+            return None;
+        }
+        self.idle.remove(place);
+        Some(conn)
     }
 
-    /// A connection is still there after this time.
-    pub(super) fn survived(&mut self, idle: Duration) {
-        self.survived = self.survived.max(idle);
+    /// Which connection is closed for a new one that waits, and when: the oldest that is nobody's own,
+    /// if there is any.
+    fn in_the_way(&self, now: Instant) -> Option<(ConnId, Instant)> {
+        let due = self.backlog.due(now)?;
+        let free = self.idle.iter().find(|idle| idle.client.is_none()).map(|idle| (idle.conn, due));
+        // A client may be in the middle of signing in.
+        let late = |idle: &Idle| (idle.conn, (due + SIGNED_IN).max(idle.since + SLOW_CLOSE));
+        free.or_else(|| self.idle.front().map(late))
+    }
+
+    /// Notes that the oldest connection is still there.
+    fn survived(&mut self, now: Instant) {
+        let oldest = self.idle.front().map(|idle| now.since(idle.since));
+        self.survived = self.survived.max(oldest.unwrap_or_default());
     }
 
     /// The service has ended one, and perhaps `lost` a request by that. The soonest end counts.
@@ -60,7 +95,7 @@ impl Pool {
 
     /// Whether one that was idle for so long is sure to be there: others were for at least twice
     /// that, and for as long as a busy service may take to close.
-    pub(super) fn is_sure(&self, now: Instant, idle: Duration) -> bool {
+    fn is_sure(&self, now: Instant, idle: Duration) -> bool {
         let twice = idle.saturating_mul(2);
         let lasts = |span: Duration| span >= twice.saturating_add(SLOW_CLOSE);
         lasts(self.survived) && self.ended.is_none_or(|(until, idle)| now >= until || lasts(idle))
@@ -69,89 +104,52 @@ impl Pool {
 
 impl Agent {
     /// A connection to a service is being dialled, for which an idle one may have to make way.
-    pub(super) fn await_answer(&mut self, at: usize, conn: ConnId) {
-        let Some(listener) = self.listeners.get_mut(at) else { return };
-        listener.pool.backlog.dialled(self.clock.now(), conn);
-        self.time_oldest(at);
+    pub(super) fn await_answer(&mut self, service: NameId, conn: ConnId) {
+        self.pools.entry(service).or_default().backlog.dialled(self.clock.now(), conn);
+        self.time_oldest(service);
     }
 
     /// A connection to a service is no more.
     pub(super) fn forget_pooled(&mut self, conn: ConnId, local: &ServiceConnection) {
-        let Some(Listener { pool, .. }) = self.listeners.get_mut(local.listener) else { return };
+        let Some(pool) = self.pools.get_mut(&local.service) else { return };
         pool.backlog.forget(conn);
         if local.call.is_none()
-            && let Some(place) = pool.idle.iter().position(|other| *other == conn)
+            && let Some(place) = pool.idle.iter().position(|idle| idle.conn == conn)
         {
             pool.idle.remove(place);
             pool.backlog.made_way(self.clock.now());
-            self.time_oldest(local.listener);
+            self.time_oldest(local.service);
         }
     }
 
-    /// Has the oldest idle connection looked at when it may have to make way: one that is nobody's
-    /// own, if there is any.
-    fn time_oldest(&mut self, at: usize) {
+    /// Has an idle connection looked at when it may have to make way.
+    fn time_oldest(&mut self, service: NameId) {
         let now = self.clock.now();
-        let Some(Listener { pool, .. }) = self.listeners.get(at) else { return };
-        let Some(oldest) = pool.backlog.due(now).and(pool.idle.front()) else { return };
-        let is_free = |conn: &&ConnId| {
-            let local = self.conns.get_mut(**conn).and_then(Conn::service_mut);
-            local.is_some_and(|local| local.client.is_none())
-        };
-        let conn = *pool.idle.iter().find(is_free).unwrap_or(oldest);
-        if let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) {
-            local.due = local.due.min(pool.make_way_at(now, local).max(Some(now)));
+        if let Some((conn, due)) = self.pools.get(&service).and_then(|pool| pool.in_the_way(now))
+            && let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut)
+        {
+            local.due = local.due.min(Some(due.max(now)));
             self.mark(conn);
         }
     }
 
-    /// Puts a call on an idle connection, the one used last. Says whether there was one.
-    pub(super) fn reuse(&mut self, at: usize, id: CallId) -> bool {
+    /// Puts a call on an idle connection. Says whether there was one.
+    pub(super) fn reuse(&mut self, service: NameId, id: CallId) -> bool {
         let Some(call) = self.calls.get_mut(id) else { return false };
-        let (client, once) = (call.client, call.manner != Manner::Idempotent);
-        let now = self.clock.now();
-        loop {
-            let Some(listener) = self.listeners.get_mut(at) else { return false };
-            let place = listener.pool.idle.iter().rposition(|conn| {
-                let local = self.conns.get_mut(*conn).and_then(Conn::service_mut);
-                local.is_some_and(|local| local.client == client)
-            });
-            let Some(place) = place else { return false };
-            if once && client.is_none() && !self.is_sure(at, place) {
-                return false;
+        let Some(pool) = self.pools.get_mut(&service) else { return false };
+        let (now, once) = (self.clock.now(), call.manner != Manner::Idempotent);
+        while let Some(conn) = pool.take(now, call.listener, call.client, once) {
+            if let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut)
+                && local.http.as_ref().is_some_and(client::Machine::is_idle)
+            {
+                local.call = Some(id);
+                (local.due, local.sent, local.reused) = (None, false, Some(now));
+                self.send_request(conn, id);
+                self.time_oldest(service);
+                return true;
             }
-            let idle = self.listeners.get_mut(at).and_then(|l| l.pool.idle.remove(place));
-            let Some(conn) = idle else { return false };
-            let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else {
-                continue;
-            };
-            if !local.http.as_ref().is_some_and(client::Machine::is_idle) {
-                continue;
-            }
-            let idle = now.since(local.idle_since);
-            if let Some(listener) = self.listeners.get_mut(at) {
-                listener.pool.survived(idle);
-            }
-            local.call = Some(id);
-            (local.due, local.sent, local.reused) = (None, false, Some(now));
-            self.send_request(conn, id);
-            self.time_oldest(at);
-            return true;
         }
-    }
-
-    /// Whether the idle connection in this place is sure to be still there.
-    fn is_sure(&mut self, at: usize, place: usize) -> bool {
-        let now = self.clock.now();
-        let Some(listener) = self.listeners.get_mut(at) else { return false };
-        let mut idle = |place: usize| {
-            let conn = listener.pool.idle.get(place)?;
-            let local = self.conns.get_mut(*conn).and_then(Conn::service_mut)?;
-            Some(now.since(local.idle_since))
-        };
-        let (Some(oldest), Some(idle)) = (idle(0), idle(place)) else { return false };
-        listener.pool.survived(oldest);
-        listener.pool.is_sure(now, idle)
+        false
     }
 
     /// A connection has been idle for long enough, or may be in the way.
@@ -160,17 +158,17 @@ impl Agent {
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else {
             return self.remove(conn);
         };
-        let (at, until) = (local.listener, local.idle_since + local.keep);
-        let Some(Listener { pool, .. }) = self.listeners.get_mut(at) else { return };
-        if pool.make_way_at(now, local).is_some_and(|due| due <= now) {
-            pool.survived(now.since(local.idle_since));
+        let (service, until) = (local.service, local.idle_since + local.keep);
+        let Some(pool) = self.pools.get_mut(&service) else { return };
+        if pool.in_the_way(now).is_some_and(|(first, due)| first == conn && due <= now) {
+            pool.survived(now);
             self.remove(conn);
         } else if until <= now {
             self.remove(conn);
         } else {
             local.due = Some(until);
             self.mark(conn);
-            self.time_oldest(at);
+            self.time_oldest(service);
         }
     }
 
@@ -186,9 +184,9 @@ impl Agent {
             None => local.due.and(Some(now)),
         };
         if let Some(end) = end.filter(|end| local.idle_since <= *end)
-            && let Some(listener) = self.listeners.get_mut(local.listener)
+            && let Some(pool) = self.pools.get_mut(&local.service)
         {
-            listener.pool.ended(now, end.since(local.idle_since), local.call.is_some());
+            pool.ended(now, end.since(local.idle_since), local.call.is_some());
         }
     }
 
@@ -207,20 +205,20 @@ impl Agent {
             local.keep = self.limits.idle_timeout;
         }
         local.due = Some(now + local.keep);
-        let at = local.listener;
-        let Some(listener) = self.listeners.get_mut(at) else { return };
-        if !lasts || local.signed_in && local.client.is_none() {
+        let ServiceConnection { service, listener, client, signed_in, .. } = *local;
+        if !lasts || signed_in && client.is_none() {
             return self.remove(conn);
         }
-        listener.pool.idle.push_back(conn);
+        let pool = self.pools.entry(service).or_default();
+        pool.idle.push_back(Idle { conn, listener, client, since: now });
         // By the oldest it is seen how long they last.
         let next = usize::from(self.limits.pool_idle > 1);
-        if listener.pool.idle.len() > self.limits.pool_idle
-            && let Some(old) = listener.pool.idle.remove(next)
+        if pool.idle.len() > self.limits.pool_idle
+            && let Some(old) = pool.idle.remove(next)
         {
-            self.remove(old);
+            self.remove(old.conn);
         }
-        self.time_oldest(at);
+        self.time_oldest(service);
     }
 }
 

@@ -3,6 +3,7 @@
 use super::Agent;
 use super::call::{CallId, Manner, Path, Tail};
 use super::conn::Conn;
+use super::names::NameId;
 use super::pool::keep_alive;
 use crate::call::{self, Response};
 use crate::head::ResponseHead;
@@ -23,6 +24,8 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct ServiceConnection {
     /// Whose pool it belongs to.
+    pub(super) service: NameId,
+    /// Whose calls it carries.
     pub(super) listener: usize,
     /// The call on it.
     pub(super) call: Option<CallId>,
@@ -47,8 +50,9 @@ pub(super) struct ServiceConnection {
 }
 
 impl ServiceConnection {
-    pub(super) fn new(listener: usize, call: CallId, due: Instant) -> Self {
+    pub(super) fn new(service: NameId, listener: usize, call: CallId, due: Instant) -> Self {
         Self {
+            service,
             listener,
             call: Some(call),
             http: None,
@@ -221,14 +225,14 @@ impl Agent {
         let now = self.clock.now();
         let Some(call) = self.calls.get_mut(id) else { return };
         let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
-        let Some(ServiceConnection { http: Some(http), keep, reused, .. }) = local else {
+        let Some(ServiceConnection { http: Some(http), keep, reused, service, .. }) = local else {
             return;
         };
-        if let Some(listener) = self.listeners.get_mut(call.listener) {
-            listener.pool.answers_again |= reused.is_some();
+        if let Some(pool) = self.pools.get_mut(service) {
+            pool.answers_again |= reused.is_some();
             match reused {
-                Some(since) => listener.pool.backlog.took(now.since(*since)),
-                None => listener.pool.backlog.answered(now, conn),
+                Some(since) => pool.backlog.took(now.since(*since)),
+                None => pool.backlog.answered(now, conn),
             }
         }
         let upgraded = head.status == http::StatusCode::SWITCHING_PROTOCOLS;

@@ -20,10 +20,13 @@ impl Agent {
     /// Finds a connection for a call, or has one made.
     pub(super) fn connect(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(id) else { return };
+        let Some(service) = self.listeners.get(call.listener).map(|one| one.service) else {
+            return;
+        };
         let (at, http2) = (call.listener, call.http2.is_some());
         if http2 {
             self.share(at, id);
-        } else if call.retries > 0 || !self.reuse(at, id) {
+        } else if call.retries > 0 || !self.reuse(service, id) {
             self.reach(id);
         }
     }
@@ -62,9 +65,9 @@ impl Agent {
         let (wire, kind) = if let Some(wire) = call.http2 {
             (wire, Kind::Shared(Box::new(SharedConnection::new(at, id, due))))
         } else {
-            self.await_answer(at, conn);
+            self.await_answer(service, conn);
             let wire = self.listeners.get(at).map_or(Wire::Plain, |listener| listener.wire);
-            (wire, Kind::Service(Box::new(ServiceConnection::new(at, id, due))))
+            (wire, Kind::Service(Box::new(ServiceConnection::new(service, at, id, due))))
         };
         self.conns.insert(conn, Conn::new(kind, wire));
         self.actions.push_back(Action::Dial { conn, to, wire });

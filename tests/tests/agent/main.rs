@@ -8,6 +8,7 @@ mod flapping;
 mod forward;
 mod kit;
 mod laws;
+mod pool_laws;
 mod proxy;
 mod redundancy;
 mod register;
