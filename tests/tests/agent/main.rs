@@ -1,5 +1,6 @@
 //! An agent, with the node at the other end of its tunnels in the hand of a test.
 
+mod attempts;
 mod dials;
 mod drain;
 mod extra_tunnel;

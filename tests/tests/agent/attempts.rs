@@ -1,0 +1,153 @@
+//! Whatever the addresses of its server do, an agent keeps to the attempts that `spec/errors.md` allows
+//! it, and gets through when they let it.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::kit::{Node, Rig, SERVER, settings};
+use pico_core::agent::{Proxy, Settings};
+use pico_core::host::{Input, Wire};
+use pico_core::id::ConnId;
+use pico_core::note::Note;
+use pico_core::{Instant, Machine as _};
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// What becomes of one connection.
+#[derive(Clone, Copy, Debug)]
+enum Fate {
+    Refused,
+    Unanswered,
+    /// It is accepted, and nothing is said on it.
+    Silent,
+    Broken,
+    Unavailable,
+    /// It leads to this run of a node.
+    Served(u64),
+}
+
+struct World {
+    rig: Rig,
+    by_proxy: bool,
+    addresses: Vec<SocketAddr>,
+    /// How many attempts may be under way at once.
+    most: usize,
+    /// The connections that were dialled and are not over, and when what becomes of them is due.
+    attempts: BTreeMap<ConnId, Option<(Instant, Fate)>>,
+    /// The addresses that were dialled since the agent last said that it waits, and until when it does.
+    dialled: Vec<SocketAddr>,
+    waits_until: Instant,
+    nodes: Vec<(u64, Node)>,
+}
+
+impl World {
+    fn new(seed: u64, addresses: u8, tunnels: usize, by_proxy: bool) -> Self {
+        let proxy = Proxy { host: "proxy.test".into(), port: SERVER, wire: Wire::Profile(0) };
+        let mut settings =
+            Settings { tunnels, proxy: by_proxy.then_some(proxy), ..settings(&["a"]) };
+        settings.server.host = "pico.test".into();
+        Self {
+            rig: Rig::seeded(settings, seed),
+            by_proxy,
+            addresses: (1..=addresses).map(|last| ([10, 0, 0, last], SERVER).into()).collect(),
+            most: if by_proxy || addresses == 1 { 1 } else { tunnels.min(2) },
+            attempts: BTreeMap::new(),
+            dialled: Vec::new(),
+            waits_until: Instant::ZERO,
+            nodes: Vec::new(),
+        }
+    }
+
+    /// Lets so much time pass. Each connection has the next of `fates`, after so many milliseconds.
+    fn run(&mut self, span: Duration, mut fates: impl Iterator<Item = (Fate, u64)>) {
+        let end = self.rig.now + span;
+        while self.rig.now < end {
+            self.watch(&mut fates);
+            let due = self.attempts.iter().filter_map(|(conn, due)| Some(((*due)?.0, *conn))).min();
+            let next = self.rig.agent.deadline().unwrap().min(end).max(self.rig.now);
+            match due.filter(|(at, _)| *at <= next) {
+                Some((at, conn)) => {
+                    self.rig.now = at;
+                    self.befall(conn);
+                }
+                None => self.rig.wait(next - self.rig.now),
+            }
+            self.nodes.iter_mut().for_each(|(_, node)| node.pump(&mut self.rig));
+        }
+    }
+
+    /// Sees what the agent has done, and holds it to the laws.
+    fn watch(&mut self, fates: &mut impl Iterator<Item = (Fate, u64)>) {
+        let now = self.rig.now;
+        for conn in self.rig.closed.drain(..) {
+            self.attempts.remove(&conn);
+            self.nodes.retain(|(_, node)| node.conn != conn);
+        }
+        for note in self.rig.take_notes() {
+            if let Note::Offline { retry, .. } = note {
+                assert!(self.attempts.is_empty(), "who says that it waits does not try");
+                self.dialled.clear();
+                self.waits_until = now + retry;
+            }
+        }
+        while let Some((ask, _)) = self.rig.asks.pop_front() {
+            self.rig.input(Input::Resolved { ask, result: Ok(self.addresses.clone()) });
+        }
+        while let Some((conn, to)) = self.rig.dials.pop_front() {
+            assert!(now >= self.waits_until, "it waits for as long as it has said");
+            self.dialled.push(to);
+            let times = self.dialled.iter().filter(|other| **other == to).count();
+            assert!(times <= self.most, "{to} is dialled {times} times without a wait");
+            let (fate, after) = fates.next().unwrap();
+            self.attempts.insert(conn, Some((now + Duration::from_millis(after), fate)));
+        }
+        assert!(self.attempts.len() <= self.most, "{} attempts at once", self.attempts.len());
+    }
+
+    fn befall(&mut self, conn: ConnId) {
+        let (_, fate) = self.attempts.insert(conn, None).flatten().unwrap();
+        if !matches!(fate, Fate::Refused | Fate::Unanswered) {
+            self.rig.connect(conn);
+            if self.by_proxy {
+                self.rig.input(Input::Negotiated { conn, certificate: None });
+            }
+        }
+        match fate {
+            Fate::Unanswered | Fate::Silent => return,
+            Fate::Refused => self.rig.refuse(conn),
+            Fate::Broken => self.rig.lose(conn),
+            Fate::Unavailable => self.rig.receive(conn, b"HTTP/1.1 503 Later\r\n\r\n"),
+            Fate::Served(boot) => self.nodes.push((boot, Node::accept(&mut self.rig, conn, boot))),
+        }
+        self.attempts.remove(&conn);
+    }
+}
+
+fn failure() -> impl Strategy<Value = (Fate, u64)> {
+    let fates = [Fate::Refused, Fate::Unanswered, Fate::Silent, Fate::Broken, Fate::Unavailable];
+    (proptest::sample::select(fates.to_vec()), delay())
+}
+
+/// Some are faster than `slow_dial`, and all than `dial_timeout`.
+fn delay() -> impl Strategy<Value = u64> {
+    prop_oneof![0..10_u64, 990..1_010_u64, 0..4_000_u64]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(512))]
+
+    #[test]
+    fn attempts_are_few_and_apart_and_end_in_one_tunnel_to_a_node(
+        (seed, by_proxy) in (any::<u64>(), proptest::bool::weighted(0.25)),
+        (addresses, tunnels) in (1..=4_u8, 1..=4_usize),
+        failures in proptest::collection::vec(failure(), 1..12),
+        successes in proptest::collection::vec(((1..=2_u64).prop_map(Fate::Served), delay()), 1..3),
+    ) {
+        let mut world = World::new(seed, addresses, tunnels, by_proxy);
+        world.run(Duration::from_mins(3), failures.into_iter().cycle());
+        world.run(Duration::from_secs(45), successes.into_iter().cycle());
+        let boots: Vec<_> = world.nodes.iter().map(|(boot, _)| *boot).collect();
+        prop_assert!(matches!(boots[..], [_] | [1, 2] | [2, 1]), "{boots:?}");
+    }
+}
