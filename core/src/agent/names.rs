@@ -6,6 +6,7 @@ use super::{Agent, Alarm};
 use crate::host::{Action, Fault};
 use crate::id::AskId;
 use crate::time::Instant;
+use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
@@ -15,6 +16,7 @@ use core::time::Duration;
 #[derive(Debug, Default)]
 pub(super) struct Names {
     all: Vec<Name>,
+    ids: BTreeMap<(String, u16), NameId>,
     asks: u64,
     /// A random number, which says with which of several addresses trying begins: many agents would
     /// all use the first.
@@ -83,9 +85,10 @@ impl Names {
 
     /// The place of `host` and `port`, added if it is new.
     pub(super) fn add(&mut self, host: &str, port: u16) -> NameId {
-        let same = |name: &Name| name.host == host && name.port == port;
-        if let Some(at) = self.all.iter().position(same) {
-            return NameId(at);
+        let new = NameId(self.all.len());
+        let id = *self.ids.entry((host.into(), port)).or_insert(new);
+        if id != new {
+            return id;
         }
         let literal = host.parse::<IpAddr>().ok();
         self.all.push(Name {
@@ -96,7 +99,7 @@ impl Names {
             asked: None,
             waiters: Vec::new(),
         });
-        NameId(self.all.len() - 1)
+        new
     }
 
     /// Looks for addresses of `id` and, where none are known, has `waiter` wait for them.
