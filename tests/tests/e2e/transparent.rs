@@ -136,12 +136,14 @@ fn a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_ow
     let (at, url) = (service.address, server.upstream);
     let text = format!(
         "connect.url: http://{url}\nservice.host-header: all.test\nlisteners:\n\
-         - {{endpoint: a, addr: '{at}'}}\n- {{endpoint: b, addr: '{at}', host-header: b.test}}\n"
+         - {{endpoint: a, addr: '{at}'}}\n- {{endpoint: b, addr: '{at}', host-header: b.test}}\n\
+         - {{endpoint: c, addr: '{at}', host-header: true}}\n"
     );
     let file = format!("{}/host-header-{}.yaml", env!("CARGO_TARGET_TMPDIR"), url.port());
     std::fs::write(&file, text).expect("it can be written");
     let mut agent = on.agent.run(&["agent", "start", "--config", &file]);
-    for (endpoint, host) in [("a", "all.test"), ("b", "b.test")] {
+    agent.wait_for("a warning", |line| line.contains("it is sent as it stands").then_some(()));
+    for (endpoint, host) in [("a", "all.test"), ("b", "b.test"), ("c", "true")] {
         let online =
             |line: &str| line.contains(" online ") && line.contains(&format!(" {endpoint} "));
         agent.wait_for("its being online", |line| online(line).then_some(()));
