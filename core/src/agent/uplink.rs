@@ -17,7 +17,7 @@ use crate::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
 use crate::{rpc, tunnel};
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::string::{String, ToString as _};
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -242,7 +242,7 @@ impl Agent {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let (at, status, token) = (uplink.registration, refusal.status, uplink.token);
         self.remove(conn);
-        let code = code_in(&refusal.body);
+        let code = refusal.code();
         // What is not a node's word is that of a proxy before it, which may be wrong for a moment.
         let lasts = Refusal::lasts(status) && is_of_node(&code, &refusal.body);
         // Where others did understand us, one that does not may speak TLS by now, and be alone in it.
@@ -427,23 +427,3 @@ fn is_of_node(code: &str, body: &[u8]) -> bool {
     let is_foreign = has(b"\"message\"") || has(b"\"msg\"");
     !is_foreign && (known || !code.is_empty() && has(b"\"request_id\""))
 }
-
-/// The value of `"code"` in a JSON object, or nothing: for people, so a glance suffices.
-fn code_in(body: &[u8]) -> String {
-    let name = b"\"code\"";
-    let Some(at) = body.windows(name.len()).position(|w| w == name) else { return String::new() };
-    let rest = body.get(at + name.len()..).unwrap_or_default().trim_ascii_start();
-    let rest = rest.strip_prefix(b":").unwrap_or_default().trim_ascii_start();
-    let rest = rest.strip_prefix(b"\"").unwrap_or_default();
-    let plain = |b: &u8| b.is_ascii_alphanumeric() || *b == b'_' || *b == b'-';
-    let code = rest.split(|b| !plain(b)).next().unwrap_or_default();
-    let closed = rest.get(code.len()) == Some(&b'"');
-    if closed && code.len() <= CODE_MAX {
-        String::from_utf8_lossy(code).to_string()
-    } else {
-        String::new()
-    }
-}
-
-/// Longer than any code that a node sends.
-const CODE_MAX: usize = 64;

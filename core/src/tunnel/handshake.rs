@@ -23,6 +23,8 @@ pub struct ClientHandshake {
     key: String,
     /// A response that is not the one we want, while its body is read.
     refusal: Option<Refusal>,
+    /// Of which statuses that is done.
+    is_read: fn(u16) -> bool,
 }
 
 /// An answer that opens no tunnel.
@@ -54,6 +56,23 @@ impl Refusal {
     pub const fn lasts(status: u16) -> bool {
         matches!(status, 400 | 401 | 403)
     }
+
+    /// The value of `"code"` in its body, or nothing. A glance suffices: a node writes it plainly.
+    pub(crate) fn code(&self) -> String {
+        let name = b"\"code\"";
+        let Some(at) = memchr::memmem::find(&self.body, name) else { return String::new() };
+        let rest = self.body.get(at + name.len()..).unwrap_or_default().trim_ascii_start();
+        let rest = rest.strip_prefix(b":").unwrap_or_default().trim_ascii_start();
+        let rest = rest.strip_prefix(b"\"").unwrap_or_default();
+        let plain = |b: &u8| b.is_ascii_alphanumeric() || *b == b'_' || *b == b'-';
+        let code = rest.split(|b| !plain(b)).next().unwrap_or_default();
+        let closed = rest.get(code.len()) == Some(&b'"');
+        if closed && code.len() <= CODE_MAX {
+            String::from_utf8_lossy(code).into_owned()
+        } else {
+            String::new()
+        }
+    }
 }
 
 impl ClientHandshake {
@@ -72,7 +91,12 @@ impl ClientHandshake {
         }
         let mut http = client::Machine::new(now, limits);
         http.handle(now, client::Input::Request { head, end: false, upgrade: true });
-        Self { http, key, refusal: None }
+        Self { http, key, refusal: None, is_read: Refusal::lasts }
+    }
+
+    /// The same, which reads why a node is unavailable, too: no balancer answers in its place, and takes long.
+    pub(crate) fn of_node(self) -> Self {
+        Self { is_read: |status| status == 503, ..self }
     }
 
     /// Tells it what the socket did.
@@ -134,7 +158,7 @@ impl ClientHandshake {
         }
         let retry_after = retry_after(&head.fields);
         let refusal = Refusal { status, retry_after, body: BytesMut::new() };
-        if end || !Refusal::lasts(status) {
+        if end || !(self.is_read)(status) {
             return Some(HandshakeEvent::Refused(refusal));
         }
         self.refusal = Some(refusal);
@@ -182,3 +206,5 @@ fn retry_after(fields: &Fields) -> Duration {
 
 /// How much of a refusal's body is read in search of its code.
 const REFUSAL_MAX: usize = 4096;
+/// Longer than any code that a node sends.
+const CODE_MAX: usize = 64;

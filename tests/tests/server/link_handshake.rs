@@ -167,6 +167,20 @@ fn an_answer_that_is_not_that_of_the_node_closes_the_link_and_starts_no_call() {
 }
 
 #[test]
+fn of_a_node_that_is_full_clients_of_the_others_are_told_that() {
+    let limits = Limits { connections: 0, ..Limits::default() }.into();
+    let mut full = Rig::with(1, Settings { boot: boot(1), limits, ..Settings::default() });
+    let (mut c, client, at, asked) = dialing();
+    let there = full.accept(0, Port::Gossip);
+    full.receive(there, asked.as_bytes());
+    c.nodes[0].receive(at, full.text(there).as_bytes());
+    let text = c.text(client);
+    assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"overloaded\""), "{text}");
+    assert_eq!(c.dials, 1);
+    c.rest();
+}
+
+#[test]
 fn a_node_that_agrees_and_then_says_nothing_has_as_long_as_one_that_says_nothing_at_all() {
     let (mut c, client, at, asked) = dialing();
     let named = "X-Pico-Node: 0000000000000002\r\n\r\n";

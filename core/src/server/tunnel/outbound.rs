@@ -128,7 +128,7 @@ impl OutboundLink {
         let limits = Arc::clone(&self.settings.limits);
         let mut dice = self.seed.fork("key").roll();
         let handshake = ClientHandshake::new(now, &mut dice, &self.host, LINK_PATH, &more, limits);
-        self.stage = Stage::Opening(Dial::Asking(Box::new(handshake)));
+        self.stage = Stage::Opening(Dial::Asking(Box::new(handshake.of_node())));
     }
 
     /// The next thing that the handshake or the tunnel asks for. Returns whether there was one.
@@ -142,7 +142,10 @@ impl OutboundLink {
                     HandshakeEvent::Agreed(head) => self.agreed(now, &head),
                     // What is wrong with the node is not the service's fault.
                     HandshakeEvent::Refused(refusal) => {
-                        self.broken(Why::Status(refusal.status), Reason::UpstreamLost);
+                        let is_full = refusal.code() == Reason::Overloaded.told().code;
+                        let reason =
+                            if is_full { Reason::Overloaded } else { Reason::UpstreamLost };
+                        self.broken(Why::Status(refusal.status), reason);
                     }
                     HandshakeEvent::Failed(reason) => {
                         self.broken(Why::Reason(reason), Reason::UpstreamLost);
