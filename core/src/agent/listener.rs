@@ -2,6 +2,7 @@
 
 use super::Agent;
 use super::names::NameId;
+use super::persistence::Persistence;
 use super::registration::Registration;
 use super::settings::{self, HostHeader, Protocol};
 use super::shared::Sharing;
@@ -37,7 +38,9 @@ pub(super) struct Listener {
     pub(super) rule: Option<Box<EndpointRule>>,
     /// By which URLs clients reach it, as a node says; and whether people have yet to be told.
     urls: (Vec<String>, bool),
-    /// Connections to the service that many calls share.
+    /// How long the service keeps its connections.
+    pub(super) persistence: Persistence,
+    /// Those that many calls share.
     pub(super) sharing: Sharing,
     /// Whether the last dial to the service failed.
     pub(super) unreachable: bool,
@@ -70,6 +73,7 @@ impl Listener {
             name,
             rule: rule.map(Box::new),
             urls: (Vec::new(), false),
+            persistence: Persistence::default(),
             sharing: Sharing::default(),
             unreachable: false,
         }

@@ -22,6 +22,7 @@ mod host_rewrite;
 mod letter;
 mod listener;
 mod names;
+mod persistence;
 mod pool;
 mod redundancy;
 mod registration;

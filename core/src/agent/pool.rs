@@ -6,9 +6,10 @@
 
 use super::Agent;
 use super::backlog::Backlog;
-use super::call::{CallId, Manner};
+use super::call::{Call, CallId, Manner};
 use super::conn::Conn;
 use super::names::NameId;
+use super::persistence::{Persistence, SLOW_CLOSE};
 use super::service::ServiceConnection;
 use crate::call::Response;
 use crate::head::{Fields, elements};
@@ -19,21 +20,11 @@ use crate::time::Instant;
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-/// The idle connections to a service, and what has been seen of how long it keeps them.
-///
-/// Some end them without a word, and a request that meets the end of one may have been read: if it
-/// may not run twice, nobody can say whether to send it again. So such a request goes only where a
-/// connection is sure to be still there.
+/// The idle connections to a service, and the new ones that may wait behind them.
 #[derive(Default, Debug)]
 pub(super) struct Pool {
     /// The latest used last.
     idle: VecDeque<Idle>,
-    /// The longest time that one was idle and still there.
-    survived: Duration,
-    /// Until when it is held against the service that it ended one, and how long that had been idle.
-    ended: Option<(Instant, Duration)>,
-    /// Whether it has ever answered a second request on one.
-    pub(super) answers_again: bool,
     pub(super) backlog: Backlog,
 }
 
@@ -48,19 +39,15 @@ struct Idle {
 }
 
 impl Pool {
-    /// Takes the connection that was used last for this listener and client, if a request may go there
-    /// that can be sent only `once`, or more often.
-    fn take(
-        &mut self,
-        now: Instant,
-        listener: usize,
-        client: Option<u64>,
-        once: bool,
-    ) -> Option<ConnId> {
-        let suits = |(_, idle): &(usize, &Idle)| idle.listener == listener && idle.client == client;
-        let (place, &Idle { conn, since, .. }) = self.idle.iter().enumerate().rfind(suits)?;
-        self.survived(now);
-        if once && client.is_none() && !self.is_sure(now, now.since(since)) {
+    /// Takes the connection that was used last for a call's listener and client, if the call may go there.
+    fn take(&mut self, now: Instant, call: &Call, seen: &mut Persistence) -> Option<ConnId> {
+        let mut own =
+            self.idle.iter().enumerate().filter(|(_, idle)| idle.listener == call.listener);
+        let (place, &Idle { conn, since, .. }) =
+            own.clone().rfind(|(_, idle)| idle.client == call.client)?;
+        seen.survived(now.since(own.next()?.1.since));
+        let once = call.manner != Manner::Idempotent && call.client.is_none();
+        if once && !seen.is_sure(now, now.since(since)) {
             return None;
         }
         self.idle.remove(place);
@@ -75,30 +62,6 @@ impl Pool {
         // A client may be in the middle of signing in.
         let late = |idle: &Idle| (idle.conn, (due + SIGNED_IN).max(idle.since + SLOW_CLOSE));
         free.or_else(|| self.idle.front().map(late))
-    }
-
-    /// Notes that the oldest connection is still there.
-    fn survived(&mut self, now: Instant) {
-        let oldest = self.idle.front().map(|idle| now.since(idle.since));
-        self.survived = self.survived.max(oldest.unwrap_or_default());
-    }
-
-    /// The service has ended one, and perhaps `lost` a request by that. The soonest end counts.
-    fn ended(&mut self, now: Instant, idle: Duration, lost: bool) {
-        let until = now + if lost && !self.answers_again { NEVER_KEPT } else { REMEMBERED };
-        match self.ended.filter(|(until, _)| now < *until) {
-            Some((_, soonest)) if idle > soonest.saturating_add(SLOW_CLOSE) => {}
-            Some((longer, _)) => self.ended = Some((until.max(longer), idle)),
-            None => self.ended = Some((until, idle)),
-        }
-    }
-
-    /// Whether one that was idle for so long is sure to be there: others were for at least twice
-    /// that, and for as long as a busy service may take to close.
-    fn is_sure(&self, now: Instant, idle: Duration) -> bool {
-        let twice = idle.saturating_mul(2);
-        let lasts = |span: Duration| span >= twice.saturating_add(SLOW_CLOSE);
-        lasts(self.survived) && self.ended.is_none_or(|(until, idle)| now >= until || lasts(idle))
     }
 }
 
@@ -137,8 +100,9 @@ impl Agent {
     pub(super) fn reuse(&mut self, service: NameId, id: CallId) -> bool {
         let Some(call) = self.calls.get_mut(id) else { return false };
         let Some(pool) = self.pools.get_mut(&service) else { return false };
-        let (now, once) = (self.clock.now(), call.manner != Manner::Idempotent);
-        while let Some(conn) = pool.take(now, call.listener, call.client, once) {
+        let Some(listener) = self.listeners.get_mut(call.listener) else { return false };
+        let now = self.clock.now();
+        while let Some(conn) = pool.take(now, call, &mut listener.persistence) {
             if let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut)
                 && local.http.as_ref().is_some_and(client::Machine::is_idle)
             {
@@ -159,9 +123,11 @@ impl Agent {
             return self.remove(conn);
         };
         let (service, until) = (local.service, local.idle_since + local.keep);
-        let Some(pool) = self.pools.get_mut(&service) else { return };
-        if pool.in_the_way(now).is_some_and(|(first, due)| first == conn && due <= now) {
-            pool.survived(now);
+        let in_the_way = self.pools.get(&service).and_then(|pool| pool.in_the_way(now));
+        if in_the_way.is_some_and(|(first, due)| first == conn && due <= now)
+            && let Some(listener) = self.listeners.get_mut(local.listener)
+        {
+            listener.persistence.survived(now.since(local.idle_since));
             self.remove(conn);
         } else if until <= now {
             self.remove(conn);
@@ -184,9 +150,9 @@ impl Agent {
             None => local.due.and(Some(now)),
         };
         if let Some(end) = end.filter(|end| local.idle_since <= *end)
-            && let Some(pool) = self.pools.get_mut(&local.service)
+            && let Some(listener) = self.listeners.get_mut(local.listener)
         {
-            pool.ended(now, end.since(local.idle_since), local.call.is_some());
+            listener.persistence.ended(now, end.since(local.idle_since), local.call.is_some());
         }
     }
 
@@ -243,11 +209,5 @@ pub(super) fn keep_alive(fields: &Fields, limits: &Limits) -> Duration {
 
 /// The parameter of `Keep-Alive` that says how many seconds an idle connection is kept.
 const TIMEOUT: &[u8] = b"timeout=";
-/// How late a service may end a connection that it meant to end behind an answer.
-const SLOW_CLOSE: Duration = Duration::from_millis(250);
 /// How much later one makes way on which a client has signed in.
 const SIGNED_IN: Duration = Duration::from_secs(5);
-/// How long it is held against a service that it ended a connection; and that it lost a request so,
-/// if it has never answered a second one.
-const REMEMBERED: Duration = Duration::from_mins(1);
-const NEVER_KEPT: Duration = Duration::from_hours(1);

@@ -228,8 +228,10 @@ impl Agent {
         let Some(ServiceConnection { http: Some(http), keep, reused, service, .. }) = local else {
             return;
         };
+        if let Some(listener) = self.listeners.get_mut(call.listener) {
+            listener.persistence.answers_again |= reused.is_some();
+        }
         if let Some(pool) = self.pools.get_mut(service) {
-            pool.answers_again |= reused.is_some();
             match reused {
                 Some(since) => pool.backlog.took(now.since(*since)),
                 None => pool.backlog.answered(now, conn),

@@ -239,3 +239,17 @@ fn neither_a_restart_long_ago_nor_an_answer_that_breaks_off_is_held_against_a_se
     node.call(&mut rig, "POST", &[], true);
     assert!(rig.text(kept).starts_with("POST "));
 }
+
+#[test]
+fn that_connections_of_one_endpoint_last_says_nothing_of_another_s() {
+    let mut rig = Rig::new(settings(&["a", "b"]));
+    let (mut a, mut b) = (rig.online(), rig.online());
+    let ([kept], []) = lasting(&mut rig, &mut a);
+    rig.wait(PATIENCE * 2);
+    a.call(&mut rig, "GET", &[], true);
+    answer(&mut rig, &mut a, kept);
+    let ([doubtful], []) = lasting(&mut rig, &mut b);
+    rig.text(doubtful);
+    post(&mut rig, &mut b);
+    assert_eq!(rig.text(doubtful), "");
+}
