@@ -195,23 +195,26 @@ fn public(endpoint: EndpointId) -> Result<EndpointId, Reason> {
 
 /// Whether a connection by this port is taken beside so many others. Returns whether it is one too
 /// many, and so to be told that. Operators always get in, to see why nobody else does; and some
-/// agents do where `callers` have taken all, whom nobody might serve else.
+/// agents and other nodes do where `callers` have taken all, whom nobody might serve else.
 pub(super) fn connection(
     others: usize,
     callers: usize,
     port: Port,
     limits: &Limits,
 ) -> Result<bool, Reason> {
-    let told = if port == Port::Upstream { RESERVE } else { RESERVE / 2 };
+    let (told, served) = match port {
+        Port::Upstream => (RESERVE, RESERVE),
+        Port::Gossip => (RESERVE * 3 / 4, RESERVE * 5 / 8),
+        Port::Proxy | Port::Redirect | Port::Admin => (RESERVE / 2, 0),
+    };
     if others >= limits.connections.saturating_add(told) && port != Port::Admin {
         return Err(Reason::Overloaded);
     }
-    let spare = if port == Port::Upstream { callers.min(RESERVE) } else { 0 };
-    Ok(others >= limits.connections.saturating_add(spare))
+    Ok(others >= limits.connections.saturating_add(callers.min(served)))
 }
 
 /// Connections above the limit that are told so instead of being dropped without a word. Half of them
-/// are kept for agents.
+/// are kept for agents and other nodes, and a quarter for agents alone.
 pub(super) const RESERVE: usize = 64;
 
 /// Where clients show a token that is for Pico, and `Authorization` for the service.

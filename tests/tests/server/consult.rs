@@ -182,12 +182,14 @@ fn a_consultation_that_does_not_come_to_its_end_is_closed() {
 }
 
 #[test]
-fn a_node_over_its_limits_refuses_consultations_too() {
-    let mut rig = Rig::among(1, limited(Limits { connections: 1, ..Limits::default() }));
-    let busy = rig.accept(0, Port::Proxy);
-    rig.receive(busy, b"GET ");
-    let (_, text) = consult(&mut rig);
-    assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"overloaded\""), "{text}");
+fn a_full_node_is_consulted_if_clients_have_filled_it_and_else_refuses() {
+    for (port, answer) in [(Port::Proxy, "HTTP/1.1 200 "), (Port::Upstream, "\"overloaded\"")] {
+        let mut rig = Rig::among(1, limited(Limits { connections: 1, ..Limits::default() }));
+        let busy = rig.accept(0, port);
+        rig.receive(busy, b"GET ");
+        let (_, text) = consult(&mut rig);
+        assert!(text.contains(answer), "{text}");
+    }
 }
 
 #[test]

@@ -167,6 +167,29 @@ fn an_answer_that_is_not_that_of_the_node_closes_the_link_and_starts_no_call() {
 }
 
 #[test]
+fn however_many_clients_and_links_come_there_is_room_for_links_and_agents() {
+    let limits = Limits { connections: 64, ..Limits::default() }.into();
+    let mut rig = Rig::with(1, Settings { boot: boot(1), limits, ..Settings::default() });
+    let _agent = Agent::online(&mut rig, 0, "a");
+    let mut come = |port, request: &str| {
+        let at = rig.accept(0, port);
+        if rig.has_room(at) {
+            rig.receive(at, request.as_bytes());
+        }
+        rig.text(at).get(9..12).map(str::to_owned)
+    };
+    for _ in 0..200 {
+        come(Port::Proxy, "GET / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n");
+    }
+    let link = format!("GET /pico/v1/node HTTP/1.1\r\n{WS}{NODE}\r\n");
+    let statuses: Vec<_> = (0..100).filter_map(|_| come(Port::Gossip, &link)).collect();
+    assert_eq!(statuses, [["101"; 8], ["503"; 8]].concat());
+    for _ in 0..16 {
+        assert_eq!(Agent::online(&mut rig, 0, "b").closed, None);
+    }
+}
+
+#[test]
 fn of_a_node_that_is_full_clients_of_the_others_are_told_that() {
     let limits = Limits { connections: 0, ..Limits::default() }.into();
     let mut full = Rig::with(1, Settings { boot: boot(1), limits, ..Settings::default() });
