@@ -6,6 +6,7 @@ use crate::ready::{Ready, Token};
 use crate::srv;
 use pico_core::host::Fault;
 use pico_core::id::AskId;
+use socket2::{Domain, Socket, Type};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
@@ -81,9 +82,17 @@ impl<P: Platform> Names<P> {
         Some(match answer {
             Ok(addresses) if addresses.is_empty() => Err(Fault::NoSuchHost),
             Ok(addresses) => Ok(addresses),
-            // Resolvers say it in words only.
-            Err(error) if fault(&error) == Fault::Other => Err(Fault::NoSuchHost),
+            // Resolvers say it in words only, and in the same if they could open no file.
+            Err(error) if fault(&error) == Fault::Other => {
+                Err(if is_exhausted() { Fault::Exhausted } else { Fault::NoSuchHost })
+            }
             Err(error) => Err(fault(&error)),
         })
     }
+}
+
+/// Whether this process can have no further socket.
+fn is_exhausted() -> bool {
+    Socket::new(Domain::IPV4, Type::DGRAM, None)
+        .is_err_and(|error| fault(&error) == Fault::Exhausted)
 }

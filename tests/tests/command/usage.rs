@@ -19,6 +19,7 @@ pico_sim::on_each_runtime!(
     a_log_that_nobody_reads_stops_nobody,
     a_node_that_lacks_descriptors_ends_and_says_so,
     an_agent_of_more_endpoints_than_descriptors_ends_and_names_the_limit,
+    spare_tunnels_leave_half_of_the_descriptors_to_requests,
     an_agent_drains_though_its_first_worker_has_ended,
 );
 
@@ -271,6 +272,22 @@ fn an_agent_of_more_endpoints_than_descriptors_ends_and_names_the_limit(on: &'st
     let why = "pico: 100000 endpoints are as many connections, and this process may have 4096 \
                descriptors (ulimit -n): raise that, or share the endpoints between agents\n";
     assert_eq!((told.as_ref(), output.status.code()), (why, Some(2)));
+}
+
+fn spare_tunnels_leave_half_of_the_descriptors_to_requests(on: &'static Runtime) {
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let rows = (0..20).map(|at| format!("  - {{endpoint: e-{at}, addr: 3000}}\n"));
+    let url = format!("connect.url: http://{}", server.local_addr().unwrap());
+    let file = file(on, "spare.yaml", &format!("{url}\nlisteners:\n{}", rows.collect::<String>()));
+    let (pico, file) = (on.path(), file.display());
+    for (most, tunnels) in [(79, 1), (120, 3)] {
+        let agent = format!("{} agent start --config {file} --connect.tunnels 4", pico.display());
+        let script = format!("ulimit -n {most}; exec {agent}");
+        let mut agent =
+            pico_sim::e2e::Process::start("agent", Command::new("sh").args(["-c", &script]));
+        let told = format!("\"descriptors\":{most},\"tunnels\":{tunnels}");
+        agent.wait_for("a warning", |line| line.contains(&told).then_some(()));
+    }
 }
 
 fn an_agent_drains_though_its_first_worker_has_ended(on: &'static Runtime) {

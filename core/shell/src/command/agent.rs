@@ -14,7 +14,7 @@ use crate::process::{self, Threads};
 use crate::screen::{Screen, Show, ShownToken, access_line};
 use crate::wire::{DialProfile, Wires};
 use pico_core::Seed;
-use pico_core::agent::{Agent as Machine, Letter};
+use pico_core::agent::{Agent as Machine, Letter, Settings};
 use pico_core::host::{Address, Wire};
 use pico_core::id::WorkerId;
 use pico_core::note::Note;
@@ -22,9 +22,9 @@ use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
 
-pub(super) fn run<P: Platform>(agent: Agent, show: Show) -> Result<(), Failure> {
+pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failure> {
     log::start(agent.logs);
-    check_connections(agent.settings.listeners.len())?;
+    fit_connections(&mut agent.settings)?;
     agent.warn();
     let access_log = agent.access_log.clone();
     if let Some(file) = access_log.file.clone() {
@@ -59,17 +59,25 @@ pub(super) fn run<P: Platform>(agent: Agent, show: Show) -> Result<(), Failure> 
     }
 }
 
-/// Each endpoint is a connection. One that the system will never let us make is better told now
-/// than found out by requests, which need connections too.
-fn check_connections(endpoints: usize) -> Result<(), Refusal> {
-    let wanted = u64::try_from(endpoints).unwrap_or(u64::MAX);
-    if let Some(most) = process::raise_descriptors().filter(|most| wanted >= *most) {
+/// Each tunnel is a connection. One that the system will never let us make is better told now than
+/// found out by requests, which need connections too: spare tunnels leave half of them to those.
+fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
+    let endpoints = settings.listeners.len();
+    let most = process::raise_descriptors().and_then(|most| usize::try_from(most).ok());
+    let most = most.unwrap_or(usize::MAX);
+    if endpoints >= most {
         return Err(Refusal(format!(
             "{endpoints} endpoints are as many connections, and this process may have {most} \
              descriptors (ulimit -n): raise that, or share the endpoints between agents"
         )));
     }
+    let tunnels = (most / 2 / endpoints.max(1)).max(1);
+    if tunnels < settings.tunnels {
+        settings.tunnels = tunnels;
+        log::few_descriptors(most, settings.tunnels);
+    }
     // Linux takes long to find a port when half of them are in use.
+    let wanted = u64::try_from(endpoints.saturating_mul(settings.tunnels)).unwrap_or(u64::MAX);
     if let Some(ports) = process::own_ports().filter(|ports| wanted > ports / 2) {
         log::few_ports(endpoints, ports);
     }

@@ -66,12 +66,21 @@ pub(crate) fn crowded(fault: Fault) {
     tracing::warn!(target: PROCESS, why = %fault, "{what}");
 }
 
+/// Says that each endpoint of an agent has so many tunnels only.
+pub(crate) fn few_descriptors(descriptors: usize, tunnels: usize) {
+    tracing::warn!(
+        target: PROCESS, descriptors, tunnels,
+        "fewer tunnels than connect.tunnels: they would leave too few descriptors for requests; \
+         raise ulimit -n, or share the endpoints between agents"
+    );
+}
+
 /// Says that an agent's endpoints may be too many for the ports that this system has.
 pub(crate) fn few_ports(endpoints: usize, ports: u64) {
     tracing::warn!(
         target: PROCESS, endpoints, ports,
-        "more endpoints than half of the ports for connections to one address: some may stay \
-         offline; widen net.ipv4.ip_local_port_range, or share them between agents"
+        "its tunnels may take more than half of the ports for connections to one address: some may \
+         stay offline; widen net.ipv4.ip_local_port_range, or share endpoints between agents"
     );
 }
 
