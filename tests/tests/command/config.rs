@@ -13,6 +13,7 @@ pico_sim::on_each_runtime!(
     what_is_shown_is_what_holds_on_this_machine,
     a_secret_may_stand_in_a_file_of_its_own,
     the_reference_is_the_program_s,
+    a_file_that_may_not_grow_is_an_error_and_no_signal,
     every_shell_gets_its_completions,
     bash_completes_keys_and_their_words,
     every_command_has_its_manual_page,
@@ -21,6 +22,7 @@ pico_sim::on_each_runtime!(
     a_part_of_the_log_that_the_process_lacks_is_a_mistake,
     a_key_that_is_given_twice_hides_no_other_mistake,
     a_key_whose_variable_is_empty_has_its_default,
+    what_a_file_had_around_a_value_is_no_part_of_it,
     what_is_not_yaml_is_told_in_one_sentence_with_its_place,
     a_cluster_s_name_is_no_longer_than_what_nodes_say_of_it,
     a_password_in_a_url_is_repeated_to_nobody,
@@ -159,10 +161,29 @@ fn a_secret_may_stand_in_a_file_of_its_own(on: &'static Runtime) {
     }
 }
 
+fn what_a_file_had_around_a_value_is_no_part_of_it(on: &'static Runtime) {
+    let text = "connect:\n  token: |\n    a.b.c\n  url: http://${HOST}:1\n\
+                listeners: [{endpoint: a, addr: 1}]\n";
+    let file = file(on, "bare.yaml", text);
+    let mut command = Command::new(on.path());
+    command.args(["config", "show", "agent"]).env("PICO_CONFIG", format!("{file}\n"));
+    let output = command.env("HOST", "h\n").env("PICO_WORKERS", "\u{feff}1\r\n").output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("http://h:1 "));
+}
+
+fn a_file_that_may_not_grow_is_an_error_and_no_signal(on: &'static Runtime) {
+    let file = file(on, "small.md", "");
+    let script = format!("ulimit -f 1; exec {} config reference > {file}", on.path().display());
+    let output = Command::new("sh").args(["-c", &script]).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+}
+
 fn a_doubtful_host_header_is_taken_with_a_warning(on: &'static Runtime) {
     for (value, why) in [
         ("rewrit", "did you mean rewrite? A host that is called rewrit is written with its port"),
         ("true", "expected keep, rewrite or a host, not \"true\""),
+        ("a'", "expected keep, rewrite or a host, not \"a'\""),
     ] {
         let text = format!("listeners: [{{endpoint: a, addr: 1, host-header: {value}}}]\n");
         let file = file(on, "doubtful.yaml", &text);

@@ -47,6 +47,9 @@ pub enum Failure {
 /// The whole program, on one runtime: reads the command line, runs the command, and says how it
 /// went. 0 is well, 1 a failure while running, 2 a usage or configuration error.
 pub fn main<P: Platform>() -> ExitCode {
+    // A file that may grow no more (`ulimit -f`) is like a full disk, and ends no process.
+    #[cfg(unix)]
+    let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, std::sync::Arc::default());
     let result = match command(P::NAME).try_get_matches() {
         Ok(matches) => run::<P>(&matches),
         Err(told) if !told.use_stderr() => {

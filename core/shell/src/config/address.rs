@@ -28,6 +28,10 @@ pub(crate) fn split_tls<'a>(
     text: &'a str,
     schemes: &[&str],
 ) -> Result<(Place, &'a str, bool), String> {
+    let is_name = |name: &&str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
+    if let Some(name) = text.strip_prefix('$').filter(is_name) {
+        return Err(format!("expected an address, not {text:?}: in a file, write ${{{name}}}"));
+    }
     let parts = text.split_once("://").map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest));
     let (rest, port, tls) = match parts.as_ref().map(|(scheme, rest)| (scheme.as_str(), *rest)) {
         // Only the scheme is repeated: what follows may hold a password, and so may what is none.
@@ -103,6 +107,7 @@ mod tests {
         assert_eq!(place("http://web"), local("web", 80));
         assert_eq!(place("http://web:81/"), local("web", 81));
         assert_eq!(place("https://web"), local("web", 443));
+        assert!(place("$PORT").unwrap_err().ends_with("${PORT}"));
         for wrong in ["", "0", "70000", "web", "http://web/x", "https//web", "ftp://web", "a@b:1"] {
             assert!(place(wrong).is_err(), "{wrong:?}");
         }

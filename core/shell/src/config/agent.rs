@@ -402,7 +402,7 @@ fn host_header_of(text: &str) -> Result<HostHeader, String> {
         "rewrite" => Ok(HostHeader::Rewrite),
         _ if text.is_empty()
             || flag(text).is_ok()
-            || !text.bytes().all(|b| b.is_ascii_graphic() && b != b'/') =>
+            || !text.bytes().all(|b| b.is_ascii_graphic() && !b"/\"'".contains(&b)) =>
         {
             Err(format!("expected keep, rewrite or a host, not {text:?}"))
         }

@@ -28,17 +28,19 @@ pub(crate) fn told(error: &Error) -> String {
 /// What to write where the value of a line lacks quotes: YAML takes the brackets of an IPv6 address for a
 /// list, and the `*` of a host for an alias.
 pub(super) fn unquoted(line: &str) -> Option<String> {
+    let line = line.split(" #").next()?.trim();
     let (_, value) = line.split_once(": ").or_else(|| line.split_once("- "))?;
-    let value = value.split(" #").next()?.trim();
-    if value.starts_with('[')
-        && value.ends_with(']')
-        && (value.contains("${") || value.contains('*'))
-    {
+    let value = value.trim();
+    let is_list = value.starts_with('[') && value.ends_with(']');
+    let is_map = line.split("${").next()?.contains('{') && line.ends_with('}');
+    if is_list && value.contains('*') || (is_list || is_map) && value.contains("${") {
         return Some("within brackets, a value with ${ or * has to stand in quotes".into());
     }
     if value.starts_with("*.") || value.starts_with("*:") || value == "*" {
         return Some(format!("a value that begins with * has to stand in quotes: \"{value}\""));
     }
+    let value =
+        if is_list { value.get(1..value.len() - 1)?.split(',').next()?.trim() } else { value };
     let bare = value.strip_prefix('[').and_then(|rest| rest.split_once("]:"));
     bare?.0.parse::<Ipv6Addr>().ok()?;
     Some(format!("an address in brackets has to stand in quotes: \"{value}\""))

@@ -2,6 +2,7 @@
 
 use super::key::{CONFIG, Key, Keys, variable};
 use super::near::{begins, unknown};
+use super::text::bare;
 use super::yaml::{self, Entry};
 use super::{Mistakes, Refusal, UNAVAILABLE};
 use clap::ArgMatches;
@@ -102,7 +103,7 @@ impl<S> Keys<S> {
         mistakes: &mut Mistakes,
     ) -> Layers {
         let mut layers = Layers::default();
-        let named = matches.get_one::<String>(CONFIG);
+        let named = matches.get_one::<String>(CONFIG).map(|path| bare(path));
         let variable_only = matches.value_source(CONFIG) == Some(ValueSource::EnvVariable);
         if let Some(path) = named.filter(|path| !(variable_only && path.is_empty())) {
             self.load_file(settings, path, &mut layers, mistakes);
@@ -121,8 +122,7 @@ impl<S> Keys<S> {
     ) {
         for key in self.rows() {
             let Some(texts) = matches.get_many::<String>(key.name) else { continue };
-            // A file of variables that was saved on Windows leaves this at the end of each.
-            let texts = texts.map(|text| text.trim_end_matches('\r'));
+            let texts = texts.map(|text| bare(text));
             let from = match matches.value_source(key.name) {
                 // An empty variable is as good as none.
                 Some(ValueSource::EnvVariable) if texts.clone().all(str::is_empty) => continue,

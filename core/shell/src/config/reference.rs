@@ -67,7 +67,7 @@ Written by `pico config reference`; a test holds it to the program.
 Every key can be given in a YAML file (`--config FILE` or `PICO_CONFIG`; keys nest at the dots), in \
 the environment, and as a flag `--key`; the later of these wins. A list that is given as a flag or \
 a variable replaces that of the file. In the file, `${VAR}` and `${VAR:default}` or `${VAR:-default}` stand for \
-environment variables; `${VAR:?}` for one that must not be empty. A key without a value is as good as none, and so is one whose variables are empty; for one of `auth`, `tls` or `endpoints-file` that has to be said, by `${VAR:}`.
+environment variables; `${VAR:?}` for one that must not be empty. A key without a value is as good as none, and so is one whose variables are empty; for one of `auth`, `tls` or `endpoints-file` that has to be said, by `${VAR:}`. A line end behind a value is no part of it.
 
 | value | written as |
 | --- | --- |

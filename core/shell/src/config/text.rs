@@ -21,6 +21,11 @@ pub(super) fn read_once(file: &Path) -> Result<String, String> {
     files.entry(file.to_owned()).or_insert_with(|| read(file, u64::MAX)).clone()
 }
 
+/// A value without what the file had around it from which it came into a variable.
+pub(super) fn bare(value: &str) -> &str {
+    value.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches(['\r', '\n'])
+}
+
 /// Text in UTF-8, or in UTF-16 behind a byte order mark, as PowerShell writes it.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
@@ -29,15 +34,16 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
         let text = String::from_utf16(&units).ok().filter(|_| odd.is_empty());
         text.ok_or_else(|| "it begins like UTF-16, and is not: save it as UTF-8".to_owned())
     };
-    match bytes {
+    let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
-            let text = str::from_utf8(rest).map(str::to_owned);
-            text.map_err(|_| "it is not UTF-8: save it as that".to_owned())
-        }
-    }
+        _ => String::from_utf8(bytes.into()).map_err(|_| "it is not UTF-8: save it as that".into()),
+    }?;
+    // It may be several files in a row.
+    Ok(text.split_inclusive('\n').map(|line| line.trim_start_matches(BYTE_ORDER_MARK)).collect())
 }
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
 #[cfg(test)]
 mod tests {
@@ -46,7 +52,7 @@ mod tests {
     #[test]
     fn text_is_read_in_the_coding_that_an_editor_left() {
         assert_eq!(decode(b"a\xc3\xa4"), Ok("a\u{e4}".into()));
-        assert_eq!(decode(b"\xef\xbb\xbfa"), Ok("a".into()));
+        assert_eq!(decode(b"\xef\xbb\xbfa\n\xef\xbb\xbfb"), Ok("a\nb".into()));
         assert_eq!(decode(b"\xff\xfea\0\xe4\0"), Ok("a\u{e4}".into()));
         assert_eq!(decode(b"\xfe\xff\0a"), Ok("a".into()));
         assert!(decode(b"\xe4").unwrap_err().contains("UTF-8"));

@@ -130,13 +130,13 @@ pub(super) fn permille(text: &str, least: u32) -> Result<u32, String> {
     found.filter(|found| (least..=10_000).contains(found)).ok_or_else(wrong)
 }
 
-/// `host:port`, or `:port` for all interfaces. Names are looked up.
+/// `host:port`, or `:port` or `*:port` for all interfaces. Names are looked up.
 pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
     let wrong = || format!("expected an address like 127.0.0.1:8000 or :8000, not {text:?}");
     if let Ok(address) = text.parse() {
         return Ok(address);
     }
-    if let Some(port) = text.strip_prefix(':') {
+    if let Some(("" | "*", port)) = text.split_once(':') {
         let port = port.parse().map_err(|_| wrong())?;
         return Ok((IpAddr::from(Ipv6Addr::UNSPECIFIED), port).into());
     }
@@ -311,6 +311,7 @@ mod tests {
     #[test]
     fn an_address_without_a_host_is_all_interfaces() {
         assert_eq!(address(":8001"), Ok("[::]:8001".parse().unwrap()));
+        assert_eq!(address("*:8001"), address(":8001"));
         assert_eq!(address("127.0.0.1:0"), Ok("127.0.0.1:0".parse().unwrap()));
         for wrong in ["", ":", "8001", "127.0.0.1", ":99999", "127.0.0.1:x"] {
             assert!(address(wrong).is_err(), "{wrong:?}");

@@ -58,7 +58,7 @@ impl fmt::Display for At {
 pub(super) fn read(path: &Path) -> Result<Document, String> {
     let shown = path.display();
     let source = text::read_once(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
-    parse(&source, &|name| std::env::var(name).ok())
+    parse(&source, &|name| Some(text::bare(&std::env::var(name).ok()?).into()))
         .map_err(|(at, why)| format!("{shown}:{at}: {why}"))
 }
 
@@ -201,7 +201,7 @@ impl Reader<'_> {
     /// may be empty.
     fn text(&self, node: &Spanned<Node>, needed: bool) -> Result<String, String> {
         let text = match &node.value {
-            Node::Text(text) => text,
+            Node::Text(text) => text::bare(text),
             Node::Plain => self.written(node),
             Node::Map(_) | Node::List(_) | Node::Null => return Err("expected a value".into()),
         };
@@ -450,6 +450,8 @@ mod tests {
             ("a: *b", "1:4: nothing above has this name: there is no such & for *"),
             ("a: *.b.c # d", "1:4: a value that begins with * has to stand in quotes: \"*.b.c\""),
             ("a:\n- [::1]:80", "2:8: an address in brackets has to stand in quotes: \"[::1]:80\""),
+            ("- { a: ${B} }", "1:9: within brackets, a value with ${ or * has to stand in quotes"),
+            ("a: [[::1]:80]", "1:5: an address in brackets has to stand in quotes: \"[::1]:80\""),
             ("a: [*]", "1:5: within brackets, a value with ${ or * has to stand in quotes"),
             ("a: 1\n---\nb: 2", "3:1: a second document begins here: expected one in the file"),
             ("? [a]\n: b", "1:3: expected a key that is a name, not a list or keys"),
