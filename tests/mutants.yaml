@@ -184,8 +184,8 @@
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: lingering-has-no-end
   file: core/src/http1/server/ending.rs
-  find: self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(share)));
-  replace: let _ = last.min(now + limits.linger_timeout.max(share));
+  find: self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(pause)));
+  replace: let _ = last.min(now + limits.linger_timeout.max(pause));
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: a-body-time-out-is-not-set-again
   file: core/src/http1/server/ending.rs
@@ -534,6 +534,16 @@
   find: self.tell_rpc(conn, rpc::Input::Drain);
   replace: self.close_tunnel(conn, Reason::Draining);
   killed-by: { tests: [agent::drain] }
+- name: attempts-race-through-a-proxy
+  file: core/src/agent/redundancy.rs
+  find: if self.proxy.is_none()
+  replace: if true
+  killed-by: { tests: [agent::attempts] }
+- name: a-connection-to-a-service-serves-two-endpoints
+  file: core/src/agent/pool.rs
+  find: idle.listener == call.listener
+  replace: idle.listener == call.listener || true
+  killed-by: { tests: [agent::pool_laws] }
 - name: a-stale-connection-is-not-tried-again
   file: core/src/agent/service.rs
   find: let again = reused

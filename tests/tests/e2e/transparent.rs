@@ -9,6 +9,7 @@ pico_sim::on_each_pair!(
     an_answer_of_an_old_device_arrives,
     without_keep_alive_each_request_has_a_connection_of_its_own,
     a_service_that_accepts_first_and_reads_then_gets_the_whole_body,
+    an_upload_whose_client_has_left_waits_for_a_busy_service,
     a_service_that_hears_its_own_name_sends_clients_where_they_came_from,
     a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_own,
 );
@@ -80,6 +81,20 @@ fn a_service_that_accepts_first_and_reads_then_gets_the_whole_body(on: Pair) {
     client.send("late").expect("it is taken");
     assert_eq!(local.until_closed(), b"late");
     assert_eq!(client.bytes(2), b"ok");
+}
+
+fn an_upload_whose_client_has_left_waits_for_a_busy_service(on: Pair) {
+    let (service, server, _agent) = stage(on);
+    let [mut upload, mut given_up] = [200_000, 0].map(|length| {
+        let mut client = server.client();
+        client.head("PUT", "/", "a", &format!("content-length: {length}\r\n"));
+        client.send(vec![b'x'; length]).expect("it is taken");
+        service.accept()
+    });
+    // By then the first client has been gone for as long.
+    given_up.until_closed();
+    upload.next_head();
+    assert_eq!(upload.bytes(200_000).len(), 200_000);
 }
 
 fn an_answer_of_an_old_device_arrives(on: Pair) {

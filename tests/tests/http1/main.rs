@@ -11,3 +11,4 @@ mod laws;
 mod rules;
 mod server;
 mod server_end;
+mod uploads;

@@ -219,11 +219,11 @@ fn an_answer_before_the_request_is_complete_closes_with_linger() {
     assert_eq!(rig.actions(), [Action::Finish, Action::Taken(2)]);
     // It goes on reading, for as long as the client sends: some read the answer only then.
     for _ in 0..3 {
-        rig.wait(Duration::from_secs(1));
+        rig.wait(Limits::default().discard_timeout / 4);
         rig.feed("hel");
         assert!(rig.machine.room() > 1000 && rig.actions().is_empty());
     }
-    rig.wait(Duration::from_secs(2));
+    rig.wait(Limits::default().discard_timeout / 4);
     assert_eq!(rig.actions(), [Action::Closed(Reason::Closed)]);
     assert_eq!(rig.machine.deadline(), None);
 }

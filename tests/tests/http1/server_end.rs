@@ -483,18 +483,3 @@ fn a_fin_that_anybody_may_have_made_up_cuts_an_upgraded_connection() {
     let ends = [Action::Data { bytes: data(""), end: true }, Action::Closed(Reason::Closed)];
     assert_eq!(rig.actions(), ends);
 }
-
-#[test]
-fn an_upload_that_was_refused_may_pause_for_longer_where_it_may_go_on_for_longer() {
-    for (request, pause) in [(POST, 20), ("GET / HTTP/1.0\r\n\r\n", 2)] {
-        let discard_timeout = Duration::from_mins(10);
-        let mut rig = Rig::server_with(pico_core::Limits { discard_timeout, ..Default::default() });
-        rig.feed(request);
-        rig.respond(401, &[], true);
-        rig.out();
-        rig.wait(Duration::from_secs(pause - 1));
-        assert!(!rig.actions().contains(&Action::Closed(Reason::Closed)));
-        rig.wait(Duration::from_secs(1));
-        assert_eq!(rig.actions(), [Action::Closed(Reason::Closed)]);
-    }
-}

@@ -128,9 +128,9 @@ impl Machine {
         let (now, limits) = (self.conn.clock.now(), &self.conn.limits);
         let last = *self.discard_until.get_or_insert(now + limits.discard_timeout);
         if moved == Moved::In || self.conn.timers.get(Timer::Linger).is_none() {
-            let share = limits.body_timeout.min(limits.discard_timeout / 30);
-            let share = if self.is_early { share } else { Duration::ZERO };
-            self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(share)));
+            let pause =
+                if self.is_early && !self.draining { limits.body_timeout } else { Duration::ZERO };
+            self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(pause)));
         }
     }
 
@@ -165,6 +165,9 @@ impl Machine {
                 self.discard_input();
                 self.finish(Reason::Closed);
             }
+            (_, Life::Closing(_)) if self.conn.timers.get(Timer::Linger) > Some(soon) => {
+                self.conn.timers.set(Timer::Linger, soon);
+            }
             _ => {}
         }
     }
@@ -194,7 +197,7 @@ impl Machine {
         if self.conn.is_closed() {
             return;
         }
-        let patience = self.patience();
+        let (patience, uploaded) = (self.patience(), self.has_left_upload());
         let conn = &mut self.conn;
         conn.time(Timer::Body, conn.wants_body(), moved == Moved::In, patience);
         let write = !conn.outbox.is_empty();
@@ -205,7 +208,14 @@ impl Machine {
         let open = matches!(conn.writing, Writing::Awaiting | Writing::Body(_));
         let half = conn.eof && open && !write;
         let any = matches!(moved, Moved::Out | Moved::Said);
-        conn.time(Timer::HalfClose, half, any, conn.limits.half_close_timeout);
+        let reading = if uploaded { conn.limits.body_timeout } else { Duration::ZERO };
+        conn.time(Timer::HalfClose, half, any, conn.limits.half_close_timeout.max(reading));
+    }
+
+    /// Whether the client has sent its FIN behind a body that the service may have yet to read. Some do
+    /// not wait for the answer, and have given nothing up.
+    pub(super) const fn has_left_upload(&self) -> bool {
+        self.conn.eof && self.exchange.received > SOCKET_TAKES
     }
 
     /// How long a body may take to go on. A client that waits for a 100 also has the time that the
@@ -217,3 +227,6 @@ impl Machine {
         body_timeout.saturating_add(continued_in)
     }
 }
+
+/// Bytes of a body that a service's system takes for it, and keeps, while it does not read.
+const SOCKET_TAKES: usize = 32 * 1024;

@@ -1,0 +1,62 @@
+//! How long the server side waits for clients that upload: those that were refused, and those that leave.
+
+use crate::kit::Rig;
+use pico_core::http1::server::{Action, Input, Machine};
+use pico_core::{Limits, Machine as _, Reason};
+use std::time::Duration;
+
+fn put(length: usize) -> String {
+    format!("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n")
+}
+
+/// Lets time pass until this is asked for, and says how much.
+fn until(rig: &mut Rig<Machine>, action: &Action) -> Duration {
+    let since = rig.now;
+    while !rig.actions().contains(action) {
+        rig.wait(rig.machine.deadline().expect("it waits for something") - rig.now);
+    }
+    rig.now - since
+}
+
+#[test]
+fn an_upload_that_was_refused_may_pause_like_any_other_but_keeps_no_drain_waiting() {
+    let Limits { linger_timeout, discard_timeout, .. } = Limits::default();
+    let short = Duration::from_secs(20);
+    for (request, body_timeout, drains, waits) in [
+        (&*put(5), Duration::MAX, false, discard_timeout),
+        (&*put(5), short, false, short),
+        (&*put(5), short, true, linger_timeout),
+        ("GET / HTTP/1.0\r\n\r\n", short, false, linger_timeout),
+    ] {
+        let mut rig = Rig::server_with(Limits { body_timeout, ..Limits::default() });
+        rig.feed(request);
+        rig.respond(401, &[], true);
+        rig.out();
+        if drains {
+            rig.input(Input::Drain);
+        }
+        assert_eq!(until(&mut rig, &Action::Closed(Reason::Closed)), waits);
+    }
+    let mut rig = Rig::server();
+    rig.feed(put(5));
+    rig.input(Input::Drain);
+    rig.respond(401, &[], true);
+    rig.out();
+    assert_eq!(until(&mut rig, &Action::Closed(Reason::Closed)), linger_timeout);
+}
+
+#[test]
+fn who_leaves_behind_a_large_body_gives_the_service_time_to_read_it() {
+    let Limits { half_close_timeout, body_timeout, .. } = Limits::default();
+    for (length, waits) in [(32_768, half_close_timeout), (32_769, body_timeout)] {
+        for cut in [10, 100, length] {
+            let mut rig = Rig::server();
+            let request = put(length) + &"x".repeat(length);
+            rig.feed(&request[..cut]);
+            rig.feed(&request[cut..]);
+            rig.input(Input::Credit(length));
+            rig.input(Input::Eof);
+            assert_eq!(until(&mut rig, &Action::Canceled(Reason::Canceled)), waits);
+        }
+    }
+}
