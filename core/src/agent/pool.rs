@@ -56,12 +56,20 @@ impl Pool {
 
     /// Which connection is closed for a new one that waits, and when: the oldest that is nobody's own,
     /// if there is any.
-    fn in_the_way(&self, now: Instant) -> Option<(ConnId, Instant)> {
+    fn in_the_way(&self, now: Instant) -> Option<(Idle, Instant)> {
         let due = self.backlog.due(now)?;
-        let free = self.idle.iter().find(|idle| idle.client.is_none()).map(|idle| (idle.conn, due));
+        let free = self.idle.iter().find(|idle| idle.client.is_none()).map(|idle| (*idle, due));
         // A client may be in the middle of signing in.
-        let late = |idle: &Idle| (idle.conn, (due + SIGNED_IN).max(idle.since + SLOW_CLOSE));
+        let late = |idle: &Idle| (*idle, (due + SIGNED_IN).max(idle.since + SLOW_CLOSE));
         free.or_else(|| self.idle.front().map(late))
+    }
+
+    /// A connection is closed. Says whether it was idle here, so that its worker is free for another.
+    fn give_up(&mut self, now: Instant, conn: ConnId) -> bool {
+        let Some(place) = self.idle.iter().position(|idle| idle.conn == conn) else { return false };
+        self.idle.remove(place);
+        self.backlog.made_way(now);
+        true
     }
 }
 
@@ -69,30 +77,35 @@ impl Agent {
     /// A connection to a service is being dialled, for which an idle one may have to make way.
     pub(super) fn await_answer(&mut self, service: NameId, conn: ConnId) {
         self.pools.entry(service).or_default().backlog.dialled(self.clock.now(), conn);
-        self.time_oldest(service);
+        self.make_way(service);
     }
 
     /// A connection to a service is no more.
     pub(super) fn forget_pooled(&mut self, conn: ConnId, local: &ServiceConnection) {
         let Some(pool) = self.pools.get_mut(&local.service) else { return };
         pool.backlog.forget(conn);
-        if local.call.is_none()
-            && let Some(place) = pool.idle.iter().position(|idle| idle.conn == conn)
-        {
-            pool.idle.remove(place);
-            pool.backlog.made_way(self.clock.now());
-            self.time_oldest(local.service);
+        if local.call.is_none() && pool.give_up(self.clock.now(), conn) {
+            self.make_way(local.service);
         }
     }
 
-    /// Has an idle connection looked at when it may have to make way.
-    fn time_oldest(&mut self, service: NameId) {
+    /// Closes the idle connections that are in the way by now, and has the next looked at when it may be.
+    fn make_way(&mut self, service: NameId) {
         let now = self.clock.now();
-        if let Some((conn, due)) = self.pools.get(&service).and_then(|pool| pool.in_the_way(now))
-            && let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut)
+        while let Some(pool) = self.pools.get_mut(&service)
+            && let Some((Idle { conn, listener, since, .. }, due)) = pool.in_the_way(now)
         {
-            local.due = local.due.min(Some(due.max(now)));
-            self.mark(conn);
+            if due > now {
+                if let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) {
+                    local.due = local.due.min(Some(due));
+                }
+                return self.mark(conn);
+            }
+            pool.give_up(now, conn);
+            if let Some(listener) = self.listeners.get_mut(listener) {
+                listener.persistence.survived(now.since(since));
+            }
+            self.remove(conn);
         }
     }
 
@@ -109,7 +122,7 @@ impl Agent {
                 local.call = Some(id);
                 (local.due, local.sent, local.reused) = (None, false, Some(now));
                 self.send_request(conn, id);
-                self.time_oldest(service);
+                self.make_way(service);
                 return true;
             }
         }
@@ -123,19 +136,12 @@ impl Agent {
             return self.remove(conn);
         };
         let (service, until) = (local.service, local.idle_since + local.keep);
-        let in_the_way = self.pools.get(&service).and_then(|pool| pool.in_the_way(now));
-        if in_the_way.is_some_and(|(first, due)| first == conn && due <= now)
-            && let Some(listener) = self.listeners.get_mut(local.listener)
-        {
-            listener.persistence.survived(now.since(local.idle_since));
-            self.remove(conn);
-        } else if until <= now {
-            self.remove(conn);
-        } else {
-            local.due = Some(until);
-            self.mark(conn);
-            self.time_oldest(service);
+        if until <= now {
+            return self.remove(conn);
         }
+        local.due = Some(until);
+        self.mark(conn);
+        self.make_way(service);
     }
 
     /// Notes how long the service has kept a connection that it ended without an answer.
@@ -184,7 +190,7 @@ impl Agent {
         {
             self.remove(old.conn);
         }
-        self.time_oldest(service);
+        self.make_way(service);
     }
 }
 
