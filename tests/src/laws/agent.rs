@@ -1,6 +1,6 @@
 //! An agent under law: its server, its services, and the names it looks up.
 
-use super::hosted::{turns, waits};
+use super::hosted::{WINDOW_MAX, turns, waits};
 use super::tunnel::{Act, Peer, draw_act};
 use super::wires::wires_of_host;
 use super::{Event, Seen, Subject};
@@ -142,6 +142,7 @@ impl Subject for Agent {
         let limits = Limits {
             outbox_bytes: *choices.pick(&[256 * 1024, 4096]),
             window_bytes: *choices.pick(&[64 * 1024, 1000]),
+            window_bytes_max: WINDOW_MAX,
             streams: *choices.pick(&[1024, 2]),
             pool_idle: *choices.pick(&[1024, 1]),
             dials: *choices.pick(&[256, 1]),

@@ -24,6 +24,9 @@ pub(super) fn turns<'a>(
     turns.collect()
 }
 
+/// What windows may grow to where [`waits`] looks: who stalls has a whole one waiting.
+pub(super) const WINDOW_MAX: usize = 256 * 1024;
+
 /// Looks whether no more waits to be written on any connection than may.
 pub(super) fn waits(
     machine: &impl Host,

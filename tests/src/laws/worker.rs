@@ -2,7 +2,7 @@
 //! node, and another worker and its own node write to it.
 
 use super::greet::{HANDSHAKE, LINK, agreed};
-use super::hosted::{turns, waits};
+use super::hosted::{WINDOW_MAX, turns, waits};
 use super::operator::{self, QUESTIONS, agree};
 use super::tunnel::{self, Act, Call, Out};
 use super::wires::wires_of_host;
@@ -237,6 +237,7 @@ impl Subject for Worker {
             connections: *choices.pick(&[65_536, 2]),
             outbox_bytes: *choices.pick(&[256 * 1024, 4096]),
             window_bytes: *choices.pick(&[64 * 1024, 1000]),
+            window_bytes_max: WINDOW_MAX,
             streams: *choices.pick(&[1024, 2]),
             replay_bytes: *choices.pick(&[64 * 1024, 4]),
             ..Limits::default()
