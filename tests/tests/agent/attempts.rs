@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// What becomes of one connection.
 #[derive(Clone, Copy, Debug)]
-enum Fate {
+enum Outcome {
     Refused,
     Unanswered,
     /// It is accepted, and nothing is said on it.
@@ -34,7 +34,7 @@ struct World {
     /// How many attempts may be under way at once.
     most: usize,
     /// The connections that were dialled and are not over, and when what becomes of them is due.
-    attempts: BTreeMap<ConnId, Option<(Instant, Fate)>>,
+    attempts: BTreeMap<ConnId, Option<(Instant, Outcome)>>,
     /// The addresses that were dialled since the agent last said that it waits, and until when it does.
     dialled: Vec<SocketAddr>,
     waits_until: Instant,
@@ -59,17 +59,17 @@ impl World {
         }
     }
 
-    /// Lets so much time pass. Each connection has the next of `fates`, after so many milliseconds.
-    fn run(&mut self, span: Duration, mut fates: impl Iterator<Item = (Fate, u64)>) {
+    /// Lets so much time pass. Each connection has the next of `outcomes`, after so many milliseconds.
+    fn run(&mut self, span: Duration, mut outcomes: impl Iterator<Item = (Outcome, u64)>) {
         let end = self.rig.now + span;
         while self.rig.now < end {
-            self.watch(&mut fates);
+            self.watch(&mut outcomes);
             let due = self.attempts.iter().filter_map(|(conn, due)| Some(((*due)?.0, *conn))).min();
             let next = self.rig.agent.deadline().unwrap().min(end).max(self.rig.now);
             match due.filter(|(at, _)| *at <= next) {
                 Some((at, conn)) => {
                     self.rig.now = at;
-                    self.befall(conn);
+                    self.conclude(conn);
                 }
                 None => self.rig.wait(next - self.rig.now),
             }
@@ -78,7 +78,7 @@ impl World {
     }
 
     /// Sees what the agent has done, and holds it to the laws.
-    fn watch(&mut self, fates: &mut impl Iterator<Item = (Fate, u64)>) {
+    fn watch(&mut self, outcomes: &mut impl Iterator<Item = (Outcome, u64)>) {
         let now = self.rig.now;
         for conn in self.rig.closed.drain(..) {
             self.attempts.remove(&conn);
@@ -99,34 +99,42 @@ impl World {
             self.dialled.push(to);
             let times = self.dialled.iter().filter(|other| **other == to).count();
             assert!(times <= self.most, "{to} is dialled {times} times without a wait");
-            let (fate, after) = fates.next().unwrap();
-            self.attempts.insert(conn, Some((now + Duration::from_millis(after), fate)));
+            let (outcome, after) = outcomes.next().unwrap();
+            self.attempts.insert(conn, Some((now + Duration::from_millis(after), outcome)));
         }
         assert!(self.attempts.len() <= self.most, "{} attempts at once", self.attempts.len());
     }
 
-    fn befall(&mut self, conn: ConnId) {
-        let (_, fate) = self.attempts.insert(conn, None).flatten().unwrap();
-        if !matches!(fate, Fate::Refused | Fate::Unanswered) {
+    fn conclude(&mut self, conn: ConnId) {
+        let (_, outcome) = self.attempts.insert(conn, None).flatten().unwrap();
+        if !matches!(outcome, Outcome::Refused | Outcome::Unanswered) {
             self.rig.connect(conn);
             if self.by_proxy {
                 self.rig.input(Input::Negotiated { conn, certificate: None });
             }
         }
-        match fate {
-            Fate::Unanswered | Fate::Silent => return,
-            Fate::Refused => self.rig.refuse(conn),
-            Fate::Broken => self.rig.lose(conn),
-            Fate::Unavailable => self.rig.receive(conn, b"HTTP/1.1 503 Later\r\n\r\n"),
-            Fate::Served(boot) => self.nodes.push((boot, Node::accept(&mut self.rig, conn, boot))),
+        match outcome {
+            Outcome::Unanswered | Outcome::Silent => return,
+            Outcome::Refused => self.rig.refuse(conn),
+            Outcome::Broken => self.rig.lose(conn),
+            Outcome::Unavailable => self.rig.receive(conn, b"HTTP/1.1 503 Later\r\n\r\n"),
+            Outcome::Served(boot) => {
+                self.nodes.push((boot, Node::accept(&mut self.rig, conn, boot)))
+            }
         }
         self.attempts.remove(&conn);
     }
 }
 
-fn failure() -> impl Strategy<Value = (Fate, u64)> {
-    let fates = [Fate::Refused, Fate::Unanswered, Fate::Silent, Fate::Broken, Fate::Unavailable];
-    (proptest::sample::select(fates.to_vec()), delay())
+fn failure() -> impl Strategy<Value = (Outcome, u64)> {
+    let outcomes = [
+        Outcome::Refused,
+        Outcome::Unanswered,
+        Outcome::Silent,
+        Outcome::Broken,
+        Outcome::Unavailable,
+    ];
+    (proptest::sample::select(outcomes.to_vec()), delay())
 }
 
 /// Some are faster than `slow_dial`, and all than `dial_timeout`.
@@ -142,7 +150,7 @@ proptest! {
         (seed, by_proxy) in (any::<u64>(), proptest::bool::weighted(0.25)),
         (addresses, tunnels) in (1..=4_u8, 1..=4_usize),
         failures in proptest::collection::vec(failure(), 1..12),
-        successes in proptest::collection::vec(((1..=2_u64).prop_map(Fate::Served), delay()), 1..3),
+        successes in proptest::collection::vec(((1..=2_u64).prop_map(Outcome::Served), delay()), 1..3),
     ) {
         let mut world = World::new(seed, addresses, tunnels, by_proxy);
         world.run(Duration::from_mins(3), failures.into_iter().cycle());
