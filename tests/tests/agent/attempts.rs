@@ -119,7 +119,7 @@ impl World {
             Outcome::Broken => self.rig.lose(conn),
             Outcome::Unavailable => self.rig.receive(conn, b"HTTP/1.1 503 Later\r\n\r\n"),
             Outcome::Served(boot) => {
-                self.nodes.push((boot, Node::accept(&mut self.rig, conn, boot)))
+                self.nodes.push((boot, Node::accept(&mut self.rig, conn, boot)));
             }
         }
         self.attempts.remove(&conn);
