@@ -67,9 +67,9 @@ enum PendingRequest {
 
 /// What a request means for the connection that it came by.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Persistence {
+pub(super) enum Reuse {
     /// Others may follow.
-    Kept,
+    Allowed,
     /// Its answer says that it is the last.
     Last,
     /// The connection is one too many, and ends when that was said.
@@ -126,7 +126,7 @@ impl Exchange {
     }
 
     /// A request's head has come.
-    pub(super) fn begin(&mut self, client: &mut Client, request: Request) -> Persistence {
+    pub(super) fn begin(&mut self, client: &mut Client, request: Request) -> Reuse {
         let mut record = client.record(&request.head);
         let payer = client.admission.payer(&request.head.fields, client.peer.ip());
         if let Some(port) = client.redirect {
@@ -138,7 +138,7 @@ impl Exchange {
                 answer.map_or_else(PendingRequest::Refuse, PendingRequest::Answer),
             );
             // It goes on elsewhere.
-            return Persistence::Last;
+            return Reuse::Last;
         }
         let Request { mut head, version, end, upgrade } = request;
         self.grpc = self.http2 && http2::is_grpc(&head.fields);
@@ -173,18 +173,18 @@ impl Exchange {
         let (next, persistence) = match (client.admission.request(endpoint), counted) {
             (Err(Reason::QuotaExceeded), _) => {
                 self.exceed(client, Quota::ClientConnections);
-                return Persistence::Full;
+                return Reuse::Full;
             }
             (Err(Reason::Overloaded), _) => {
                 self.refuse(client, Reason::Overloaded);
-                return Persistence::Full;
+                return Reuse::Full;
             }
             // Like anything else that cannot be meant.
-            (_, Err(reason)) => (PendingRequest::Refuse(reason), Persistence::Last),
-            (_, Ok(Some(answer))) => (PendingRequest::Answer(answer), Persistence::Kept),
-            (Err(reason), Ok(None)) => (PendingRequest::Refuse(reason), Persistence::Kept),
+            (_, Err(reason)) => (PendingRequest::Refuse(reason), Reuse::Last),
+            (_, Ok(Some(answer))) => (PendingRequest::Answer(answer), Reuse::Allowed),
+            (Err(reason), Ok(None)) => (PendingRequest::Refuse(reason), Reuse::Allowed),
             (Ok(endpoint), Ok(None)) => {
-                (PendingRequest::Call(endpoint, shown, head, end), Persistence::Kept)
+                (PendingRequest::Call(endpoint, shown, head, end), Reuse::Allowed)
             }
         };
         self.charge(client, payer, next);

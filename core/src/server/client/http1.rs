@@ -2,7 +2,7 @@
 
 use super::Client;
 use super::chunked_offer::ChunkedOffer;
-use super::exchange::{Exchange, Persistence};
+use super::exchange::{Exchange, Reuse};
 use super::http2::Http2Connection;
 use crate::auth::{Revocation, Token};
 use crate::endpoints::EndpointRules;
@@ -141,9 +141,9 @@ impl Http1Connection {
 
     fn begin(&mut self, request: http1::Request) {
         match self.exchange.begin(&mut self.client, request) {
-            Persistence::Kept => {}
-            Persistence::Last => self.tell(http1::Input::Last),
-            Persistence::Full => {
+            Reuse::Allowed => {}
+            Reuse::Last => self.tell(http1::Input::Last),
+            Reuse::Full => {
                 self.answer();
                 self.tell(http1::Input::Drain);
             }

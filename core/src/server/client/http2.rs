@@ -1,7 +1,7 @@
 //! A client's connection that speaks HTTP/2: its requests, each a stream of its own.
 
 use super::Client;
-use super::exchange::{Exchange, Persistence, Shown};
+use super::exchange::{Exchange, Reuse, Shown};
 use crate::auth::{Revocation, Token};
 use crate::endpoints::EndpointRules;
 use crate::host::{Event, Port};
@@ -98,9 +98,9 @@ impl Http2Connection {
         let mut new = exchange(stream);
         new.shown = self.shown.as_ref().and_then(|shown| shown.known());
         self.streams.insert(stream, new);
-        let mut persistence = Persistence::Kept;
-        self.with(stream, |one, client| persistence = one.begin(client, request));
-        if persistence == Persistence::Full {
+        let mut reuse = Reuse::Allowed;
+        self.with(stream, |one, client| reuse = one.begin(client, request));
+        if reuse == Reuse::Full {
             self.tell(http2::Input::Drain);
         }
         self.plan_goaway();
