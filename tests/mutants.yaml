@@ -30,15 +30,15 @@
   killed-by: { tests: [rpc::laws] }
 - name: a-reset-is-not-passed-on
   file: core/src/rpc/receive.rs
-  find: self.tell_reset(id, Reset { reason, started });
-  replace: let _ = (reason, started);
+  find: self.tell_reset(id, reset);
+  replace: let _ = reset;
   killed-by: { tests: [rpc::tables] }
 - name: frames-after-a-reset-are-taken
   file: core/src/rpc/receive.rs
   find: |-
-    self.tell_reset(id, Reset { reason, started });
-            self.remove(id);
-  replace: self.tell_reset(id, Reset { reason, started });
+    self.tell_reset(id, reset);
+                self.remove(id);
+  replace: self.tell_reset(id, reset);
   killed-by: { tests: [rpc::tables] }
 - name: the-end-of-a-data-frame-is-forgotten
   file: core/src/rpc/receive.rs
@@ -415,10 +415,8 @@
   killed-by: { tests: [server::calls] }
 - name: a-call-is-left-behind-when-its-client-vanishes
   file: core/src/server/client/exchange.rs
-  find: |-
-    call.cancel(Reason::Canceled, &mut client.asked);
-            // There
-  replace: // There
+  find: call.abandon(&mut client.asked);
+  replace: let _ = Call::abandon;
   killed-by: { tests: [server::calls] }
 - name: a-route-stays-when-its-tunnel-dies
   file: core/src/server/tunnel/agent.rs
@@ -534,6 +532,11 @@
   find: self.tell_rpc(conn, rpc::Input::Drain);
   replace: self.close_tunnel(conn, Reason::Draining);
   killed-by: { tests: [agent::drain] }
+- name: an-abandoned-call-loses-its-body
+  file: core/src/rpc/receive.rs
+  find: if reset == STOP_SENDING && stream.is_undelivered() {
+  replace: if false && reset == STOP_SENDING && stream.is_undelivered() {
+  killed-by: { tests: [rpc::laws] }
 - name: attempts-race-through-a-proxy
   file: core/src/agent/redundancy.rs
   find: if self.proxy.is_none()

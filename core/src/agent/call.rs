@@ -374,6 +374,10 @@ impl Agent {
     /// The server gave up on a call.
     fn canceled(&mut self, id: CallId, reason: Reason) {
         let Some(call) = self.calls.get_mut(id) else { return };
+        let tunnel = self.conns.get_mut(call.tunnel).and_then(Conn::tunnel_mut);
+        let said = reason == Reason::Closed && tunnel.is_some_and(|tunnel| tunnel.is_open());
+        let abandoned = said && call.asked && call.response < Response::Ended;
+        let reason = if abandoned { Reason::Canceled } else { reason };
         match call.path {
             Path::Resolving { .. } => {
                 let listener = self.listeners.get(call.listener);

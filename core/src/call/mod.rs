@@ -281,6 +281,14 @@ impl Call {
         self.leave(out);
     }
 
+    /// The client is gone. A body that it has sent in full still goes to the service: some do not wait
+    /// for the answer. By HTTP/2 they would not be told from those who cancel.
+    pub(crate) fn abandon(&mut self, out: &mut VecDeque<Action>) {
+        let uploaded = self.record.bytes_in > 0 && self.upload.is_over() && !self.upgrade;
+        let delivers = uploaded && !self.record.http2 && self.response <= Response::Interim;
+        self.cancel(if delivers { Reason::Closed } else { Reason::Canceled }, out);
+    }
+
     /// Fails a client's call that has had no response in time: the service is late, unless all
     /// waits for the client, who `owes` some of the body; its next piece begins the wait anew.
     pub(crate) fn tick(&mut self, now: Instant, owes: bool, out: &mut VecDeque<Action>) {

@@ -37,7 +37,7 @@ pub(super) struct Connection<A> {
     /// Body bytes that the parent still welcomes.
     pub(super) credit: usize,
     /// Payload bytes that the parent gave and has not heard of again.
-    untaken: usize,
+    pub(super) untaken: usize,
     /// Bytes that still waited when it was closed.
     lost: usize,
 }

@@ -21,10 +21,13 @@ impl<T: Copy> Machine<T> {
     /// Notes that the consumer took bytes, and grants more.
     pub(super) fn taken(&mut self, id: StreamId, count: usize) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
+        let span = stream.window.taken(count, self.clock.now());
+        if stream.abandoned && !stream.is_undelivered() {
+            return self.end_abandoned(id);
+        }
         if stream.inbound == Stage::Ended {
             return;
         }
-        let span = stream.window.taken(count, self.clock.now());
         let most = self.pulse.rtt.unwrap_or_default().saturating_mul(FAST);
         if span.is_some_and(|span| span <= most) {
             self.grow(id);

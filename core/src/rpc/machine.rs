@@ -226,6 +226,7 @@ impl<T: Copy> Machine<T> {
             message: self.sender.message(),
             interims: 0,
             stop_sending: false,
+            abandoned: false,
         });
         if let Some(credit) = tell_credit(id, &mut stream, &self.limits) {
             self.actions.push_back(credit);

@@ -2,7 +2,7 @@
 
 use super::frame::{Event, Header, Kind};
 use super::machine::{Drain, Life, Machine};
-use super::say::stage_after;
+use super::say::{STOP_SENDING, stage_after};
 use super::stream::{Stage, Stream};
 use super::{Action, Reset, Word, block, hello};
 use crate::auth::Token;
@@ -103,8 +103,13 @@ impl<T: Copy> Machine<T> {
         let head = block::request(payload, self.ours.fields)?;
         self.remote.next = id.0 + 2;
         if self.remote.open >= self.limits.streams {
-            self.send_reset(id, Reset { reason: Reason::StreamLimit, started: false });
-            return Ok(());
+            // The peer counts those no more.
+            let Some((&oldest, _)) = self.streams.iter().find(|(_, stream)| stream.abandoned)
+            else {
+                self.send_reset(id, Reset { reason: Reason::StreamLimit, started: false });
+                return Ok(());
+            };
+            self.end_abandoned(oldest);
         }
         self.remote.open += 1;
         self.actions.push_back(Action::Opened { stream: id, head, end });
@@ -176,19 +181,21 @@ impl<T: Copy> Machine<T> {
     }
 
     fn reset(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
-        if self.find(id)?.is_none() {
-            return Ok(());
-        }
+        let Some(stream) = self.find(id)? else { return Ok(()) };
         let mut cursor = Cursor::new(payload);
         let started = match cursor.byte()? {
             0 => false,
             1 => true,
             _ => return Err(Reason::BadFrame),
         };
-        let reason = Reason::from_rpc(cursor.number()?);
+        let reset = Reset { reason: Reason::from_rpc(cursor.number()?), started };
         cursor.finish()?;
-        self.tell_reset(id, Reset { reason, started });
-        self.remove(id);
+        if reset == STOP_SENDING && stream.is_undelivered() {
+            stream.abandoned = true;
+        } else {
+            self.tell_reset(id, reset);
+            self.remove(id);
+        }
         Ok(())
     }
 
@@ -277,7 +284,7 @@ impl<T: Copy> Machine<T> {
         if id.0 >= calls.next {
             return Err(Reason::ProtocolError);
         }
-        Ok(self.streams.get_mut(&id).map(|stream| &mut **stream))
+        Ok(self.streams.get_mut(&id).map(|stream| &mut **stream).filter(|stream| !stream.abandoned))
     }
 
     /// Passes a word on, unless the parent wants no more of the call, and forgets the call if that

@@ -56,6 +56,8 @@ impl<T: Copy> Machine<T> {
             stream.outbound = stage;
             if end {
                 self.ended(id);
+            } else if stream.abandoned && !stream.is_undelivered() {
+                self.end_abandoned(id);
             }
         } else {
             self.cut(id, Reason::BadResponse);
@@ -70,7 +72,7 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Ends a call. Only what a complete answer has still to send goes out before.
+    /// Ends a call. Only what a complete message has still to send goes out before.
     fn say_reset(&mut self, id: StreamId, reset: Reset) {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.is_left()) else {
             return;
@@ -88,6 +90,12 @@ impl<T: Copy> Machine<T> {
         let reset = Reset { reason, started: true };
         self.send_reset(id, reset);
         self.tell_reset(id, reset);
+        self.remove(id);
+    }
+
+    /// Tells the parent that the peer has abandoned a call, which is over with that.
+    pub(super) fn end_abandoned(&mut self, id: StreamId) {
+        self.tell_reset(id, STOP_SENDING);
         self.remove(id);
     }
 

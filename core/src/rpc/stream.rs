@@ -56,6 +56,9 @@ pub(super) struct Stream<T> {
     /// Whether the parent, having said all, wants no more from the peer: a reset that says so
     /// stands behind what waits.
     pub(super) stop_sending: bool,
+    /// Whether the peer, having said all of its request, wants no answer. The parent hears that
+    /// behind the body.
+    pub(super) abandoned: bool,
 }
 
 impl<T> Stream<T> {
@@ -67,6 +70,11 @@ impl<T> Stream<T> {
     /// Whether the parent hears nothing more of it: because all is said, or at its own wish.
     pub(super) fn is_left(&self) -> bool {
         self.is_over() || self.stop_sending
+    }
+
+    /// Whether it is a whole request of the peer's that the parent has neither taken nor answered.
+    pub(super) fn is_undelivered(&self) -> bool {
+        self.inbound == Stage::Ended && self.outbound == Stage::Head && self.window.unread > 0
     }
 
     /// Whether each side has said its last.

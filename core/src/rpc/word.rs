@@ -11,6 +11,9 @@ use bytes::BytesMut;
 /// at any time, which is the last word of the call, and `Credit` while the other still has data
 /// to send. After a `Response` with status 101 both directions carry raw bytes as `Data`, and
 /// `end` is a FIN.
+///
+/// A `Reset` with [`Reason::Closed`] from a side that has said all stays behind its data. A callee
+/// hears it when it has taken that, or begins its final response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Word {
     /// The call begins.

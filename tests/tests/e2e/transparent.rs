@@ -9,7 +9,7 @@ pico_sim::on_each_pair!(
     an_answer_of_an_old_device_arrives,
     without_keep_alive_each_request_has_a_connection_of_its_own,
     a_service_that_accepts_first_and_reads_then_gets_the_whole_body,
-    an_upload_whose_client_has_left_waits_for_a_busy_service,
+    an_upload_whose_client_has_left_reaches_a_busy_service_which_is_told_then,
     a_service_that_hears_its_own_name_sends_clients_where_they_came_from,
     a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_own,
 );
@@ -83,7 +83,7 @@ fn a_service_that_accepts_first_and_reads_then_gets_the_whole_body(on: Pair) {
     assert_eq!(client.bytes(2), b"ok");
 }
 
-fn an_upload_whose_client_has_left_waits_for_a_busy_service(on: Pair) {
+fn an_upload_whose_client_has_left_reaches_a_busy_service_which_is_told_then(on: Pair) {
     let (service, server, _agent) = stage(on);
     let [mut upload, mut given_up] = [200_000, 0].map(|length| {
         let mut client = server.client();
@@ -95,6 +95,7 @@ fn an_upload_whose_client_has_left_waits_for_a_busy_service(on: Pair) {
     given_up.until_closed();
     upload.next_head();
     assert_eq!(upload.bytes(200_000).len(), 200_000);
+    upload.until_closed();
 }
 
 fn an_answer_of_an_old_device_arrives(on: Pair) {

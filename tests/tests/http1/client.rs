@@ -416,3 +416,16 @@ fn an_abort_closes_at_once() {
     rig.feed(EMPTY);
     assert!(rig.actions().is_empty() && rig.machine.room() == 0);
 }
+
+#[test]
+fn an_abort_behind_a_whole_body_leaves_it_whole() {
+    let mut rig = Rig::client();
+    rig.ask("PUT", &[("Host", "a")], false);
+    rig.body(b"hello", false);
+    rig.out();
+    rig.body(b"", true);
+    rig.input(Input::Abort);
+    assert_eq!(rig.actions(), [Action::Taken(5)]);
+    assert_eq!(rig.out(), "0\r\n\r\n");
+    assert_eq!(rig.actions(), [Action::Finish, Action::Closed(Reason::Closed)]);
+}

@@ -1,4 +1,4 @@
-//! How long the server side waits for clients that upload: those that were refused, and those that leave.
+//! How long the server side waits for clients whose upload was refused.
 
 use crate::kit::Rig;
 use pico_core::http1::server::{Action, Input, Machine};
@@ -43,20 +43,4 @@ fn an_upload_that_was_refused_may_pause_like_any_other_but_keeps_no_drain_waitin
     rig.respond(401, &[], true);
     rig.out();
     assert_eq!(until(&mut rig, &Action::Closed(Reason::Closed)), linger_timeout);
-}
-
-#[test]
-fn who_leaves_behind_a_large_body_gives_the_service_time_to_read_it() {
-    let Limits { half_close_timeout, body_timeout, .. } = Limits::default();
-    for (length, waits) in [(32_768, half_close_timeout), (32_769, body_timeout)] {
-        for cut in [10, 100, length] {
-            let mut rig = Rig::server();
-            let request = put(length) + &"x".repeat(length);
-            rig.feed(&request[..cut]);
-            rig.feed(&request[cut..]);
-            rig.input(Input::Credit(length));
-            rig.input(Input::Eof);
-            assert_eq!(until(&mut rig, &Action::Canceled(Reason::Canceled)), waits);
-        }
-    }
 }

@@ -427,3 +427,46 @@ fn a_machine_that_slept_gives_its_peer_one_more_heartbeat_and_only_one() {
         }
     }
 }
+
+/// Has the acceptor say all of a request and abandon it; the dialer hears the request.
+fn abandoned(pair: &mut Pair) -> StreamId {
+    let stream = pair.open(A, 1, get(&[]), false);
+    pair.say(A, stream, data(b"body", true));
+    pair.say(A, stream, reset(Reason::Closed, true));
+    pair.exchange();
+    stream
+}
+
+#[test]
+fn an_abandoned_call_ends_with_a_final_response_and_a_drain_waits_for_it() {
+    let mut pair = Pair::new(&small());
+    let stream = abandoned(&mut pair);
+    pair.dialer.handle(T0, Input::Drain);
+    pair.exchange();
+    assert!(!actions(&mut pair.dialer).contains(&Action::Drained));
+    let head = ResponseHead::new(http::StatusCode::CONTINUE, b"", fields(&[]));
+    pair.say(D, stream, Word::Response { head, end: false });
+    assert_eq!(actions(&mut pair.dialer), []);
+    pair.say(D, stream, Word::Response { head: ok(&[]), end: false });
+    let word = reset(Reason::Closed, true);
+    assert_eq!(
+        actions(&mut pair.dialer),
+        [Action::Said { stream, tag: None, word }, Action::Drained]
+    );
+    pair.exchange();
+    assert_eq!((pair.heard(A), pair.acceptor.calls()), (vec![], 0));
+}
+
+#[test]
+fn the_oldest_abandoned_call_makes_room_for_one_too_many() {
+    let mut pair = Pair::new(&small());
+    pair.open(A, 1, get(&[]), true);
+    let [stream, ..] = [(); 3].map(|()| abandoned(&mut pair));
+    actions(&mut pair.dialer);
+    let new = pair.open(A, 1, get(&[]), true);
+    pair.exchange();
+    let oldest = Action::Said { stream, tag: None, word: reset(Reason::Closed, true) };
+    let opened = Action::Opened { stream: new, head: get(&[]), end: true };
+    assert_eq!(actions(&mut pair.dialer)[..2], [oldest, opened]);
+    assert_eq!(pair.dialer.calls(), small().streams);
+}

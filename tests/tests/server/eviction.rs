@@ -81,18 +81,6 @@ fn who_has_just_come_goes_after_the_stalled_and_who_has_just_paused_stays() {
 }
 
 #[test]
-fn who_has_left_behind_an_upload_makes_room_like_one_who_has_stalled() {
-    let (mut rig, mut agent) = node(1);
-    let head = "PUT / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nContent-Length: 40000\r\n\r\n";
-    let gone = rig.ask(0, head);
-    agent.called(&mut rig);
-    rig.receive(gone, &vec![b'x'; 40_000]);
-    rig.eof(gone);
-    rig.pass(SECOND * 5);
-    assert_eq!(newcomer(&mut rig, &mut agent, &[gone]), [gone]);
-}
-
-#[test]
 fn however_many_clients_come_they_leave_room_for_agents() {
     let (mut rig, _agent) = node(64);
     for _ in 0..200 {

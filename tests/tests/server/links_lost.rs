@@ -426,6 +426,7 @@ fn the_link_to_a_node_that_is_no_more_is_closed() {
     let agent = c.agent(1, 0, "a");
     let client = c.ask(0, 0, POST);
     let (stream, _) = c.called(agent);
+    c.say(agent, stream, Word::Credit(2));
     c.know(0, |peers| drop(peers.remove(&boot(1))));
     assert_eq!(status(&mut c, client), 502);
     let words = c.heard(agent, stream);

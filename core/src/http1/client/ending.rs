@@ -32,6 +32,21 @@ impl Machine {
         self.fail_as(reason, self.exchange.progress > Progress::Unsent);
     }
 
+    /// The parent wants no more. A body that has gone out in full may still wait in the system for a
+    /// busy server, and a reset would destroy it: so its last chunk follows it, and a FIN.
+    pub(super) fn abort(&mut self) {
+        let uploaded = self.exchange.has_body && self.exchange.progress > Progress::Unsent;
+        let whole = self.conn.writing == Writing::Done && self.conn.untaken == 0;
+        if !(uploaded && whole && self.is_awaiting_head()) {
+            self.conn.close(Reason::Canceled);
+        } else if self.conn.outbox.is_empty() {
+            self.conn.close_by_fin(Reason::Canceled);
+        } else {
+            self.conn.reading = Reading::Done;
+            self.exchange.persist = false;
+        }
+    }
+
     /// The response cannot be taken.
     pub(super) fn refuse(&mut self, defect: Defect) {
         self.defect = Some(Box::new(defect));

@@ -56,7 +56,8 @@ pub enum Input {
     },
     /// The trailer section, which ends the request.
     Trailers(Fields),
-    /// Break off: what was begun must not look complete. Closes the connection.
+    /// Break off: what was begun must not look complete. Closes the connection, by a FIN behind a
+    /// body that was all taken and is not answered.
     Abort,
     /// So many more bytes of the response's body (or raw bytes) are welcome; none are at first
     /// in each exchange.
@@ -230,7 +231,7 @@ impl crate::Machine for Machine {
                 Moved::Said
             }
             Input::Abort => {
-                self.conn.close(Reason::Canceled);
+                self.abort();
                 Moved::Neither
             }
             Input::Credit(count) => {

@@ -73,7 +73,7 @@ impl Machine {
         }
     }
 
-    fn is_awaiting_head(&self) -> bool {
+    pub(super) fn is_awaiting_head(&self) -> bool {
         matches!(self.conn.reading, Reading::Head(_))
     }
 }

@@ -197,7 +197,7 @@ impl Machine {
         if self.conn.is_closed() {
             return;
         }
-        let (patience, uploaded) = (self.patience(), self.has_left_upload());
+        let patience = self.patience();
         let conn = &mut self.conn;
         conn.time(Timer::Body, conn.wants_body(), moved == Moved::In, patience);
         let write = !conn.outbox.is_empty();
@@ -208,14 +208,7 @@ impl Machine {
         let open = matches!(conn.writing, Writing::Awaiting | Writing::Body(_));
         let half = conn.eof && open && !write;
         let any = matches!(moved, Moved::Out | Moved::Said);
-        let reading = if uploaded { conn.limits.body_timeout } else { Duration::ZERO };
-        conn.time(Timer::HalfClose, half, any, conn.limits.half_close_timeout.max(reading));
-    }
-
-    /// Whether the client has sent its FIN behind a body that the service may have yet to read. Some do
-    /// not wait for the answer, and have given nothing up.
-    pub(super) const fn has_left_upload(&self) -> bool {
-        self.conn.eof && self.exchange.received > SOCKET_TAKES
+        conn.time(Timer::HalfClose, half, any, conn.limits.half_close_timeout);
     }
 
     /// How long a body may take to go on. A client that waits for a 100 also has the time that the
@@ -227,6 +220,3 @@ impl Machine {
         body_timeout.saturating_add(continued_in)
     }
 }
-
-/// Bytes of a body that a service's system takes for it, and keeps, while it does not read.
-const SOCKET_TAKES: usize = 32 * 1024;

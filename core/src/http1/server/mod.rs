@@ -156,8 +156,6 @@ struct Exchange {
     expects: bool,
     /// Whether it offers an upgrade.
     offers: bool,
-    /// Bytes that have come behind its head.
-    received: usize,
 }
 
 impl Machine {
@@ -206,11 +204,10 @@ impl Machine {
         waits && self.conn.writing == Writing::Idle && self.conn.outbox.is_empty()
     }
 
-    /// Whether all waits for the client: to send a head or a body, to read, or to leave. One that has
-    /// left behind an upload counts so too.
+    /// Whether all waits for the client: to send a head or a body, to read, or to leave.
     pub(crate) fn waits_for_client(&self) -> bool {
         let no_exchange = self.conn.writing == Writing::Idle;
-        no_exchange || self.owes_body() || self.has_left_upload() || !self.conn.outbox.is_empty()
+        no_exchange || self.owes_body() || !self.conn.outbox.is_empty()
     }
 
     /// Takes a request that has just ended for one that offers an upgrade.
@@ -257,7 +254,6 @@ impl crate::Machine for Machine {
         }
         let moved = match input {
             Input::Received(bytes) => {
-                self.exchange.received = self.exchange.received.saturating_add(bytes.len());
                 self.conn.input.unsplit(bytes);
                 Moved::In
             }
@@ -337,7 +333,6 @@ impl Default for Exchange {
             persist: false,
             expects: false,
             offers: false,
-            received: 0,
         }
     }
 }

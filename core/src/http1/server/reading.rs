@@ -94,7 +94,6 @@ impl Machine {
             persist: framing::persists(&head.fields, version),
             expects: false,
             offers: false,
-            received: self.conn.input.len(),
         };
         let body = match framing::request(&head, version) {
             Ok(body) => body,

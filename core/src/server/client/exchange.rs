@@ -170,7 +170,7 @@ impl Exchange {
             head.fields.push(rules::CONNECTION.as_bytes(), connection.as_bytes());
         }
         self.open(client, end, upgrade, record);
-        let (next, persistence) = match (client.admission.request(endpoint), counted) {
+        let (next, reuse) = match (client.admission.request(endpoint), counted) {
             (Err(Reason::QuotaExceeded), _) => {
                 self.exceed(client, Quota::ClientConnections);
                 return Reuse::Full;
@@ -188,7 +188,7 @@ impl Exchange {
             }
         };
         self.charge(client, payer, next);
-        persistence
+        reuse
     }
 
     /// Goes on with a request, once it is counted for its address if such are.
@@ -428,7 +428,7 @@ impl Exchange {
     pub(super) fn finish(&mut self, client: &mut Client) {
         self.want_nothing();
         let Some(mut call) = self.call.take() else { return };
-        call.cancel(Reason::Canceled, &mut client.asked);
+        call.abandon(&mut client.asked);
         // There is nobody to tell any more.
         while self.poll(client).is_some() {}
         let now = client.clock.now();

@@ -102,7 +102,8 @@ impl Model {
         line.allowed += count;
         let open = line.allowed - line.taken;
         assert!(open <= limits.window_bytes_max, "{open} bytes are open on call {id}");
-        let open_calls = self.calls.values().filter(|call| !call.over[side]);
+        // Credit for the answer to an abandoned call cannot be spent: that ends with the answer's head.
+        let open_calls = self.calls.values().filter(|c| !c.over[side] && !c.is_undelivered());
         let all: usize = open_calls.map(|c| c.lines[side].allowed - c.lines[side].taken).sum();
         assert!(all <= limits.tunnel_bytes, "{all} bytes are open towards side {}", 1 - side);
     }
@@ -117,8 +118,11 @@ impl Model {
         }
         let said = call.resets[1 - side];
         if self.sides[side].ending.is_none() && said == Some(reset) {
+            let later = self.calls.range(id + 1..);
+            let crowded = later.map(|(_, call)| call).any(|c| c.caller != side && !c.was_told());
             let call = self.call(id);
             assert!(call.was_told(), "call {id} is reset and was not opened");
+            assert!(crowded || !call.is_undelivered(), "call {id} ends before its body is taken");
             if call.is_sated(1 - side) {
                 assert!(call.lines[1 - side].heard_end(), "an answer is cut by its own end");
             }
@@ -181,7 +185,7 @@ impl Model {
                 }
                 assert_eq!(call.over[0], call.over[1], "call {id} is over on one side only");
                 self.check_credit(*id, call);
-            } else {
+            } else if !call.is_undelivered() {
                 assert_eq!(call.over, [true; 2], "call {id} was reset and goes on");
             }
         }
@@ -210,6 +214,14 @@ impl Call {
     fn is_sated(&self, side: usize) -> bool {
         let sated = Reset { reason: Reason::Closed, started: true };
         self.resets[side] == Some(sated) && self.lines[side].said.last() == Some(&Item::End)
+    }
+
+    /// Whether its caller has abandoned it, and the callee has neither taken all nor answered.
+    fn is_undelivered(&self) -> bool {
+        let callee = 1 - self.caller;
+        let answered = self.lines[callee].said.iter().any(|item| matches!(item, Item::Final(_)));
+        let waits = !self.over[callee] && !answered && self.untaken(callee) > 0;
+        self.over[self.caller] && self.is_sated(self.caller) && waits
     }
 }
 

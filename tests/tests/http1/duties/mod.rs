@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+mod abandoned;
 mod aborts;
 #[path = "../../agent/kit.rs"]
 mod agent;

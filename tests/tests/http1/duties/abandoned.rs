@@ -1,0 +1,46 @@
+//! Clients that upload, and leave without waiting for the answer.
+
+use super::way::{Way, request};
+use pico_core::Limits;
+use pico_core::server::Settings;
+
+#[test]
+fn a_whole_body_reaches_a_service_that_is_late_and_a_fin_follows_it() {
+    let Limits { window_bytes, half_close_timeout, .. } = Limits::default();
+    // Over a link the second window waits at the agent's node.
+    for (linked, length) in [(false, 1), (false, window_bytes), (true, 1), (true, 2 * window_bytes)]
+    {
+        for resets in [false, true] {
+            let mut way = if linked { Way::over_a_link(&Settings::default()) } else { Way::new() };
+            let client = way.client();
+            let head = request("PUT / HTTP/1.1", &format!("Content-Length: {length}\r\n"));
+            way.say(client, head.as_bytes());
+            vec![b'x'; length].chunks(1024).for_each(|piece| way.say(client, piece));
+            if resets {
+                way.node().lose(client);
+            } else {
+                way.node().eof(client);
+            }
+            way.pass(half_close_timeout);
+            assert_eq!(way.node().calls(), 0, "the client's node holds nothing");
+            let service = way.service();
+            let asked = way.asked(service);
+            assert_eq!(asked.split_once("\r\n\r\n").unwrap().1.len(), length);
+            assert!(way.agent.finished.contains(&service) && way.agent.closed.contains(&service));
+            assert_eq!(way.home().calls(), 0);
+        }
+    }
+}
+
+#[test]
+fn a_request_without_a_whole_body_is_given_up() {
+    for fields in ["", "Content-Length: 2\r\n"] {
+        let mut way = Way::new();
+        let client = way.client();
+        way.say(client, (request("PUT / HTTP/1.1", fields) + "x").as_bytes());
+        let service = way.service();
+        way.node().lose(client);
+        way.pump();
+        assert!(way.agent.closed.contains(&service) && !way.agent.finished.contains(&service));
+    }
+}
