@@ -86,6 +86,8 @@ pub struct Talk {
     queue: VecDeque<(Duration, Say)>,
     /// What to do once all is written.
     then: Option<Say>,
+    /// Whether it has finished or left: the answer to a request that crossed this is not said.
+    silent: bool,
     /// What reads requests; nothing once other bytes are spoken.
     reader: Option<Reader>,
     waiting: Option<usize>,
@@ -154,8 +156,9 @@ impl Talker {
     fn say(&mut self, conn: ConnId) {
         let Some(talk) = self.io.conns.get_mut(conn) else { return };
         match talk.queue.pop_front() {
+            Some((_, Say::Bytes(_))) if talk.silent => {}
             Some((_, Say::Bytes(bytes))) => talk.machine.outbox.put(&bytes),
-            Some((_, last)) => talk.then = Some(last),
+            Some((_, last)) => (talk.then, talk.silent) = (Some(last), true),
             None => return,
         }
         self.flush(conn);
@@ -243,7 +246,7 @@ impl Talker {
 impl Talk {
     fn new() -> Self {
         let reader = Some(Reader::requests());
-        Self { at: 0, queue: VecDeque::new(), then: None, reader, waiting: None }
+        Self { at: 0, queue: VecDeque::new(), then: None, silent: false, reader, waiting: None }
     }
 }
 
