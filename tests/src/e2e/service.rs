@@ -49,6 +49,8 @@ impl Service {
     /// Starts a service that calls itself `name`.
     pub fn start(name: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a loopback port can be bound");
+        // A thousand may dial at once, and this thread be kept waiting: the usual 128 would drop them.
+        socket2::SockRef::from(&listener).listen(4096).expect("its backlog can be set");
         let address = listener.local_addr().expect("it is bound");
         let (sender, arrivals) = channel();
         let shared = Arc::new(Shared {
