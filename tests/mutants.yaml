@@ -536,7 +536,7 @@
   file: core/src/rpc/receive.rs
   find: if reset == STOP_SENDING && stream.is_undelivered() {
   replace: if false && reset == STOP_SENDING && stream.is_undelivered() {
-  killed-by: { tests: [rpc::laws] }
+  killed-by: { tests: [rpc::calls, rpc::vectors] }
 - name: attempts-race-through-a-proxy
   file: core/src/agent/redundancy.rs
   find: if self.proxy.is_none()
