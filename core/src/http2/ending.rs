@@ -92,12 +92,12 @@ impl<A: Common> Connection<A> {
     }
 
     fn give_up(&mut self, id: StreamId, reason: Reason, started: bool) {
-        if self.forget(id).is_some() {
-            if self.side == Side::Server {
-                self.canceled.insert(id);
-            }
-            self.actions.push_back(A::failed(id, reason, started));
+        let Some(stream) = self.forget(id) else { return };
+        if self.side == Side::Server {
+            self.canceled.insert(id);
         }
+        let heard = stream.answered || stream.interim > 0;
+        self.actions.push_back(A::failed(id, reason, started || heard));
     }
 
     /// Does so for all on which something is missing.
@@ -106,10 +106,12 @@ impl<A: Common> Connection<A> {
         for id in all {
             self.stop_lingering(id);
         }
-        let (sealed, unsent) = (self.sender.sealed(), Progress::Unsent);
+        // What waits in the outbox still goes out, unless all is over.
+        let (dropped, sealed) = (self.is_closed(), self.sender.sealed());
         let missing = self.streams.iter().filter(|(_, stream)| missing(stream));
-        let missing =
-            missing.map(|(id, stream)| (*id, stream.progress != unsent || sealed.contains(id)));
+        let missing = missing.map(|(id, stream)| {
+            (*id, !dropped || stream.progress != Progress::Unsent || sealed.contains(id))
+        });
         let missing: Vec<(StreamId, bool)> = missing.collect();
         for (id, started) in missing {
             self.give_up(id, reason, started);
@@ -181,15 +183,21 @@ impl<A: Common> Connection<A> {
     pub(super) fn end_input(&mut self) {
         self.eof = true;
         // What is answered before its end is whole all the same.
-        let told = self.gone();
-        self.fail_all(told, |stream| !stream.incoming.has_ended() && !stream.is_over());
+        let missing = |stream: &Stream| !stream.incoming.has_ended() && !stream.is_over();
+        let unsent = self.streams.values().any(|stream| stream.progress == Progress::Unsent);
+        if self.side == Side::Client && unsent && self.streams.values().all(missing) {
+            // A request that stays here can be made elsewhere.
+            return self.lose(Reason::ConnectionLost);
+        }
+        self.fail_all(self.gone(), missing);
     }
 
     /// The server looks at no streams above this one, and takes no new ones.
     pub(super) fn end_requests(&mut self, last: StreamId) {
         let late = self.streams.range(last.saturating_add(1)..).map(|(id, _)| *id);
         for id in late.collect::<Vec<StreamId>>() {
-            self.give_up(id, Reason::ConnectionLost, false);
+            self.stop_lingering(id);
+            self.fail(id, Reason::ConnectionLost, false);
         }
         if matches!(self.life, Life::Open | Life::Warned) {
             self.life = Life::Leaving;
@@ -213,18 +221,16 @@ impl<A: Common> Connection<A> {
     /// The connection is broken, or might as well be.
     pub(super) fn lose(&mut self, reason: Reason) {
         let told = if reason == Reason::ConnectionLost { self.gone() } else { reason };
-        self.fail_all(told, |_| true);
-        self.close(reason);
+        self.close(reason, told);
     }
 
-    /// Ends the connection at once.
-    fn close(&mut self, reason: Reason) {
+    /// Ends the connection at once. The streams that are left fail for what is `told`.
+    fn close(&mut self, reason: Reason, told: Reason) {
         if self.life == Life::Closed {
             return;
         }
-        let told = self.gone();
-        self.fail_all(told, |_| true);
         self.life = Life::Closed;
+        self.fail_all(told, |_| true);
         self.reading = Reading::Discard;
         self.input = BytesMut::new();
         self.timers.clear_all();
@@ -258,7 +264,7 @@ impl<A: Common> Connection<A> {
             && self.sender.outbox.is_empty()
         {
             if self.eof {
-                return self.close(reason);
+                return self.close(reason, self.gone());
             }
             let now = self.clock.now();
             let last = *self.discard_until.get_or_insert(now + self.limits.discard_timeout);
@@ -350,7 +356,7 @@ impl<A: Common> Connection<A> {
             Timer::Linger => {
                 let reason =
                     if let Life::Closing(reason) = self.life { reason } else { Reason::Closed };
-                self.close(reason);
+                self.close(reason, self.gone());
             }
         }
         true

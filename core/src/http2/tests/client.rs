@@ -160,11 +160,62 @@ fn what_a_server_has_refused_was_not_started() {
     rig.respond(5, &[(":status", "404")], true);
     let actions = rig.actions();
     assert_eq!(actions[1..], [Action::Finished(5), Action::Finish]);
-    // What has not left the outbox was not either.
+}
+
+#[test]
+fn a_request_that_was_not_started_does_not_go_out_afterwards() {
+    let lost = Reason::ConnectionLost;
+    for end in [Input::Lost, Input::Eof] {
+        let mut rig = Rig::new();
+        rig.ask("POST", &[], true);
+        rig.input(end);
+        assert_eq!(rig.actions(), [failed(1, lost, false), Action::Closed(lost)]);
+        assert!(rig.machine.outbox().is_empty());
+    }
+    // A driver has sealed it, and some of that may have gone.
     let mut rig = Rig::new();
-    rig.ask("GET", &[], true);
-    rig.input(Input::Lost);
-    assert_eq!(rig.actions(), [failed(1, lost, false), Action::Closed(lost)]);
+    rig.ask("POST", &[], true);
+    rig.machine.outbox().commit(rig.machine.outbox().len());
+    rig.input(Input::Eof);
+    assert_eq!(rig.actions()[0], failed(1, lost, true));
+    // It lies ahead of the GOAWAY by which the server hears what it did wrong.
+    let mut rig = Rig::new();
+    rig.ask("POST", &[], true);
+    rig.send(Kind::Ping, 0, 1, &[0; 8]);
+    assert_eq!(rig.actions(), [failed(1, Reason::BadResponse, true), Action::Finish]);
+    assert_eq!(rig.frames()[0].kind, Kind::Headers);
+}
+
+#[test]
+fn what_a_server_has_answered_was_started_whatever_it_says_then() {
+    let denials: [fn(&mut Rig); 2] = [
+        |rig| rig.send(Kind::Reset, 0, 1, &Code::RefusedStream.number().to_be_bytes()),
+        |rig| rig.send(Kind::GoAway, 0, 0, &[0; 8]),
+    ];
+    for deny in denials {
+        let denied = |asked, answered| {
+            let mut rig = Rig::new();
+            rig.ask("POST", &[], asked);
+            rig.frames();
+            rig.respond(1, &[(":status", "200")], false);
+            rig.send(Kind::Data, u8::from(answered), 1, b"ok");
+            deny(&mut rig);
+            rig.input(Input::Credit(1, 100));
+            rig.actions()
+        };
+        let whole =
+            [Action::Data { stream: 1, bytes: b"ok"[..].into(), end: true }, Action::Finished(1)];
+        for asked in [true, false] {
+            assert_eq!(denied(asked, true)[1..3], whole);
+            assert_eq!(denied(asked, false)[1], failed(1, Reason::ConnectionLost, true));
+        }
+        let mut rig = Rig::new();
+        rig.ask("POST", &[], true);
+        rig.frames();
+        rig.respond(1, &[(":status", "103")], false);
+        deny(&mut rig);
+        assert_eq!(rig.actions()[1], failed(1, Reason::ConnectionLost, true));
+    }
 }
 
 #[test]
