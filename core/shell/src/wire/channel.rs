@@ -243,7 +243,14 @@ impl Channel {
         self.sealed = session.seal(outbox);
         outbox.commit(self.sealed);
         let broken = is_tls && session.cut().is_some();
-        self.flush(socket)?;
+        match self.flush(socket) {
+            // One byte is told at once: the peer may act on a part before the rest has gone.
+            Err(Stop::Pending | Stop::Later) if self.sealed > 1 => {
+                self.sealed -= 1;
+                return Ok(1);
+            }
+            flushed => flushed?,
+        }
         match mem::take(&mut self.sealed) {
             // It can say nothing more, and nobody who waits would hear of that.
             0 if broken => Err(Stop::Broken(Fault::Reset)),
@@ -328,7 +335,7 @@ impl Channel {
         }
     }
 
-    /// Bytes of which the socket may have taken a part, while the machine has heard of none. If the
+    /// Bytes of which the socket may have taken a part, and the machine has not heard of. If the
     /// connection breaks, the machine is to hear of them first: they may have arrived.
     pub const fn half_sent(&self) -> usize {
         self.sealed
