@@ -340,6 +340,22 @@ fn who_names_no_host_is_served_under_that_of_the_service() {
 }
 
 #[test]
+fn an_abandoned_call_is_logged_as_canceled() {
+    let mut settings = settings(&["a"]);
+    settings.log_requests = true;
+    let mut rig = Rig::new(settings);
+    let mut node = rig.online();
+    let call = node.call(&mut rig, "POST", &[], false);
+    node.say(&mut rig, call, data(b"abc", true));
+    let local = rig.dialed(SERVICE);
+    rig.connect(local);
+    node.say(&mut rig, call, Word::Reset(Reset { reason: Reason::Closed, started: true }));
+    let notes = rig.take_notes();
+    let [Note::Request(request)] = &notes[..] else { panic!("{notes:?}") };
+    assert_eq!((request.bytes_in, request.reason), (3, Some(Reason::Canceled)));
+}
+
+#[test]
 fn each_finished_call_is_logged_if_that_is_asked_for() {
     let mut settings = settings(&["a"]);
     settings.log_requests = true;

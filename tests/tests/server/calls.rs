@@ -32,12 +32,14 @@ fn called(rig: &mut Rig, agents: &mut [Agent; 2]) -> (usize, StreamId) {
     (at, agents[at].called.pop_front().unwrap().0)
 }
 
+/// A frame of HTTP/2.
+fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
+    let len = u8::try_from(payload.len()).unwrap();
+    [&[0, 0, len, kind, flags, 0, 0, 0, stream], payload].concat()
+}
+
 #[test]
 fn a_request_that_is_given_up_at_once_reaches_nobody() {
-    let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
-        let len = u8::try_from(payload.len()).unwrap();
-        [&[0, 0, len, kind, flags, 0, 0, 0, stream], payload].concat()
-    };
     // GET, `http`, `/`, an authority and an endpoint, as HPACK has them.
     let head = b"\x82\x86\x84\x01\x01x\x00\x0fx-pico-endpoint\x01a";
     let (settings, reset) = (frame(4, 0, 0, &[]), frame(3, 0, 1, &[0, 0, 0, 8]));
@@ -49,6 +51,23 @@ fn a_request_that_is_given_up_at_once_reaches_nobody() {
     assert!(agent.called.is_empty());
     rig.receive(client, &frame(1, 5, 3, head));
     assert_eq!(agent.called(&mut rig).0, StreamId(2), "the first one that there was");
+}
+
+#[test]
+fn who_leaves_behind_a_whole_body_abandons_its_call_by_http_1_and_cancels_it_by_http_2() {
+    let head = b"\x83\x86\x84\x01\x01x\x00\x0fx-pico-endpoint\x01a";
+    let post = [PREFACE, &frame(4, 0, 0, &[]), &frame(1, 4, 1, head), &frame(0, 1, 1, b"hi")];
+    for (said, reason) in [(POST.into(), Reason::Closed), (post.concat(), Reason::Canceled)] {
+        let mut rig = Rig::new(1);
+        let mut agent = Agent::online(&mut rig, 0, "a");
+        let client = rig.accept(0, Port::Proxy);
+        rig.receive(client, &said);
+        let (stream, _) = agent.called(&mut rig);
+        assert!(agent.heard(&mut rig, stream).contains(&data(b"hi", true)));
+        agent.say(&mut rig, stream, Word::Credit(2));
+        rig.lose(client);
+        assert_eq!(agent.heard(&mut rig, stream), [Word::Reset(Reset { reason, started: true })]);
+    }
 }
 
 #[test]
