@@ -2,9 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
+use crate::kit::{Node, OK, Rig, SERVICE, answered, data, pooled, settings, up};
 use pico_core::agent::{HostHeader, Letter};
 use pico_core::host::{Host as _, Input};
+use pico_core::id::{ConnId, StreamId};
 use pico_core::note::Note;
 use pico_core::rpc::{Reset, Word};
 use pico_core::{Limits, Reason};
@@ -339,8 +340,8 @@ fn who_names_no_host_is_served_under_that_of_the_service() {
     }
 }
 
-#[test]
-fn an_abandoned_call_is_logged_as_canceled() {
+/// An agent that logs requests, and a POST that has reached its service.
+fn logged_post() -> (Rig, Node, ConnId, StreamId) {
     let mut settings = settings(&["a"]);
     settings.log_requests = true;
     let mut rig = Rig::new(settings);
@@ -349,6 +350,12 @@ fn an_abandoned_call_is_logged_as_canceled() {
     node.say(&mut rig, call, data(b"abc", true));
     let local = rig.dialed(SERVICE);
     rig.connect(local);
+    (rig, node, local, call)
+}
+
+#[test]
+fn an_abandoned_call_is_logged_as_canceled() {
+    let (mut rig, mut node, _, call) = logged_post();
     node.say(&mut rig, call, Word::Reset(Reset { reason: Reason::Closed, started: true }));
     let notes = rig.take_notes();
     let [Note::Request(request)] = &notes[..] else { panic!("{notes:?}") };
@@ -357,14 +364,7 @@ fn an_abandoned_call_is_logged_as_canceled() {
 
 #[test]
 fn each_finished_call_is_logged_if_that_is_asked_for() {
-    let mut settings = settings(&["a"]);
-    settings.log_requests = true;
-    let mut rig = Rig::new(settings);
-    let mut node = rig.online();
-    let call = node.call(&mut rig, "POST", &[], false);
-    node.say(&mut rig, call, data(b"abc", true));
-    let local = rig.dialed(SERVICE);
-    rig.connect(local);
+    let (mut rig, mut node, local, call) = logged_post();
     rig.wait(Duration::from_millis(8));
     answered(&mut rig, &mut node, local, call);
     let notes = rig.take_notes();
