@@ -235,8 +235,8 @@
   killed-by: { tests: [http1::cut::a_truncated_body_never_looks_complete] }
 - name: a-reused-connection-that-was-closed-counts-as-started
   file: core/src/http1/client/ending.rs
-  find: if self.reused { Progress::Sent }
-  replace: if self.reused { Progress::Unsent }
+  find: self.exchange.sent && !self.reused
+  replace: self.exchange.sent
   killed-by: { tests: [http1::client] }
 - name: a-connection-is-used-again-although-its-server-said-close
   file: core/src/http1/client/reading.rs

@@ -110,13 +110,14 @@ impl Outbox {
     }
 
     /// A driver has sealed the first `count` bytes, and reports them once the socket has taken what
-    /// became of them: until then they are not changed any more.
+    /// became of them: until then they are not changed any more, and a request among them counts as
+    /// started.
     pub fn commit(&self, count: usize) {
         self.committed.set(count);
     }
 
     /// Bytes at the front that were sealed so: some of them may have gone.
-    pub(crate) fn committed(&self) -> usize {
+    pub fn committed(&self) -> usize {
         self.committed.get()
     }
 

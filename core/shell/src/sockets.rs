@@ -236,9 +236,7 @@ impl<P: Platform, L> Sockets<P, L> {
     fn lose(&mut self, conn: ConnId, fault: Fault) {
         self.distrust(conn, None);
         let Some(Connection { channel, .. }) = self.connections.get(conn) else { return };
-        let (lost, count) = (channel.lost(conn, fault), channel.half_sent());
-        self.known.extend((count > 0).then_some(Input::Sent { conn, count }));
-        self.known.extend(lost);
+        self.known.extend(channel.lost(conn, fault));
         self.forget(conn);
     }
 

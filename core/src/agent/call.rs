@@ -302,7 +302,7 @@ impl Agent {
         };
         if let Some(replay) = &mut call.replay {
             let size = replay.body.len().saturating_add(bytes.len());
-            let sent = conn.service_mut().is_some_and(|service| service.sent);
+            let sent = conn.service_mut().is_some_and(|service| service.has_sent());
             if (sent && call.manner != Manner::Idempotent) || size > self.limits.replay_bytes {
                 call.replay = None;
             } else {

@@ -120,7 +120,7 @@ impl Agent {
                 && local.http.as_ref().is_some_and(client::Machine::is_idle)
             {
                 local.call = Some(id);
-                (local.due, local.sent, local.reused) = (None, false, Some(now));
+                (local.due, local.reused) = (None, Some(now));
                 self.send_request(conn, id);
                 self.make_way(service);
                 return true;

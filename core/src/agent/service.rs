@@ -33,8 +33,6 @@ pub(super) struct ServiceConnection {
     pub(super) http: Option<client::Machine>,
     /// When dialling has taken too long, or idleness.
     pub(super) due: Option<Instant>,
-    /// Whether any byte of the present call may have reached the service.
-    pub(super) sent: bool,
     /// When it was given its present call, if it has carried another before.
     pub(super) reused: Option<Instant>,
     /// Whether a client signed in on it: the service may take it for that client's from then on.
@@ -57,7 +55,6 @@ impl ServiceConnection {
             call: Some(call),
             http: None,
             due: Some(due),
-            sent: false,
             reused: None,
             signed_in: false,
             client: None,
@@ -67,11 +64,13 @@ impl ServiceConnection {
         }
     }
 
+    /// Whether any byte of the present call may have reached the service.
+    pub(super) fn has_sent(&self) -> bool {
+        self.http.as_ref().is_some_and(client::Machine::has_sent)
+    }
+
     /// Passes on what the socket did.
     pub(super) fn feed(&mut self, now: Instant, event: Event) {
-        if let Event::Sent(count) = event {
-            self.sent |= count > 0;
-        }
         if let Some(http) = &mut self.http {
             http.handle(now, event.into());
         }
@@ -117,7 +116,7 @@ impl Agent {
         let Some(held) = self.conns.get_mut(conn) else { return };
         held.lost = Some(fault);
         let Some(local) = held.service_mut() else { return };
-        let (call, reused, sent) = (local.call.take(), local.reused.is_some(), local.sent);
+        let (call, reused, sent) = (local.call.take(), local.reused.is_some(), local.has_sent());
         self.remove(conn);
         if let Some(id) = call {
             self.broken(id, Reason::ConnectionLost, reused, sent);
@@ -327,7 +326,7 @@ impl Agent {
     fn local_failed(&mut self, conn: ConnId, call: Option<CallId>, reason: Reason) {
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
         local.call = None;
-        let (reused, sent) = (local.reused.is_some(), local.sent);
+        let (reused, sent) = (local.reused.is_some(), local.has_sent());
         if let Some(id) = call {
             self.broken(id, reason, reused, sent);
         }

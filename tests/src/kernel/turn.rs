@@ -247,14 +247,9 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     fn lost(&mut self, conn: ConnId, fault: Fault) -> Option<(Input<L>, u64)> {
         self.distrust(conn, None);
         let Conn { channel, cause, .. } = self.sockets.conns.get(conn)?;
-        let (lost, count, cause) = (channel.lost(conn, fault), channel.half_sent(), *cause);
+        let (lost, cause) = (channel.lost(conn, fault), *cause);
         self.close(conn);
-        let lost = (lost?, cause);
-        if count == 0 {
-            return Some(lost);
-        }
-        self.sockets.inbox.push_front(lost);
-        Some((Input::Sent { conn, count }, cause))
+        Some((lost?, cause))
     }
 
     /// Drops the connections whose handshakes take too long.

@@ -419,17 +419,15 @@ impl Socket for Slow {
 }
 
 #[test]
-fn a_machine_hears_at_once_that_its_bytes_go_and_that_they_are_gone_when_the_socket_has_all() {
+fn a_machine_hears_that_its_bytes_are_gone_when_the_socket_has_them_all() {
     let (mut one, two) = pair(&TLS13);
     let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());
     let mut channel = Channel::new(origin, Wire::Tls(Box::new(two)));
-    let mut socket = Slow { takes: 500, ..Slow::default() };
-    assert_eq!(channel.write(&mut socket, Some(&outbox(&[7; 1_000]))), Ok(1), "it has begun");
-    let rest = outbox(&[7; 999]);
-    assert_eq!(channel.write(&mut socket, Some(&rest)), Err(Stop::Pending));
-    assert_eq!(channel.half_sent(), 999, "some may have arrived, should it break");
+    let (mut socket, words) = (Slow { takes: 500, ..Slow::default() }, outbox(&[7; 1_000]));
+    assert_eq!(channel.write(&mut socket, Some(&words)), Err(Stop::Pending));
+    assert_eq!(words.committed(), 1_000, "some may have arrived, should it break");
     socket.takes = 100_000;
-    assert_eq!(channel.write(&mut socket, Some(&rest)), Ok(999));
+    assert_eq!(channel.write(&mut socket, Some(&words)), Ok(1_000));
     channel.finish();
     socket.takes = 5;
     assert_eq!(channel.write(&mut socket, None), Err(Stop::Pending));

@@ -243,14 +243,7 @@ impl Channel {
         self.sealed = session.seal(outbox);
         outbox.commit(self.sealed);
         let broken = is_tls && session.cut().is_some();
-        match self.flush(socket) {
-            // One byte is told at once: the peer may act on a part before the rest has gone.
-            Err(Stop::Pending | Stop::Later) if self.sealed > 1 => {
-                self.sealed -= 1;
-                return Ok(1);
-            }
-            flushed => flushed?,
-        }
+        self.flush(socket)?;
         match mem::take(&mut self.sealed) {
             // It can say nothing more, and nobody who waits would hear of that.
             0 if broken => Err(Stop::Broken(Fault::Reset)),
@@ -333,12 +326,6 @@ impl Channel {
             Origin::Dialled(_) => Some(Input::Unreachable { conn, fault }),
             Origin::Accepted(..) => None,
         }
-    }
-
-    /// Bytes of which the socket may have taken a part, and the machine has not heard of. If the
-    /// connection breaks, the machine is to hear of them first: they may have arrived.
-    pub const fn half_sent(&self) -> usize {
-        self.sealed
     }
 
     /// Who began it.

@@ -1,6 +1,6 @@
 //! How exchanges and connections end, in good time or by the clock.
 
-use super::{Action, Machine, Progress};
+use super::{Action, Machine};
 use crate::http1::connection::{Moved, Reading, Timer, Writing};
 use crate::http1::defect::{Cause, Defect};
 use crate::reason::Reason;
@@ -29,13 +29,13 @@ impl Machine {
 
     /// The exchange cannot go on, and the connection with it.
     pub(super) fn fail(&mut self, reason: Reason) {
-        self.fail_as(reason, self.exchange.progress > Progress::Unsent);
+        self.fail_as(reason, self.exchange.sent || self.exchange.answered);
     }
 
     /// The parent wants no more. A body that has gone out in full may still wait in the system for a
     /// busy server, and a reset would destroy it: so its last chunk follows it, and a FIN.
     pub(super) fn abort(&mut self) {
-        let uploaded = self.exchange.has_body && self.exchange.progress > Progress::Unsent;
+        let uploaded = self.exchange.has_body && self.exchange.sent;
         let whole = self.conn.writing == Writing::Done && self.conn.untaken == 0;
         if !(uploaded && whole && self.is_awaiting_head()) {
             self.conn.close(Reason::Canceled);
@@ -56,8 +56,7 @@ impl Machine {
     /// The connection ended under us. If it had been used before and not a byte of this response
     /// came, the server closed it before it saw the request (RFC 9112, section 9.3.1).
     pub(super) fn lose(&mut self) {
-        let unseen = if self.reused { Progress::Sent } else { Progress::Unsent };
-        let started = self.exchange.progress > unseen;
+        let started = self.exchange.answered || self.exchange.sent && !self.reused;
         self.defect = self.broke_off().filter(|_| started).map(Defect::of_all).map(Box::new);
         self.fail_as(Reason::ConnectionLost, started);
     }

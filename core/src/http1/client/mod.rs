@@ -118,7 +118,9 @@ pub struct Machine {
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 struct Exchange {
     method: Method,
-    progress: Progress,
+    /// Whether any byte of the request may have left, and whether any of a response has come.
+    sent: bool,
+    answered: bool,
     /// Interim responses so far.
     interim: usize,
     /// The protocols that were offered.
@@ -134,17 +136,6 @@ struct Exchange {
     refused: bool,
     /// How the response ends, if it says that what is left of the request is welcome.
     accepted: Option<Body>,
-}
-
-/// How far an exchange has come, as the server may have seen it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Progress {
-    /// No byte of the request has left.
-    Unsent,
-    /// Some have.
-    Sent,
-    /// Some of a response has come.
-    Answered,
 }
 
 impl Machine {
@@ -180,6 +171,11 @@ impl Machine {
         matches!(self.conn.reading, Reading::Idle)
     }
 
+    /// Whether any byte of the last request may have reached the server.
+    pub(crate) fn has_sent(&self) -> bool {
+        self.exchange.sent || self.conn.outbox.committed() > 0
+    }
+
     /// Whether a response has yet to come, or some of it.
     pub(crate) fn awaits_response(&self) -> bool {
         matches!(self.conn.reading, Reading::Head(_) | Reading::Body(_))
@@ -201,6 +197,8 @@ impl crate::Machine for Machine {
         if self.conn.is_closed() {
             return;
         }
+        // To close is to forget the outbox.
+        self.exchange.sent = self.has_sent();
         let moved = match input {
             Input::Received(bytes) if bytes.is_empty() => Moved::Neither,
             Input::Received(bytes) => {
@@ -244,6 +242,7 @@ impl crate::Machine for Machine {
 
     fn tick(&mut self, now: Instant) {
         let now = self.conn.clock.advance(now);
+        self.exchange.sent = self.has_sent();
         while let Some(timer) = self.conn.timers.pop(now) {
             self.fire(timer);
         }
@@ -284,7 +283,8 @@ impl Default for Exchange {
     fn default() -> Self {
         Self {
             method: Method::GET,
-            progress: Progress::Unsent,
+            sent: false,
+            answered: false,
             interim: 0,
             offered: Vec::new(),
             persist: true,

@@ -1,6 +1,6 @@
 //! What comes from the server.
 
-use super::{Action, Machine, Progress};
+use super::{Action, Machine};
 use crate::head::ResponseHead;
 use crate::http1::connection::{Broken, Connection, Reading, Writing};
 use crate::http1::defect::{Cause, Defect};
@@ -16,10 +16,10 @@ impl Machine {
     /// What comes on a connection that was used before, ahead of any byte of the request, does not
     /// answer it: such as a 408 with which a server ends an idle connection.
     pub(super) fn receive(&mut self, bytes: BytesMut) {
-        if self.reused && self.exchange.progress == Progress::Unsent {
+        if self.reused && !self.exchange.sent {
             return self.lose();
         }
-        self.exchange.progress = self.exchange.progress.max(Progress::Answered);
+        self.exchange.answered = true;
         self.conn.input.unsplit(bytes);
     }
 
