@@ -158,7 +158,7 @@ impl<A: Common> Connection<A> {
             return Err(Code::Protocol);
         }
         self.pending_resets.forget(id);
-        let refused = frame::number(payload) == Code::RefusedStream.number();
+        let refused = payload == Code::RefusedStream.number().to_be_bytes();
         // A server cannot end more streams than we open.
         let is_ours = self.side == Side::Client && self.streams.contains_key(&id);
         self.stop_lingering(id);

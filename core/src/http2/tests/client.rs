@@ -145,6 +145,11 @@ fn responses_come_in_any_order_with_trailers_or_alone() {
 
 #[test]
 fn what_a_server_has_refused_was_not_started() {
+    // All 32 bits of a code count.
+    let mut rig = Rig::new();
+    rig.ask("POST", &[], true);
+    rig.send(Kind::Reset, 0, 1, &[0x80, 0, 0, 7]);
+    assert_eq!(rig.actions(), [failed(1, Reason::ConnectionLost, true)]);
     let mut rig = Rig::new();
     assert_eq!([(); 4].map(|()| rig.ask("POST", &[], false)), [1, 3, 5, 7]);
     rig.frames();
