@@ -89,11 +89,12 @@ impl Stream {
         let wanted = self.incoming.is_wanted() || due;
         let patience = self.patience.saturating_add(self.permission);
         let sends = wanted.then(|| (self.waits_in + patience, Late::Sending));
-        let span =
-            if self.lingers.is_some() { limits.linger_timeout } else { limits.write_timeout };
-        let takes = self.outgoing.waits().then(|| (self.waits_out + span, Late::Taking));
-        let ends = self.lingers.map(|span| (self.waits_out + span, Late::Ending));
-        sends.into_iter().chain(takes).chain(ends).min()
+        let takes = if self.outgoing.waits() {
+            Some((self.waits_out + limits.write_timeout, Late::Taking))
+        } else {
+            self.lingers.map(|span| (self.waits_out + span, Late::Ending))
+        };
+        sends.into_iter().chain(takes).min()
     }
 }
 

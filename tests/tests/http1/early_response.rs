@@ -72,6 +72,20 @@ fn neither_a_service_that_takes_nothing_nor_a_client_that_stops_is_waited_for() 
 }
 
 #[test]
+fn a_service_that_has_read_on_may_pause_as_long_as_any() {
+    let mut rig = accepted(&[]);
+    for _ in 0..100 {
+        rig.body(&vec![b'x'; 50_000], false);
+        rig.out();
+    }
+    rig.body(b"x", false);
+    rig.wait(Limits::default().write_timeout / 2);
+    assert!(!rig.actions().contains(&end()));
+    rig.wait(Limits::default().write_timeout / 2);
+    assert_eq!(rig.actions(), [end(), Action::Closed(Reason::WriteTimeout)]);
+}
+
+#[test]
 fn a_success_without_a_body_is_held_whole() {
     let mut rig = Rig::client();
     rig.ask("PUT", &[("Content-Length", "1")], false);

@@ -19,7 +19,12 @@ pub(super) struct HeldEnd {
     since: Instant,
     /// Whether the request has gone on for longer than was on its way: its client does not wait for this.
     sends_on: bool,
+    /// Bytes that the socket has taken since.
+    pub(super) taken: usize,
 }
+
+/// More than the sockets between us and a server hold if it does not read.
+const BUFFERED_MAX: usize = 4 * 1024 * 1024;
 
 impl Machine {
     /// Takes back the last action, if that has just ended a response to a body that is still welcome.
@@ -41,7 +46,8 @@ impl Machine {
             _ => conn.actions.pop_back(),
         };
         let since = conn.clock.now();
-        self.held_end = action.map(|action| Box::new(HeldEnd { action, since, sends_on: false }));
+        self.held_end =
+            action.map(|action| Box::new(HeldEnd { action, since, sends_on: false, taken: 0 }));
     }
 
     /// Whether an end goes on waiting, which it does while the server only listens.
@@ -54,9 +60,11 @@ impl Machine {
         let Limits { linger_timeout, discard_timeout, .. } = *conn.limits;
         held.sends_on |=
             moved == Moved::Said && conn.clock.now() >= held.since + linger_timeout / 2;
-        let pauses = held.sends_on && conn.outbox.is_empty();
-        let patience = if pauses { discard_timeout } else { linger_timeout };
-        conn.time(Timer::Linger, true, matches!(moved, Moved::Out | Moved::Said), patience);
+        let pauses = conn.outbox.is_empty();
+        let patience = if pauses && held.sends_on { discard_timeout } else { linger_timeout };
+        // A server that has read on has as long as one that has yet to answer.
+        let doubtful = pauses || held.taken <= BUFFERED_MAX;
+        conn.time(Timer::Linger, doubtful, matches!(moved, Moved::Out | Moved::Said), patience);
         true
     }
 

@@ -272,8 +272,9 @@ impl Machine {
 
     fn sent(&mut self, count: usize) -> Moved {
         let moved = self.conn.sent(count);
-        if moved == Moved::Out {
-            self.exchange.progress = self.exchange.progress.max(Progress::Sent);
+        self.exchange.sent |= moved == Moved::Out;
+        if let Some(held) = &mut self.held_end {
+            held.taken = held.taken.saturating_add(count);
         }
         moved
     }

@@ -263,7 +263,9 @@ fn an_early_success_ends_behind_its_request() {
             rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
             rig.now = rig.now + Limits::default().linger_timeout / 2;
             rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
-            rig.machine.tick(rig.now + Limits::default().linger_timeout);
+            rig.machine.tick(rig.now + Limits::default().write_timeout / 2);
+            assert_eq!(rig.actions(), []);
+            rig.machine.tick(rig.now + Limits::default().write_timeout);
         },
         |rig| rig.send(Kind::Reset, 0, 1, &[0; 4]),
         |rig| rig.input(Input::Lost),
