@@ -238,6 +238,16 @@
   find: self.exchange.sent && !self.reused
   replace: self.exchange.sent
   killed-by: { tests: [http1::client] }
+- name: a-request-that-was-sealed-counts-as-unsent
+  file: core/src/http1/client/mod.rs
+  find: self.conn.outbox.committed() > 0
+  replace: self.conn.outbox.committed() > self.conn.outbox.len()
+  killed-by: { tests: [laws::fuzz_corpus] }
+- name: a-stream-that-was-sealed-counts-as-unsent
+  file: core/src/http2/ending.rs
+  find: "|| sealed.contains(id)"
+  replace: "|| sealed.contains(&0)"
+  killed-by: { tests: [laws::fuzz_corpus] }
 - name: a-connection-is-used-again-although-its-server-said-close
   file: core/src/http1/client/reading.rs
   find: self.exchange.persist &= lasting &&

@@ -1,4 +1,7 @@
 //! The client side of an HTTP/1 connection, its parent and its server.
+//!
+//! Of a request that is said to be *not started* nothing has left or was sealed, or the connection was
+//! used before and the server has said nothing to it.
 
 use super::http1_flow::{self, Flow, limits};
 use super::http1_text;
@@ -13,7 +16,14 @@ use std::sync::Arc;
 
 /// What the parent knows.
 #[derive(Default)]
-pub(super) struct World(Flow);
+pub(super) struct World {
+    flow: Flow,
+    /// Whether an exchange has ended.
+    reused: bool,
+    /// Whether any byte has left since the last request was made, and whether any has come.
+    sent: bool,
+    heard: bool,
+}
 
 /// Something that happens.
 #[derive(Debug)]
@@ -21,19 +31,30 @@ pub(super) enum Step {
     Say(Vec<u8>),
     Eof,
     Lost,
-    Request { head: RequestHead, end: bool, upgrade: bool },
-    Data { bytes: BytesMut, end: bool },
+    Request {
+        head: RequestHead,
+        end: bool,
+        upgrade: bool,
+    },
+    Data {
+        bytes: BytesMut,
+        end: bool,
+    },
     Trailers(Fields),
     Abort,
     Credit(usize),
     Stall(bool),
     Take(usize),
+    /// The driver seals what waits, and does not say yet what has gone of it.
+    Seal,
 }
 
 impl Subject for World {
     type Machine = Machine;
     type Wire = ();
     type Step = Step;
+
+    const ENDS_SILENT: bool = true;
 
     fn new(_: &mut Choices, now: Instant) -> (Self, Machine) {
         (Self::default(), Machine::new(now, Arc::new(limits())))
@@ -50,7 +71,9 @@ impl Subject for World {
             8 | 9 => Step::Data { bytes: http1_text::body(choices), end: choices.chance(1, 2) },
             10 => Step::Trailers(http1_text::fields(choices)),
             11 | 12 => Step::Credit(choices.size(5000)),
-            13 => Step::Take(choices.size(2000)),
+            13 => {
+                Some(choices.size(2000)).filter(|count| *count > 0).map_or(Step::Seal, Step::Take)
+            }
             14 => Step::Stall(choices.chance(1, 2)),
             _ => match choices.below(8) {
                 0..=4 => Step::Eof,
@@ -63,45 +86,63 @@ impl Subject for World {
     fn perform(&mut self, machine: &mut Machine, _: Instant, step: &Step) -> Vec<Event<Self>> {
         let full = http1_flow::is_full(machine.outbox());
         vec![match step {
-            Step::Say(bytes) => Event::Bytes((), bytes.clone()),
+            Step::Say(bytes) => {
+                self.heard |= !bytes.is_empty();
+                Event::Bytes((), bytes.clone())
+            }
             Step::Eof => Event::Eof(()),
             Step::Lost => Event::Input(Input::Lost),
             Step::Request { .. } if !machine.is_idle() => return Vec::new(),
             Step::Data { .. } | Step::Trailers(_) if full => return Vec::new(),
             Step::Request { head, end, upgrade } => {
-                self.0.begin();
+                self.flow.begin();
+                (self.sent, self.heard) = (false, false);
                 let head = head.clone();
                 Event::Input(Input::Request { head, end: *end, upgrade: *upgrade })
             }
             Step::Data { bytes, end } => {
-                self.0.give(bytes.len());
+                self.flow.give(bytes.len());
                 Event::Input(Input::Data { bytes: bytes.clone(), end: *end })
             }
             Step::Trailers(fields) => Event::Input(Input::Trailers(fields.clone())),
             Step::Abort => Event::Input(Input::Abort),
             Step::Credit(count) => {
-                self.0.grant(*count);
+                self.flow.grant(*count);
                 Event::Input(Input::Credit(*count))
             }
             Step::Stall(on) => Event::Stall((), *on),
             Step::Take(count) => Event::Take((), *count),
+            Step::Seal => {
+                self.sent |= !machine.outbox().is_empty();
+                machine.outbox().commit(machine.outbox().len());
+                return Vec::new();
+            }
         }]
     }
 
     fn observe(&mut self, action: Action, seen: &mut Seen) {
         match action {
             Action::Response { .. } => {
-                assert!(self.0.is_asked(), "a response to no request");
+                assert!(self.flow.is_asked(), "a response to no request");
                 seen.event("in", &action);
             }
-            Action::Data { bytes, end } => self.0.come(&bytes, end, seen),
-            Action::Taken(count) => self.0.take(count, seen),
+            Action::Data { bytes, end } => self.flow.come(&bytes, end, seen),
+            Action::Taken(count) => self.flow.take(count, seen),
             Action::Idle | Action::Failed { .. } => {
-                self.0.end();
+                if let Action::Failed { started: false, .. } = action {
+                    assert!(!self.sent || self.reused && !self.heard, "not started, and gone out");
+                }
+                self.reused = true;
+                self.flow.end();
                 seen.event("in", &action);
             }
             Action::Trailers(_) | Action::Finish | Action::Closed(_) => seen.event("in", &action),
         }
+    }
+
+    fn wrote(&mut self, (): (), bytes: &[u8], seen: &mut Seen) {
+        self.sent = true;
+        seen.bytes("wire", "out", bytes);
     }
 
     one_wire!();

@@ -1,15 +1,19 @@
 //! The client side of an HTTP/2 connection, its parent and its server.
+//!
+//! A request that is said to be *not started* is made again elsewhere. So no response to it has
+//! come, and either its head never leaves, not afterwards either, or the server has turned it away.
 
 use super::http1_text;
-use super::http2_frames::{self, Frame};
+use super::http2_frames::{self, Frame, On};
 use crate::choices::Choices;
 use crate::laws::wires::one_wire;
 use crate::laws::{Event, Seen, Subject};
 use bytes::BytesMut;
 use pico_core::head::{Fields, RequestHead};
+use pico_core::http2::PREFACE;
 use pico_core::http2::client::{Action, Input, Machine};
 use pico_core::{Instant, Limits, Machine as _, Outbox};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// What the parent knows.
@@ -18,11 +22,26 @@ pub(super) struct World {
     /// Requests that were made.
     opened: u32,
     calls: BTreeMap<u32, Call>,
+    /// The beginnings of the next frames: the server's, and the client's.
+    said: BytesMut,
+    written: BytesMut,
+    /// Bytes in the outbox that count as written, because they were sealed.
+    sealed: usize,
+    /// Whether the client's preface has passed.
+    framed: bool,
+    /// Streams whose head the server may have got, those that it has turned away, and those that were
+    /// said to be not started.
+    sent: BTreeSet<u32>,
+    refused: BTreeSet<u32>,
+    not_started: BTreeSet<u32>,
 }
 
-/// Body bytes of a response: granted, and those that came.
+/// What there is of a response.
 #[derive(Default)]
 struct Call {
+    /// Whether a head has come, also an interim one.
+    heard: bool,
+    /// Body bytes: granted, and those that came.
     granted: usize,
     came: usize,
 }
@@ -42,12 +61,58 @@ pub(super) enum Step {
     Drain,
     Stall(bool),
     Take(usize),
+    /// The driver seals what waits, and does not say yet what has gone of it.
+    Seal,
 }
 
 impl World {
     fn call(&self, which: usize) -> Option<u32> {
         let at = which.checked_rem(self.calls.len())?;
         self.calls.keys().nth(at).copied()
+    }
+
+    /// The server sends bytes, by which it may turn requests away.
+    fn say(&mut self, bytes: Vec<u8>) -> Vec<Event<Self>> {
+        self.said.extend_from_slice(&bytes);
+        while let Some(Frame { kind, on, payload, .. }) = Frame::take(&mut self.said) {
+            let number = payload.first_chunk().map(|first| u32::from_be_bytes(*first));
+            match (kind, on, number) {
+                (RST_STREAM, On::Exactly(stream), Some(REFUSED_STREAM)) => {
+                    self.refused.insert(stream);
+                }
+                (GOAWAY, _, Some(last)) => {
+                    let late = self.calls.keys().filter(|stream| **stream > last & 0x7fff_ffff);
+                    self.refused.extend(late);
+                }
+                _ => {}
+            }
+        }
+        vec![Event::Bytes((), bytes)]
+    }
+
+    /// The first bytes of the outbox may reach the server.
+    fn leave(&mut self, bytes: &[u8]) {
+        self.written.extend_from_slice(bytes.get(self.sealed..).unwrap_or_default());
+        if !self.framed && self.written.starts_with(PREFACE) {
+            (self.framed, self.written) = (true, self.written.split_off(PREFACE.len()));
+        }
+        while self.framed
+            && let Some(frame) = Frame::take(&mut self.written)
+        {
+            if let (HEADERS | CONTINUATION, On::Exactly(stream)) = (frame.kind, frame.on)
+                && frame.flags & END_HEADERS != 0
+            {
+                self.sent.insert(stream);
+                self.hold_not_started();
+            }
+        }
+    }
+
+    /// Panics if a request would run twice.
+    fn hold_not_started(&self) {
+        for stream in self.not_started.intersection(&self.sent) {
+            assert!(self.refused.contains(stream), "{stream} is not started, and has gone out");
+        }
     }
 
     fn input(&mut self, machine: &Machine, step: &Step) -> Option<Input> {
@@ -74,7 +139,12 @@ impl World {
             }
             Step::Lost => Input::Lost,
             Step::Drain => Input::Drain,
-            Step::Say(_) | Step::Noise(_) | Step::Eof | Step::Stall(_) | Step::Take(_) => {
+            Step::Say(_)
+            | Step::Noise(_)
+            | Step::Eof
+            | Step::Stall(_)
+            | Step::Take(_)
+            | Step::Seal => {
                 return None;
             }
         })
@@ -88,6 +158,7 @@ impl Subject for World {
 
     // The peer's slowness on each stream is looked at when its first time comes.
     const DEADLINES_HOLD: bool = false;
+    const ENDS_SILENT: bool = true;
     const STEPS_MAX: usize = 32;
 
     fn new(choices: &mut Choices, now: Instant) -> (Self, Machine) {
@@ -108,7 +179,9 @@ impl Subject for World {
             13..=15 => Step::Data(which, http1_text::body(choices), choices.chance(1, 2)),
             16 => Step::Trailers(which, http1_text::fields(choices)),
             17 | 18 => Step::Credit(which, choices.size(5000)),
-            19 => Step::Take(choices.size(2000)),
+            19 => {
+                Some(choices.size(2000)).filter(|count| *count > 0).map_or(Step::Seal, Step::Take)
+            }
             20 => Step::Stall(choices.chance(1, 2)),
             21 => Step::Abort(which),
             22 => Step::Noise(choices.bytes(60).to_vec()),
@@ -127,12 +200,19 @@ impl Subject for World {
         match step {
             Step::Say(frames) => {
                 let said = frames.iter().flat_map(|frame| frame.bytes(&mut self.opened.clone()));
-                vec![Event::Bytes((), said.collect())]
+                self.say(said.collect())
             }
-            Step::Noise(bytes) => vec![Event::Bytes((), bytes.clone())],
+            Step::Noise(bytes) => self.say(bytes.clone()),
             Step::Eof => vec![Event::Eof(())],
             Step::Stall(on) => vec![Event::Stall((), *on)],
             Step::Take(count) => vec![Event::Take((), *count)],
+            Step::Seal => {
+                let waiting: Vec<u8> = machine.outbox().pieces().flatten().copied().collect();
+                self.leave(&waiting);
+                self.sealed = waiting.len();
+                machine.outbox().commit(self.sealed);
+                Vec::new()
+            }
             Step::Lost
             | Step::Request(..)
             | Step::Data(..)
@@ -147,7 +227,7 @@ impl Subject for World {
         let lane = |stream: u32| format!("stream {stream}");
         match action {
             Action::Response { stream, .. } | Action::Trailers(stream, _) => {
-                assert!(self.calls.contains_key(&stream), "an answer to no call");
+                self.calls.get_mut(&stream).expect("an answer to no call").heard = true;
                 seen.event(&lane(stream), &action);
             }
             Action::Data { stream, bytes, end } => {
@@ -166,11 +246,22 @@ impl Subject for World {
                 seen.exact(&action);
             }
             Action::Finished(stream) | Action::Failed { stream, .. } => {
-                self.calls.remove(&stream).expect("an end of no call");
+                let call = self.calls.remove(&stream).expect("an end of no call");
+                if let Action::Failed { started: false, .. } = action {
+                    assert!(!call.heard, "{stream} is not started, and was answered");
+                    self.not_started.insert(stream);
+                    self.hold_not_started();
+                }
                 seen.event(&lane(stream), &action);
             }
             Action::Finish | Action::Closed(_) => seen.event("in", &action),
         }
+    }
+
+    fn wrote(&mut self, (): (), bytes: &[u8], seen: &mut Seen) {
+        seen.bytes("wire", "out", bytes);
+        self.leave(bytes);
+        self.sealed = self.sealed.saturating_sub(bytes.len());
     }
 
     one_wire!();
@@ -181,3 +272,11 @@ impl Subject for World {
         if waiting <= most { Ok(()) } else { Err(format!("{waiting} bytes wait to be sent")) }
     }
 }
+
+// RFC 9113, sections 6 and 7.
+const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+const GOAWAY: u8 = 7;
+const CONTINUATION: u8 = 9;
+const END_HEADERS: u8 = 4;
+const REFUSED_STREAM: u32 = 7;

@@ -1,14 +1,15 @@
 //! Frames, from right to nearly right, as a client or a server may send them.
 
 use crate::choices::Choices;
+use bytes::{Buf as _, BytesMut};
 use std::fmt;
 
 /// A frame that is yet to be bound to a stream.
 pub(crate) struct Frame {
-    kind: u8,
-    flags: u8,
+    pub(crate) kind: u8,
+    pub(crate) flags: u8,
     pub(crate) on: On,
-    payload: Vec<u8>,
+    pub(crate) payload: Vec<u8>,
 }
 
 /// The stream of a frame.
@@ -23,6 +24,16 @@ pub(crate) enum On {
 }
 
 impl Frame {
+    /// Takes the first frame off `bytes`, if all of it is there.
+    pub(crate) fn take(bytes: &mut BytesMut) -> Option<Self> {
+        let mut head = bytes.get(..9)?;
+        let len = usize::try_from(head.get_uint(3)).expect("three bytes");
+        let (kind, flags, stream) = (head.get_u8(), head.get_u8(), head.get_u32() & 0x7fff_ffff);
+        let payload = bytes.get(9..9 + len)?.to_vec();
+        bytes.advance(9 + len);
+        Some(Self { kind, flags, on: On::Exactly(stream), payload })
+    }
+
     /// The frame on the wire. `opened` counts the streams so far.
     pub(crate) fn bytes(&self, opened: &mut u32) -> Vec<u8> {
         let stream = match self.on {
@@ -76,7 +87,7 @@ fn frame(choices: &mut Choices, server: bool) -> Frame {
         19 => Frame { kind: 9, flags: 4, on: old, payload: head(choices, &ASKED) },
         20 | 21 => whole(8, 0, old, &size(choices)),
         22 => whole(8, 0, On::Connection, &size(choices)),
-        23 => whole(3, 0, old, &choices.pick(&[8_u32, 0, 7]).to_be_bytes()),
+        23 => whole(3, 0, old, &choices.pick(&[8_u32, 0, 7, 0x8000_0007]).to_be_bytes()),
         24 | 25 => {
             let setting = *choices.pick(&[4_u8, 1, 2, 3, 5, 6, 8]);
             whole(4, 0, On::Connection, &[&[0, setting], &size(choices)[..]].concat())
