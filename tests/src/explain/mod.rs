@@ -72,11 +72,22 @@ impl Explanation {
     /// # Errors
     /// There is nothing to explain.
     pub fn of(run: &Run, request: Option<u64>) -> Result<Self, Unexplained> {
-        let broken = run.broken();
+        Self::about(run, run.broken(), request)
+    }
+
+    fn about(
+        run: &Run,
+        broken: Option<&Broken>,
+        request: Option<u64>,
+    ) -> Result<Self, Unexplained> {
         let id = request.or_else(|| broken.and_then(|broken| concerned(run, broken)));
-        match (id, broken) {
-            (Some(id), _) => {
-                let road = Road::of(run, id).ok_or(Unexplained::NoRequest(id))?;
+        // One that a judge has missed may never have begun: then it is told what went before.
+        let road = id.and_then(|id| Some((id, Road::of(run, id)?)));
+        if let (Some(id), None) = (request, &road) {
+            return Err(Unexplained::NoRequest(id));
+        }
+        match (road, broken) {
+            (Some((id, road)), _) => {
                 // What was found is told in words below.
                 let title = match broken.filter(|_| request.is_none()) {
                     Some(broken) => broken.headline(),
@@ -178,3 +189,25 @@ fn concerned(run: &Run, broken: &Broken) -> Option<u64> {
 const IDLE: Duration = Duration::from_secs(5);
 /// How long a story may be.
 const LINES_MAX: usize = 60;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::case::Case;
+    use crate::kernel::Trace;
+
+    #[test]
+    fn a_request_that_is_missed_and_was_never_made_has_a_story_too() {
+        let run = Run::play(Case::default(), Trace::recorded());
+        let broken = Broken {
+            invariant: crate::check::judges()[5].invariant(),
+            at: run.world.now(),
+            seat: None,
+            request: Some(u64::MAX),
+            detail: "it ended 0 times".into(),
+            dump: Box::default(),
+        };
+        let told = Explanation::about(&run, Some(&broken), None).unwrap();
+        assert!(told.title.contains(&broken.detail) && !told.lines.is_empty(), "{}", told.text());
+    }
+}
