@@ -244,3 +244,21 @@ fn exhausted(error: &io::Error) -> bool {
 const TURN: usize = 4 * 1024 * 1024;
 /// Pieces of an outbox that one call offers to the socket.
 const SLICES: usize = 64;
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use rustix::io::Errno as E;
+
+    #[test]
+    fn accept_is_tried_again_after_the_errors_that_its_manual_names() {
+        let network = [E::NETDOWN, E::PROTO, E::NOPROTOOPT, E::HOSTDOWN, E::NONET, E::HOSTUNREACH];
+        let others = [E::OPNOTSUPP, E::NETUNREACH, E::CONNABORTED, E::INTR, E::PERM];
+        for error in network.into_iter().chain(others) {
+            assert!(is_of_one(&error.into()), "{error}");
+        }
+        for error in [E::MFILE, E::NFILE, E::NOMEM, E::BADF] {
+            assert!(!is_of_one(&error.into()), "{error}");
+        }
+    }
+}

@@ -187,8 +187,20 @@ impl Agent {
 
     /// The same, towards whatever listens for agents at `to`.
     pub fn towards(runtime: &Runtime, to: SocketAddr, endpoint: &str, service: &str) -> Self {
+        Self::with(runtime, to, endpoint, service, &[])
+    }
+
+    /// The same with these further arguments.
+    pub fn with(
+        runtime: &Runtime,
+        to: SocketAddr,
+        endpoint: &str,
+        service: &str,
+        more: &[&str],
+    ) -> Self {
         let url = format!("http://{to}");
-        let process = runtime.run(&["agent", "http", endpoint, service, "--connect.url", &url]);
+        let process = runtime
+            .run(&[&["agent", "http", endpoint, service, "--connect.url", &url], more].concat());
         let mut agent = Self { process, node: 0 };
         agent.wait_until_online();
         agent

@@ -14,6 +14,7 @@ use std::thread;
 /// | --- | --- |
 /// | `/` | its name |
 /// | `/head` | the request's head as lines, names in lower case |
+/// | `/peer` | the address that the connection comes from |
 /// | `/echo` | the request's body, chunk by chunk as it comes |
 /// | `/bytes/<n>` | n bytes of the [`Pattern`] |
 /// | `/sink` | the number of bytes of the request's body, checked against the pattern |
@@ -140,6 +141,10 @@ impl Shared {
             "head" => {
                 io::copy(&mut body, &mut io::sink())?;
                 text(out, "200 OK", &head.text())
+            }
+            "peer" => {
+                io::copy(&mut body, &mut io::sink())?;
+                text(out, "200 OK", &out.peer_addr()?.to_string())
             }
             "echo" => echo(&mut body, out),
             "bytes" => {

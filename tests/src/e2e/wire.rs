@@ -228,6 +228,15 @@ impl Client {
         bytes
     }
 
+    /// Reads until these bytes have come.
+    pub fn until(&mut self, end: &[u8]) -> Vec<u8> {
+        let mut all = Vec::new();
+        while !all.ends_with(end) {
+            all.extend(self.bytes(1));
+        }
+        all
+    }
+
     /// The body that follows `head`, read as it comes.
     pub fn body(&mut self, head: &Head, method: &str) -> Body<'_, BufReader<TcpStream>> {
         Body::of_response(head, method, &mut self.stream).expect("framing")

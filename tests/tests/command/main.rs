@@ -10,3 +10,4 @@ mod reader;
 mod screen;
 mod token;
 mod usage;
+mod values;

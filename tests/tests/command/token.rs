@@ -14,6 +14,7 @@ pico_sim::on_each_runtime!(
     what_is_wrong_is_one_line_without_a_secret,
     an_agent_without_a_token_in_its_file_does_not_begin,
     an_agent_that_was_refused_shows_what_its_file_holds_by_then,
+    an_agent_that_is_refused_by_somebody_else_tries_again,
 );
 
 /// A folder with a file of two keys.
@@ -21,7 +22,7 @@ fn folder(on: &Runtime, name: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("token-{}-{name}", on.name));
     let _ = fs::remove_dir_all(&path);
     fs::create_dir(&path).unwrap();
-    fs::write(path.join("keys"), format!("# the first signs\n{KEY}\n{}\n", "7".repeat(64)))
+    fs::write(path.join("keys"), format!("\u{feff}# the first signs\n{KEY}\n{}\n", "7".repeat(64)))
         .unwrap();
     path
 }
@@ -172,7 +173,7 @@ fn an_agent_without_a_token_in_its_file_does_not_begin(on: &'static Runtime) {
 
 fn an_agent_that_was_refused_shows_what_its_file_holds_by_then(on: &'static Runtime) {
     let file = folder(on, "changes").join("token");
-    fs::write(&file, "old\n").unwrap();
+    fs::write(&file, "\u{feff}old\r\n").unwrap();
     let refusal = b"HTTP/1.1 401 No\r\nContent-Length: 26\r\n\r\n{\"code\":\"unauthenticated\"}";
     let server = ConnectProxy::start(|_| Answer::Refuse(refusal.to_vec()));
     let url = format!("http://{}", server.address);
@@ -184,4 +185,16 @@ fn an_agent_that_was_refused_shows_what_its_file_holds_by_then(on: &'static Runt
     assert!(server.request().contains("Authorization: Bearer old\r\n"));
     fs::write(&file, "new\n").unwrap();
     until("new token", || server.request().contains("Authorization: Bearer new\r\n"));
+}
+
+fn an_agent_that_is_refused_by_somebody_else_tries_again(on: &'static Runtime) {
+    for status in [400, 401, 403] {
+        let refusal = format!("HTTP/1.1 {status} No\r\nContent-Length: 2\r\n\r\nno");
+        let gateway = ConnectProxy::start(move |_| Answer::Refuse(refusal.clone().into()));
+        let url = format!("http://{}", gateway.address);
+        let _agent = on.run(&["agent", "http", "a", "3000", "--connect.url", &url]);
+        for _ in 0..2 {
+            assert!(gateway.request().starts_with("GET /pico/v1/listener/a "), "{status}");
+        }
+    }
 }

@@ -14,7 +14,7 @@ pico_sim::on_each_pair!(
 );
 
 /// A node that joins those at `join`.
-fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {
+pub(crate) fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {
     let joins = join.iter().map(|server| server.gossip.to_string()).collect::<Vec<_>>().join(",");
     let mut args = vec!["--cluster.node-id", id, "--drain-delay", "1s"];
     if !join.is_empty() {

@@ -7,6 +7,7 @@ use std::process::Stdio;
 pico_sim::on_each_pair!(
     a_trusted_proxy_tells_of_its_client_and_nobody_else_does,
     a_service_sees_what_the_client_said_and_nothing_of_pico,
+    a_loop_ends_with_via_and_without,
 );
 
 pico_sim::on_each_runtime!(
@@ -16,7 +17,8 @@ pico_sim::on_each_runtime!(
 
 fn a_trusted_proxy_tells_of_its_client_and_nobody_else_does(on: Pair) {
     const TOLD: &str = "X-Forwarded-For: 198.51.100.9\r\nX-Forwarded-Proto: https\r\n\
-                        X-Forwarded-Host: shop.example\r\nForwarded: for=198.51.100.9\r\n";
+                        X-Forwarded-Host: shop.example\r\nForwarded: for=198.51.100.9\r\n\
+                        X-Forwarded-User: anna\r\nX-Forwarded-Prefix: /shop\r\n";
     let service = Service::start("told");
     for (networks, way, scheme, host) in [
         ("127.0.0.0/8,fd00::/8", "198.51.100.9, 127.0.0.1", "https", "shop.example"),
@@ -37,6 +39,9 @@ fn a_trusted_proxy_tells_of_its_client_and_nobody_else_does(on: Pair) {
         assert_eq!(value("x-forwarded-proto: "), scheme, "{networks}");
         assert_eq!(value("x-forwarded-host: "), host, "{networks}");
         assert!(!got.contains("\nforwarded: "), "{got}");
+        for line in ["\nx-forwarded-user: anna\n", "\nx-forwarded-prefix: /shop\n"] {
+            assert_eq!(got.contains(line), scheme == "https", "{got}");
+        }
     }
 }
 
@@ -55,6 +60,17 @@ fn a_service_sees_what_the_client_said_and_nothing_of_pico(on: Pair) {
                     accept-encoding: br;q=0.1\ncdn-loop: pico\nx-forwarded-for: 127.0.0.1\n\
                     x-forwarded-proto: http\nx-forwarded-host: localhost\nx-request-id: mine\n";
     assert_eq!(got, expected);
+}
+
+fn a_loop_ends_with_via_and_without(on: Pair) {
+    for (via, said) in [("yes", Some("1.1 n")), ("no", None)] {
+        let server = Server::start(on.server, &["--cluster.node-id", "n", "--proxy.via", via]);
+        let _agent = Agent::start(on.agent, &server, "round", &server.proxy.to_string());
+        let mut client = server.client();
+        client.send("GET / HTTP/1.1\r\nhost: round.example.test\r\n\r\n").expect("it is taken");
+        let got = client.response("GET");
+        assert_eq!((got.status, &*got.code(), got.head.get("via")), (508, "loop_detected", said));
+    }
 }
 
 /// A configuration with this list of trusted proxies.

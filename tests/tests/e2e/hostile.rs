@@ -120,6 +120,8 @@ fn the_upstream_port_serves_one_path_and_one_subprotocol(on: &'static Runtime) {
     assert_eq!(ask(&handshake("/pico/v2/listener/a", "pico.rpc.v1")), (404, code("not_found")));
     let listener = "/pico/v1/listener/a";
     assert_eq!(ask(&handshake(listener, "chat")), (426, code("upgrade_required")));
+    let h2c = handshake(listener, "pico.rpc.v1").replace("websocket\r", "h2c, WebSocket\r");
+    assert_eq!(ask(&h2c), (426, code("upgrade_required")));
     let plain = format!("GET {listener} HTTP/1.1\r\nhost: localhost\r\n\r\n");
     assert_eq!(ask(&plain), (426, code("upgrade_required")));
     let post = format!("POST {listener} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n");
@@ -152,6 +154,19 @@ fn an_endpoint_id_that_is_none_reaches_nobody(on: Pair) {
         assert_eq!(status(&answer), 400, "{host:?}");
     }
     assert_eq!(service.requests(), 0);
+}
+
+/// The tunnel of an agent that knows no features, and grants each call a gibibyte.
+pub(crate) fn bare_agent(server: &Server, endpoint: &str) -> Client {
+    let mut tunnel = Client::connect(server.upstream);
+    let path = format!("/pico/v1/listener/{endpoint}");
+    tunnel.send(handshake(&path, "pico.rpc.v1")).expect("it is taken");
+    let hello = b"\0\0\0\x0e\x01\x02\x01\x01\x03\x08\xc0\0\0\0\x40\0\0\0";
+    // A binary message of 30 bytes, masked by zeros.
+    let message = [&b"\x82\x9e\0\0\0\0"[..], hello, b"\x08\0\0\x08online? "];
+    tunnel.send(message.concat()).expect("it is taken");
+    tunnel.until(b"online? ");
+    tunnel
 }
 
 /// A request for a tunnel.

@@ -29,6 +29,7 @@ pico_sim::on_each_pair!(
     trailers_pass_both_ways_and_between_nodes,
     a_websocket_is_a_stream_among_others,
     a_drain_loses_no_stream,
+    an_offer_to_sign_in_a_connection_is_passed_on,
     a_token_allows_what_it_covers_for_as_long_as_its_key_is_there,
 );
 
@@ -450,4 +451,22 @@ fn programs_of_others_speak_it(on: &'static Runtime) {
     if let Some(said) = output("h2load", &load) {
         assert!(said.contains("2000 succeeded, 0 failed"), "{said}");
     }
+}
+
+/// Browsers and curl ask again by HTTP/1 then.
+fn an_offer_to_sign_in_a_connection_is_passed_on(on: Pair) {
+    let (service, server, _agent) = crate::wire::stage(on);
+    std::thread::spawn(move || {
+        let mut local = service.accept();
+        local.next_head();
+        local
+            .send("HTTP/1.1 401 No\r\nwww-authenticate: NTLM\r\ncontent-length: 0\r\n\r\n")
+            .unwrap();
+    });
+    let answer = run(async {
+        let request = Request::get("http://a.example.test/").body(()).unwrap();
+        let mut send = Client::connect(server.proxy).await.send.ready().await.unwrap();
+        Answer::of(send.send_request(request, true).unwrap().0).await
+    });
+    assert_eq!(answer.fields["www-authenticate"], "NTLM");
 }

@@ -13,6 +13,7 @@ pico_sim::on_each_pair!(
     a_client_that_has_stalled_makes_room,
     calls_beyond_what_a_tunnel_takes_are_refused_or_go_elsewhere,
     a_head_beyond_the_limits_is_refused_in_either_direction,
+    the_largest_head_that_a_node_can_be_set_to_passes_its_agent_in_either_direction,
     calls_that_nobody_reads_share_what_a_tunnel_may_hold_and_arrive_whole_in_the_end,
 );
 
@@ -136,6 +137,18 @@ fn a_head_beyond_the_limits_is_refused_in_either_direction(on: Pair) {
     local.next_head();
     local.send("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").expect("it is taken");
     assert_eq!(client.response("GET").text(), "ok");
+}
+
+fn the_largest_head_that_a_node_can_be_set_to_passes_its_agent_in_either_direction(on: Pair) {
+    let most = ["--proxy.limit.head", "1M", "--proxy.limit.headers", "10000"];
+    let (service, server, _agent) = crate::wire::stage_with(on, &most);
+    let fields = format!("x-many: {}\r\n", "x".repeat(94)).repeat(9_990);
+    let mut client = server.client();
+    client.head("GET", "/", "a", &fields);
+    let mut local = service.accept();
+    assert_eq!(local.next_head().all("x-many").len(), 9_990);
+    local.send(format!("HTTP/1.1 204 No Content\r\n{fields}\r\n")).expect("it is taken");
+    assert_eq!(client.response("GET").head.all("x-many").len(), 9_990);
 }
 
 /// As little as may be configured, all of it granted to calls whose clients do not read.

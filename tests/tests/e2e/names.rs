@@ -3,12 +3,17 @@
 #![cfg(target_os = "linux")]
 
 use crate::lost::answered;
-use pico_sim::e2e::{Client, Pair, Process, Runtime, Server, Service, skip_without};
+use pico_sim::e2e::{
+    Answer, Client, ConnectProxy, PATIENCE, Pair, Process, Runtime, Server, Service, dead_address,
+    skip_without, until,
+};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -21,6 +26,8 @@ pico_sim::on_each_pair!(
 pico_sim::on_each_runtime!(
     a_node_joins_by_a_name_that_failed_at_first,
     a_node_joins_by_a_service_that_failed_at_first,
+    agents_begin_at_any_address_of_a_name,
+    a_port_at_a_name_without_an_address_is_told_so,
 );
 
 fn an_agent_finds_a_server_whose_name_fails_and_changes(on: Pair) {
@@ -91,6 +98,34 @@ fn of_addresses_of_both_families_one_that_answers_is_taken(on: Pair) {
     }
 }
 
+fn agents_begin_at_any_address_of_a_name(on: &'static Runtime) {
+    let Some(hosts) = Hosts::new(&format!("{}-lot", on.name)) else { return };
+    let first = dead_address();
+    let second = SocketAddr::new(dead_address().ip(), first.port());
+    hosts.say(&format!("{} pico.test\n{} pico.test\n", first.ip(), second.ip()));
+    let (sender, asked) = channel();
+    for address in [first, second] {
+        let sender = sender.clone();
+        ConnectProxy::start_at(address, move |_| {
+            let _ = sender.send(address);
+            Answer::Hang
+        });
+    }
+    let url = format!("http://pico.test:{}", first.port());
+    let mut begun = BTreeSet::new();
+    until("agent at each address", || {
+        let _agent = hosts.run(on, &["agent", "http", "a", "1", "--connect.url", &url]);
+        begun.insert(asked.recv_timeout(PATIENCE).expect("it dials"));
+        begun.len() == 2
+    });
+}
+
+fn a_port_at_a_name_without_an_address_is_told_so(on: &'static Runtime) {
+    let Some(hosts) = Hosts::new(&format!("{}-bind", on.name)) else { return };
+    let ended = hosts.run(on, &["server", "--proxy.bind-addr", "none.test:0"]).wait();
+    assert_eq!(ended.stderr, ["pico: --proxy.bind-addr: the name none.test has no address here"]);
+}
+
 fn a_node_joins_by_a_name_that_failed_at_first(on: &'static Runtime) {
     let Some(hosts) = Hosts::new(&format!("{}-join", on.name)) else { return };
     let service = Service::start("one");
@@ -112,7 +147,19 @@ fn a_node_joins_by_a_service_that_failed_at_first(on: &'static Runtime) {
     let Some(hosts) = Hosts::new(&format!("{}-srv", on.name)) else { return };
     let ip = if on.name == "tokio" { "127.0.0.95" } else { "127.0.0.96" };
     let Some(ports) = name_server(ip) else { return };
-    hosts.say("127.0.0.1 node.test\n");
+    hosts.say("127.0.0.1 list.test\n");
+    for target in [*b"list", *b"node"] {
+        *ports.lock().expect("no panic") = Vec::new();
+        join(on, &hosts, ip, |port| {
+            // At one of both nobody is.
+            *ports.lock().expect("no panic") =
+                vec![(target, dead_address().port()), (target, port)];
+        });
+    }
+}
+
+/// Has a node join another, whose port is made known only when it has found nobody.
+fn join(on: &'static Runtime, hosts: &Hosts, ip: &str, publish: impl Fn(u16)) {
     let service = Service::start("one");
     let first = Server::start(on, &[]);
     let mut args = vec!["server", "--cluster.join", "_pico._tcp.test"];
@@ -123,21 +170,22 @@ fn a_node_joins_by_a_service_that_failed_at_first(on: &'static Runtime) {
     let proxy = port(&mut second, "proxy");
     wait_until(&mut second, "alone");
     let _agent = pico_sim::e2e::Agent::start(on, &first, "a", &service.target());
-    // At one of both nobody is.
-    let dead = pico_sim::e2e::dead_address().port();
-    *ports.lock().expect("no panic") = vec![dead, first.gossip.port()];
+    publish(first.gossip.port());
     answered(&mut Client::connect(proxy), "one");
 }
 
-/// A name server that says of every service that it is at `node.test`, at these ports, and of
-/// every name if there are none that it does not exist; nothing, if this machine does not let us
-/// have one.
-fn name_server(ip: &str) -> Option<Arc<Mutex<Vec<u16>>>> {
+/// Where a service is: the first label of a name in `test`, and a port.
+type Places = Arc<Mutex<Vec<([u8; 4], u16)>>>;
+
+/// A name server that says of every service that it is at these places, of `node.test` that it is
+/// here, and of any longer name that it is where nobody listens; nothing, if this machine does not let
+/// us have one.
+fn name_server(ip: &str) -> Option<Places> {
     let Ok(socket) = UdpSocket::bind((ip, 53)) else {
         skip_without("port 53");
         return None;
     };
-    let ports: Arc<Mutex<Vec<u16>>> = Arc::default();
+    let ports = Places::default();
     let known = Arc::clone(&ports);
     thread::spawn(move || {
         let mut buffer = [0; 1500];
@@ -146,20 +194,26 @@ fn name_server(ip: &str) -> Option<Arc<Mutex<Vec<u16>>>> {
             // The question is a name, which ends in a zero, a type and a class.
             let name = query[12..].iter().position(|byte| *byte == 0).unwrap_or(0);
             let question = &query[12..12 + name + 5];
-            let is_service = question.ends_with(&[0, 33, 0, 1]);
-            let ports = known.lock().expect("no panic").clone();
-            let ports: &[u16] = if is_service { &ports } else { &[] };
-            let mut answer = query[..2].to_vec();
-            let code = if is_service && !ports.is_empty() { 0 } else { 3 };
-            answer.extend([0x81, 0x80 | code, 0, 1, 0, u8::try_from(ports.len()).expect("few")]);
-            answer.extend([0; 4]);
-            answer.extend(question);
-            for port in ports {
-                // Its name is that of the question, its type SRV, its class IN, and it is good
-                // for a second; then come 17 bytes: priority, weight, port and target.
-                answer.extend([0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 1, 0, 17, 0, 0, 0, 0]);
-                answer.extend(port.to_be_bytes());
-                answer.extend(b"\x04node\x04test\0");
+            let (name, kind) = question.split_at(name + 1);
+            let place = |(label, port): &([u8; 4], u16)| {
+                // Priority, weight, port and target.
+                [&[0; 4][..], &port.to_be_bytes(), b"\x04", label, b"\x04test\0"].concat()
+            };
+            let records = match (kind, name.strip_prefix(b"\x04node\x04test")) {
+                ([0, 33, ..], _) => known.lock().expect("no panic").iter().map(place).collect(),
+                ([0, 1, ..], Some([0])) => vec![vec![127, 0, 0, 1]],
+                ([0, 1, ..], Some(_)) => vec![vec![127, 0, 0, 99]],
+                _ => Vec::new(),
+            };
+            let count = |count: usize| u8::try_from(count).expect("few");
+            let code = if records.is_empty() { 3 } else { 0 };
+            let head = [0x81, 0x80 | code, 0, 1, 0, count(records.len()), 0, 0, 0, 0];
+            let mut answer = [&query[..2], &head, question].concat();
+            for data in records {
+                // Its name, type and class are those of the question, and it is good for a second.
+                answer.extend(
+                    [&[0xc0, 12], kind, &[0, 0, 0, 1, 0, count(data.len())], &data].concat(),
+                );
             }
             let _ = socket.send_to(&answer, from);
         }
@@ -196,7 +250,9 @@ impl Hosts {
     /// The same with a name server there.
     fn run_asking(&self, server: &str, on: &Runtime, args: &[&str]) -> Process {
         let servers = self.0.with_extension("conf");
-        fs::write(&servers, format!("nameserver {server}\n")).expect("a file can be written");
+        // As in a pod of Kubernetes.
+        let text = format!("nameserver {server}\nsearch local.test\noptions ndots:5\n");
+        fs::write(&servers, text).expect("a file can be written");
         let script = "mount --bind $1 /etc/hosts && mount --bind $2 /etc/resolv.conf && \
                       shift 2 && exec \"$@\"";
         let mut command = Command::new("unshare");

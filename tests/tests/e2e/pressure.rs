@@ -2,7 +2,9 @@
 //! addresses of the other family.
 #![cfg(unix)]
 
-use pico_sim::e2e::{Agent, Client, Pair, Pattern, Process, Server, Service, skip_without};
+use pico_sim::e2e::{
+    Agent, Client, Pair, Pattern, Process, Runtime, Server, Service, skip_without, until,
+};
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::process::Command;
@@ -11,9 +13,12 @@ use std::thread;
 pico_sim::on_each_pair!(
     a_client_that_stops_reading_holds_up_nobody_and_fills_no_memory,
     a_service_that_stops_reading_holds_up_nobody_and_fills_no_memory,
+    an_agent_that_grants_much_and_reads_nothing_fills_no_memory,
     a_node_that_lacks_descriptors_goes_on_with_those_it_has_and_recovers,
     all_goes_over_ipv6_as_well,
 );
+
+pico_sim::on_each_runtime!(memory_that_a_burst_took_goes_back);
 
 /// Far more than all windows and sockets on the way hold together.
 const HUGE: u64 = 1_000_000_000;
@@ -65,6 +70,39 @@ fn a_service_that_stops_reading_holds_up_nobody_and_fills_no_memory(on: Pair) {
     assert!(end.is_err() || stalled.response("PUT").status == 502);
 }
 
+fn an_agent_that_grants_much_and_reads_nothing_fills_no_memory(on: Pair) {
+    let service = Service::start("small");
+    let server = Server::start(on.server, &[]);
+    let other = Agent::start(on.agent, &server, "small", &service.target());
+    let mut deaf = crate::hostile::bare_agent(&server, "deaf");
+    let before = [&server.process, &other.process].map(peak_kib);
+    let mut stalled = server.client();
+    stalled.head("PUT", "/deaf", "deaf", &format!("content-length: {HUGE}\r\n"));
+    deaf.until(b"/deaf");
+    let mut writer = stalled.writer();
+    thread::spawn(move || io::copy(&mut io::Read::take(io::repeat(0), HUGE), &mut writer));
+    others_go_on(&server, "small", "small");
+    within(&before, [&server.process, &other.process]);
+}
+
+fn memory_that_a_burst_took_goes_back(on: &'static Runtime) {
+    if !cfg!(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")) {
+        return skip_without("jemalloc");
+    }
+    let server = Server::start(on, &[]);
+    let held = || kib(&server.process, "VmRSS:").expect("Linux tells");
+    let (before, deaf) = (held(), crate::hostile::bare_agent(&server, "deaf"));
+    for _ in 0..8 {
+        let mut client = server.client();
+        client.head("PUT", "/", "deaf", &format!("content-length: {HUGE}\r\n"));
+        let mut writer = client.writer();
+        thread::spawn(move || io::copy(&mut io::Read::take(io::repeat(0), HUGE), &mut writer));
+    }
+    until("burst", || held() > before + 2 * ROOM_KIB);
+    drop(deaf);
+    until("return of memory", || held() < before + ROOM_KIB / 2);
+}
+
 fn a_node_that_lacks_descriptors_goes_on_with_those_it_has_and_recovers(on: Pair) {
     let service = Service::start("one");
     let pico = on.server.path();
@@ -81,6 +119,11 @@ fn a_node_that_lacks_descriptors_goes_on_with_those_it_has_and_recovers(on: Pair
     for _ in 0..100 {
         assert_eq!(Client::connect(proxy).call("GET", "/", "web", "").text(), "one");
     }
+    let admin = port(&mut server, "admin");
+    for path in ["/health", "/ready", "/metrics"] {
+        assert_eq!(Client::connect(admin).call("GET", path, "", "").status, 200, "{path}");
+    }
+    let _late = Agent::towards(on.agent, upstream, "late", &service.target());
     drop(crowd);
     assert_eq!(Client::connect(proxy).call("GET", "/", "web", "").text(), "one");
 }
@@ -141,8 +184,12 @@ fn within(before: &[Option<u64>; 2], processes: [&Process; 2]) {
 
 /// The most memory that a process has ever used, where the system tells.
 fn peak_kib(process: &Process) -> Option<u64> {
+    kib(process, "VmHWM:")
+}
+
+fn kib(process: &Process, name: &str) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
 }
 

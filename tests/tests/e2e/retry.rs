@@ -256,7 +256,6 @@ fn what_may_run_once_runs_once_however_often_a_service_closes_what_it_kept(on: P
             match (method, status) {
                 ("PUT", 200) => assert!(ran > 0),
                 ("POST", 200) => assert_eq!(ran, 1),
-                ("POST", 502) => assert!(ran <= 1),
                 (_, status) => panic!("{method}: {status}"),
             }
         }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 pico_sim::on_each_pair!(
     a_second_signal_ends_a_process_that_waits_for_a_call,
-    a_hangup_during_a_drain_ends_no_call,
+    a_hangup_ends_no_call_before_a_drain_or_during_one,
 );
 pico_sim::on_each_runtime!(
     a_name_that_is_looked_up_does_not_keep_an_agent,
@@ -40,7 +40,7 @@ fn a_second_signal_ends_a_process_that_waits_for_a_call(on: Pair) {
     }
 }
 
-fn a_hangup_during_a_drain_ends_no_call(on: Pair) {
+fn a_hangup_ends_no_call_before_a_drain_or_during_one(on: Pair) {
     let service = Service::start("slow");
     // With one worker, as the agent has, the thread that heeds signals carries the call.
     let server = Server::start(on.server, &["--drain-delay", "0s", "--workers", "1"]);
@@ -52,7 +52,8 @@ fn a_hangup_during_a_drain_ends_no_call(on: Pair) {
     let mut echo = client.body(&head, "POST");
     let mut both = [agent.process, server.process];
     for (process, word) in both.iter_mut().zip(["Stopping", "draining"]) {
-        process.terminate();
+        // Whoever runs this test may have been told to ignore it.
+        process.signal(if pico_shell::platform::ignores_hangup() { "TERM" } else { "HUP" });
         process.wait_for("word of the drain", |line| line.contains(word).then_some(()));
         process.hang_up();
         until("delivery of the signal", || !has_pending_signal(process));

@@ -8,12 +8,15 @@ use pico_sim::e2e::{Process, Runtime, skip_without, until};
 use rustix::fd::OwnedFd;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::process::Command;
 
 pico_sim::on_each_runtime!(
     a_server_whose_terminal_is_gone_drains_whether_it_has_certificates_to_look_at_or_not,
     a_terminal_shows_what_is_typed_again_however_its_agent_ends,
+    an_agent_in_the_background_does_not_draw_over_its_terminal,
 );
 
 /// Starts what follows with the usual signals, and with its standard input as its terminal.
@@ -52,6 +55,28 @@ fn a_terminal_shows_what_is_typed_again_however_its_agent_ends(on: &'static Runt
         agent.wait();
         assert!(echoes(), "{signal}");
     }
+}
+
+fn an_agent_in_the_background_does_not_draw_over_its_terminal(on: &'static Runtime) {
+    if !begins_sessions() {
+        return skip_without("setsid");
+    }
+    let (terminal, name) = terminal();
+    let agent = format!("{} agent http a 1 --connect.url http://127.0.0.1:1", on.path().display());
+    let job = format!("set -m; timeout 60 {agent} & trap \"kill $!\" TERM; wait");
+    let run = format!("export TERM=vt100; exec {IN_A_SESSION} sh -c '{job}' <>{name} >&0 2>&0");
+    let shell = Process::start("a shell", Command::new("sh").args(["-c", &run]));
+    let mut shown = String::new();
+    let mut lines = BufReader::new(File::from(terminal));
+    while shown.matches("offline").count() < 2 {
+        lines.read_line(&mut shown).unwrap();
+    }
+    shell.terminate();
+    shell.wait();
+    // Colours end with an `m`, and nothing else does.
+    let mut ends =
+        shown.split("\x1b[").skip(1).map(|rest| rest.chars().find(char::is_ascii_alphabetic));
+    assert!(ends.all(|end| end == Some('m')), "{shown:?}");
 }
 
 fn a_server_whose_terminal_is_gone_drains_whether_it_has_certificates_to_look_at_or_not(

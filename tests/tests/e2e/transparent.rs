@@ -1,12 +1,19 @@
 //! What works without Pico works through it: clients that sign in a connection, upgrades with a
 //! body, answers of old devices, and services that know themselves by another name.
 
-use pico_sim::e2e::{Agent, Client, Pair, Scripted, Server};
+use crate::hostile::bare_agent;
+use crate::wire::stage;
+use pico_sim::e2e::{
+    Agent, Client, Pair, Runtime, Scripted, Server, Service, closing_answer, until,
+};
 
 pico_sim::on_each_pair!(
     a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it,
     an_upgrade_by_post_begins_behind_its_body,
     an_answer_of_an_old_device_arrives,
+    an_answer_that_is_refused_is_told_with_its_line,
+    requests_of_old_and_careless_clients_arrive,
+    posts_go_by_connections_that_a_service_keeps,
     without_keep_alive_each_request_has_a_connection_of_its_own,
     a_service_that_accepts_first_and_reads_then_gets_the_whole_body,
     an_upload_whose_client_has_left_reaches_a_busy_service_which_is_told_then,
@@ -14,14 +21,12 @@ pico_sim::on_each_pair!(
     a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_own,
 );
 
-const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+pico_sim::on_each_runtime!(
+    an_agent_that_takes_no_upgrade_with_a_body_gets_an_ordinary_request,
+    a_malformed_head_request_is_refused_without_a_body,
+);
 
-fn stage(on: Pair) -> (Scripted, Server, Agent) {
-    let service = Scripted::start();
-    let server = Server::start(on.server, &[]);
-    let agent = Agent::start(on.agent, &server, "a", &service.address.to_string());
-    (service, server, agent)
-}
+const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 
 /// A client's request and the service's answer to it, on this connection.
 fn answered(client: &mut Client, fields: &str, local: &mut Client) {
@@ -46,6 +51,17 @@ fn a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it(on: Pair
     assert_eq!(other.response("GET").text(), "ok");
     answered(&mut one, "", &mut signed_in);
     assert!(service.is_left_alone(), "it needs no other connection");
+    // Who has lost it signs in anew.
+    drop(signed_in);
+    one.head("GET", "/", "a", "authorization: NTLM abcd\r\n");
+    let mut signed_in = service.accept();
+    signed_in.next_head();
+    signed_in.send(OK).expect("it is taken");
+    assert_eq!(one.response("GET").text(), "ok");
+    // Nobody inherits it.
+    drop((one, local));
+    other.head("GET", "/", "a", "");
+    assert_eq!(service.accept().next_head().get("authorization"), None);
 }
 
 fn an_upgrade_by_post_begins_behind_its_body(on: Pair) {
@@ -108,15 +124,72 @@ fn an_answer_of_an_old_device_arrives(on: Pair) {
     local.send(answer).expect("it is taken");
     let got = client.response("GET");
     assert_eq!((got.head.get("x-old"), &got.body[..]), (Some("device"), &b"ok"[..]));
+    client.head("GET", "/", "a", "");
+    let mut local = service.accept();
+    local.next_head();
+    let both = "HTTP/1.1 200 OK\r\ncontent-length: 1\r\ntransfer-encoding: chunked\r\n\r\n";
+    local.send(format!("{both}2\r\nok\r\n0\r\n\r\n")).expect("it is taken");
+    let got = client.response("GET");
+    assert_eq!((got.head.get("content-length"), &got.body[..]), (None, &b"ok"[..]));
+}
+
+fn an_answer_that_is_refused_is_told_with_its_line(on: Pair) {
+    let (service, server, mut agent) = stage(on);
+    let mut client = server.client();
+    client.head("GET", "/", "a", "");
+    let mut local = service.accept();
+    local.next_head();
+    local.send("HTTP/1.1 200 OK\r\nx-a: 1\r\nWarning in index.php\r\n\r\n").expect("it is taken");
+    assert_eq!(client.response("GET").code(), "bad_response");
+    let told = |line: &str| line.contains("bad response").then(|| line.to_owned());
+    let told = agent.process.wait_for("word of the response", told);
+    assert!(told.contains("line 3") && told.contains("Warning"), "{told}");
+}
+
+fn requests_of_old_and_careless_clients_arrive(on: Pair) {
+    let (service, server, _agent) = stage(on);
+    let mut client = server.client();
+    client.send("GET /suche?q=Müller HTTP/1.0\r\nx-pico-endpoint: a\r\n\r\n").expect("it is taken");
+    let asked = service.accept().next_head();
+    assert_eq!(asked.word(1), "/suche?q=M%C3%BCller");
+    assert_eq!(asked.get("host"), Some(&*service.address.to_string()));
+}
+
+fn a_malformed_head_request_is_refused_without_a_body(on: &'static Runtime) {
+    let server = Server::start(on, &[]);
+    for flaw in ["", "host : a\r\n", "host: a\r\ncontent-length: x\r\n"] {
+        let request = format!("HEAD / HTTP/1.1\r\n{flaw}\r\n");
+        let answer = String::from_utf8(closing_answer(server.proxy, request.as_bytes()));
+        let answer = answer.expect("text");
+        assert!(answer.starts_with("HTTP/1.1 400 ") && answer.ends_with("\r\n\r\n"), "{answer}");
+    }
+}
+
+/// Only once the agent has seen that connections last: until then each gets a new one.
+fn posts_go_by_connections_that_a_service_keeps(on: Pair) {
+    let service = Service::start("kept");
+    let server = Server::start(on.server, &[]);
+    let _agent = Agent::start(on.agent, &server, "a", &service.target());
+    let mut client = server.client();
+    let mut peer = || client.call("POST", "/peer", "a", "abc").text();
+    until("POST by a connection that was kept", || peer() == peer());
+}
+
+fn an_agent_that_takes_no_upgrade_with_a_body_gets_an_ordinary_request(on: &'static Runtime) {
+    let server = Server::start(on, &[]);
+    let mut agent = bare_agent(&server, "a");
+    let mut client = server.client();
+    client.head("POST", "/", "a", "connection: upgrade\r\nupgrade: other\r\ncontent-length: 4\r\n");
+    client.send("body").expect("it is taken");
+    assert!(!agent.until(b"body").windows(5).any(|word| word == b"other"));
 }
 
 fn without_keep_alive_each_request_has_a_connection_of_its_own(on: Pair) {
     let service = Scripted::start();
     let server = Server::start(on.server, &[]);
-    let (at, url) = (service.address.to_string(), format!("http://{}", server.upstream));
-    let args = ["agent", "http", "a", &at, "--connect.url", &url, "--service.keep-alive", "false"];
-    let mut agent = on.agent.run(&args);
-    agent.wait_for("its being online", |line| line.contains(" online ").then_some(()));
+    let at = service.address.to_string();
+    let _agent =
+        Agent::with(on.agent, server.upstream, "a", &at, &["--service.keep-alive", "false"]);
     let mut client = server.client();
     client.head("GET", "/", "a", "");
     let mut local = service.accept();
@@ -135,15 +208,26 @@ fn a_service_that_hears_its_own_name_sends_clients_where_they_came_from(on: Pair
     let mut agent = on.agent.run(&["agent", "http", "a", &at, "--connect.url", &url, rewrite]);
     agent.wait_for("its being online", |line| line.contains(" online ").then_some(()));
     let mut client = server.client();
-    client.head("GET", "/", "a", "origin: http://localhost\r\n");
+    client.head("GET", "/", "a", "origin: http://localhost\r\nreferer: http://localhost/a\r\n");
     let mut local = service.accept();
     let asked = local.next_head();
     let own = format!("http://{at}");
     assert_eq!((asked.get("host"), asked.get("origin")), (Some(&*at), Some(&*own)));
-    let answer =
-        format!("HTTP/1.1 302 Found\r\nlocation: {own}/login\r\ncontent-length: 0\r\n\r\n");
-    local.send(answer).expect("it is taken");
-    assert_eq!(client.response("GET").head.get("location"), Some("http://localhost/login"));
+    assert_eq!(asked.get("referer"), Some(&*format!("{own}/a")));
+    let found = |location: &str| {
+        format!(
+            "HTTP/1.1 302 Found\r\nlocation: {location}\r\n\
+        set-cookie: a=b; domain=127.0.0.1\r\ncontent-length: 0\r\n\r\n"
+        )
+    };
+    local.send(found(&format!("{own}/login"))).expect("it is taken");
+    let got = client.response("GET").head;
+    assert_eq!(got.get("location"), Some("http://localhost/login"));
+    assert_eq!(got.get("set-cookie"), Some("a=b; domain=localhost"));
+    client.head("GET", "/", "a", "origin: http://other.test\r\n");
+    assert_eq!(local.next_head().get("origin"), Some("http://other.test"));
+    local.send(found("http://other.test/")).expect("it is taken");
+    assert_eq!(client.response("GET").head.get("location"), Some("http://other.test/"));
 }
 
 fn a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_own(on: Pair) {

@@ -22,7 +22,7 @@ const OK: &str = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 
 const SMUGGLED: &str = "GET /smuggled HTTP/1.1\r\nhost: a\r\nx-pico-endpoint: a\r\n\r\n";
 
 /// A server and an agent before a service that a test speaks for.
-fn stage(on: Pair) -> (Scripted, Server, Agent) {
+pub(crate) fn stage(on: Pair) -> (Scripted, Server, Agent) {
     stage_with(on, &[])
 }
 
@@ -31,7 +31,7 @@ fn patient_stage(on: Pair) -> (Scripted, Server, Agent) {
     stage_with(on, &["--proxy.half-close", "keep"])
 }
 
-fn stage_with(on: Pair, flags: &[&str]) -> (Scripted, Server, Agent) {
+pub(crate) fn stage_with(on: Pair, flags: &[&str]) -> (Scripted, Server, Agent) {
     let service = Scripted::start();
     let server = Server::start(on.server, flags);
     let agent = Agent::start(on.agent, &server, "a", &service.address.to_string());
@@ -45,11 +45,7 @@ fn post(fields: &str, rest: &str) -> String {
 
 /// The bytes up to the end of a head.
 fn raw_head(from: &mut Client) -> String {
-    let mut head = Vec::new();
-    while !head.ends_with(b"\r\n\r\n") {
-        head.extend(from.bytes(1));
-    }
-    String::from_utf8(head).expect("text")
+    String::from_utf8(from.until(b"\r\n\r\n")).expect("text")
 }
 
 /// The first status in what a client heard, and how many answers there are.

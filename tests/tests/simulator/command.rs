@@ -58,6 +58,14 @@ fn a_run_in_which_everything_holds_ends_with_0_and_sums_up() {
 }
 
 #[test]
+fn a_seed_draws_a_case_that_fits_into_the_time_that_is_given() {
+    for seed in ["1", "2", "3", "4", "5", "6"] {
+        let output = sim(&["run", "--seed", seed, "--for", "2s"]);
+        assert_eq!(code(&output), 0, "{output:?}");
+    }
+}
+
+#[test]
 fn programs_are_told_in_one_object() {
     let output = sim(&["run", "--seed", "3", "--faults", "off", "--json"]);
     let objects = json(&output);

@@ -29,7 +29,7 @@ pub(super) const TARGETS: [&[u8]; 10] = [
     b"HTTPS://a.example:80?q",
     b"http://b.a.example/",
 ];
-pub(super) const ODD_TARGETS: [&[u8]; 14] = [
+pub(super) const ODD_TARGETS: [&[u8]; 15] = [
     b"*",
     b"a.example:80",
     b"x",
@@ -41,6 +41,7 @@ pub(super) const ODD_TARGETS: [&[u8]; 14] = [
     b"/a#f",
     b"/a b",
     b"/\x80",
+    "/suche?q=Müller".as_bytes(),
     b"/a\tb",
     b"ftp://a.example/",
     b"http://a.example:8x/",

@@ -1,0 +1,57 @@
+//! Files and values, as people write them.
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+use pico_sim::e2e::Runtime;
+use std::io::Write as _;
+use std::process::Stdio;
+
+pico_sim::on_each_runtime!(
+    values_mean_what_they_mean_to_anybody_or_the_message_says_what_to_write,
+    an_empty_variable_is_none,
+);
+
+/// What is said to be wrong with a file that can be read only once.
+fn check(on: &Runtime, text: &str) -> String {
+    let mut command = on.command();
+    command.args(["config", "check", "/dev/stdin"]).stdin(Stdio::piped());
+    let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.success(), output.stderr.is_empty(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+fn values_mean_what_they_mean_to_anybody_or_the_message_says_what_to_write(on: &'static Runtime) {
+    let (longer, larger) = ("must not be longer", "to 1048576 bytes");
+    for (text, told) in [
+        ("drain-delay: 1.5h\ngrace-period: 90m", ""),
+        ("drain-delay: 1.5h\ngrace-period: 89m", longer),
+        ("drain-delay: 1d\ngrace-period: 24h", ""),
+        ("drain-delay: 1d\ngrace-period: 23h", longer),
+        ("drain-delay: 30", "30s"),
+        ("proxy.limit.head: 1024k", ""),
+        ("proxy.limit.head: 1025k", larger),
+        ("proxy.limit.head: 1024Ki", ""),
+        ("proxy.limit.head: 1025Ki", larger),
+        ("proxy.limit.head: 1M", ""),
+        ("proxy.limit.head: 2M", larger),
+        ("\u{feff}proxy.via: yes\r\nproxy.http2: True", ""),
+        ("proxy.bind-addr: [::]:8001", "in quotes: \"[::]:8001\""),
+    ] {
+        let said = check(on, text);
+        assert!(said.contains(told) && said.is_empty() == told.is_empty(), "{text}: {said}");
+    }
+}
+
+fn an_empty_variable_is_none(on: &'static Runtime) {
+    let show = |names: &[&str]| {
+        let mut command = on.command();
+        command.args(["config", "show", "agent"]).envs(names.iter().map(|name| (name, "")));
+        command.stdin(Stdio::null()).output().unwrap()
+    };
+    let empty =
+        show(&["PICO_CONFIG", "PICO_WORKERS", "PICO_CONNECT_URL", "PICO_CONNECT_TOKEN_FILE"]);
+    assert!(empty.status.success(), "{empty:?}");
+    assert_eq!(empty, show(&[]));
+}

@@ -1,0 +1,78 @@
+//! Whoever still reads, sends or thinks is not cut.
+
+use crate::wire::stage;
+use pico_core::Limits;
+use pico_sim::e2e::{Agent, Pair, Pattern, Scripted, Server, Service};
+use std::io;
+use std::thread;
+
+pico_sim::on_each_pair!(
+    with_every_time_out_off_all_goes_on,
+    who_is_not_answered_in_time_hears_which_key_says_so,
+    a_client_that_reads_only_when_it_has_sent_all_hears_its_refusal,
+    a_service_that_accepts_first_may_pause_while_it_reads,
+);
+
+/// More than all windows and sockets on the way hold together.
+const BODY: u64 = 60_000_000;
+
+fn with_every_time_out_off_all_goes_on(on: Pair) {
+    let service = Service::start("patient");
+    let off = ["head", "response", "body", "write", "idle", "discard"];
+    let off = off.map(|what| format!("--proxy.timeout.{what}=off"));
+    let off = [&off.each_ref().map(String::as_str)[..], &["--upstream.timeout.write=off"]];
+    let server = Server::start(on.server, &off.concat());
+    let off = [
+        "--service.timeout.body=off",
+        "--service.timeout.write=off",
+        "--connect.write-timeout=off",
+    ];
+    let _agent = Agent::with(on.agent, server.upstream, "a", &service.target(), &off);
+    let mut client = server.client();
+    assert_eq!(client.call("POST", "/echo", "a", "abc").text(), "abc");
+    assert_eq!(client.call("GET", "/bytes/5000000", "a", "").body.len(), 5_000_000);
+}
+
+fn who_is_not_answered_in_time_hears_which_key_says_so(on: Pair) {
+    let told = wait(on, "100ms");
+    assert!(told.contains("proxy.timeout.response"), "{told}");
+}
+
+/// What a client is told whose service is silent for so long.
+fn wait(on: Pair, time: &str) -> String {
+    let service = Scripted::start();
+    let server = Server::start(on.server, &["--proxy.timeout.response", time]);
+    let _agent = Agent::start(on.agent, &server, "a", &service.address.to_string());
+    let got = server.client().call("GET", "/", "a", "");
+    assert_eq!(got.status, 504);
+    got.text()
+}
+
+fn a_client_that_reads_only_when_it_has_sent_all_hears_its_refusal(on: Pair) {
+    let (service, server, _agent) = stage(on);
+    let mut client = server.client();
+    client.head("PUT", "/", "a", &format!("content-length: {BODY}\r\n"));
+    let mut writer = client.writer();
+    let sending = thread::spawn(move || io::copy(&mut Pattern::new(BODY), &mut writer));
+    let mut local = service.accept();
+    local.next_head();
+    local.send("HTTP/1.1 413 No\r\ncontent-length: 2\r\n\r\nno").expect("it is taken");
+    sending.join().expect("no panic").expect("all of it is taken");
+    assert_eq!(client.response("PUT").status, 413);
+}
+
+fn a_service_that_accepts_first_may_pause_while_it_reads(on: Pair) {
+    let (service, server, _agent) = stage(on);
+    let mut client = server.client();
+    client.head("PUT", "/", "a", &format!("content-length: {BODY}\r\n"));
+    let mut writer = client.writer();
+    thread::spawn(move || io::copy(&mut Pattern::new(BODY), &mut writer));
+    let mut local = service.accept();
+    local.next_head();
+    local.send("HTTP/1.1 202 Accepted\r\ncontent-length: 2\r\n\r\nok").expect("it is taken");
+    assert_eq!(client.next_head().word(1), "202");
+    local.bytes(10_000_000);
+    wait(on, &format!("{}ms", Limits::default().linger_timeout.as_millis() * 2));
+    assert_eq!(u64::try_from(local.until_closed().len()), Ok(BODY - 10_000_000));
+    assert_eq!(client.bytes(2), b"ok");
+}

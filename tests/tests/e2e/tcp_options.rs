@@ -1,0 +1,61 @@
+//! What the system does for Pico's sockets, as its own table of them shows.
+#![cfg(target_os = "linux")]
+
+use crate::wire::stage;
+use pico_sim::e2e::{Client, Pair, until, until_some};
+use std::io;
+use std::thread;
+
+pico_sim::on_each_pair!(
+    silent_clients_and_services_are_asked_whether_they_are_there,
+    the_system_holds_little_for_a_client_that_reads_slowly_which_is_not_cut_for_its_fin,
+);
+
+/// Pico's end of a connection: the bytes that wait there, and the timer that runs.
+fn other_end(ours: &Client) -> Option<(u64, u64)> {
+    let ours = ours.writer();
+    let ends = [ours.peer_addr().ok()?, ours.local_addr().ok()?];
+    let [from, to] = ends.map(|end| format!("0100007F:{:04X}", end.port()));
+    let table = std::fs::read_to_string("/proc/net/tcp").ok()?;
+    let (_, row) = table.split_once(&format!("{from} {to} "))?;
+    let numbers =
+        row.split(' ').skip(1).map(|pair| u64::from_str_radix(pair.split(':').next()?, 16).ok());
+    let numbers: Vec<u64> = numbers.take(2).collect::<Option<_>>()?;
+    Some((numbers[0], numbers[1]))
+}
+
+const KEEP_ALIVE: u64 = 2;
+/// The timer by which a closed window is asked after.
+const PERSIST: u64 = 4;
+
+fn silent_clients_and_services_are_asked_whether_they_are_there(on: Pair) {
+    let (service, server, _agent) = stage(on);
+    let mut client = server.client();
+    client.head("GET", "/", "a", "connection: upgrade\r\nupgrade: raw\r\n");
+    for ours in [&service.accept(), &client] {
+        until("keep-alive", || other_end(ours) == Some((0, KEEP_ALIVE)));
+    }
+}
+
+fn the_system_holds_little_for_a_client_that_reads_slowly_which_is_not_cut_for_its_fin(on: Pair) {
+    let (service, server, _agent) = stage(on);
+    let mut client = server.client();
+    client.head("GET", "/", "a", "");
+    let mut local = service.accept();
+    local.next_head();
+    local.send("HTTP/1.1 200 OK\r\n\r\n").expect("it is taken");
+    let mut writer = local.writer();
+    thread::spawn(move || io::copy(&mut io::repeat(0), &mut writer));
+    let stalled =
+        |client| until_some("full window", || other_end(client).filter(|end| end.1 == PERSIST));
+    stalled(&client);
+    client.finish();
+    // One for which nothing waits is taken to be gone, some time after its FIN.
+    let mut gone = server.client();
+    gone.head("GET", "/", "a", "");
+    let _silent = service.accept();
+    gone.finish();
+    gone.until_closed();
+    let (held, _) = stalled(&client);
+    assert!(held <= 256 * 1024, "{held}");
+}
