@@ -266,6 +266,10 @@ impl<A: Common> Connection<A> {
                 true
             } else {
                 self.sender.rest(id);
+                if stream.lingers.is_some() {
+                    // Its parent is waited for now, and not as long as its peer was.
+                    self.watch(id);
+                }
                 continue;
             };
             stream.waits_out = now;

@@ -258,7 +258,15 @@ fn an_early_success_ends_behind_its_request() {
     assert_eq!(rig.frames()[1].payload, b"te");
     assert_eq!(rig.actions(), [data(b"k", true), Action::Taken(1, 4), Action::Finished(1)]);
     // It is whole also if the server takes no more, or the client waits for its end.
-    let ends: [fn(&mut Rig); 4] = [
+    let ends: [fn(&mut Rig); 5] = [
+        |rig| {
+            rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
+            rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
+            rig.now = rig.now + Limits::default().linger_timeout;
+            rig.machine.tick(rig.now);
+            rig.send(Kind::WindowUpdate, 0, 1, &[0, 0, 0, 9]);
+            rig.machine.tick(rig.now + Limits::default().linger_timeout);
+        },
         |rig| {
             rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
             rig.now = rig.now + Limits::default().linger_timeout / 2;
