@@ -399,6 +399,8 @@ struct Slow {
     takes: usize,
     took: Vec<u8>,
     fin: bool,
+    /// Whether it is broken then.
+    breaks: bool,
 }
 
 impl Socket for Slow {
@@ -410,7 +412,9 @@ impl Socket for Slow {
         let all: Vec<u8> = outbox.pieces().flatten().copied().take(self.takes).collect();
         self.takes -= all.len();
         self.took.extend(&all);
-        if all.is_empty() { Err(Stop::Pending) } else { Ok(all.len()) }
+        let stop =
+            if self.breaks { Stop::Broken(pico_core::host::Fault::Reset) } else { Stop::Pending };
+        if all.is_empty() { Err(stop) } else { Ok(all.len()) }
     }
 
     fn finish(&mut self) {
@@ -437,4 +441,16 @@ fn a_machine_hears_that_its_bytes_are_gone_when_the_socket_has_them_all() {
     assert!(socket.fin);
     one.received(BytesMut::from(&socket.took[..]));
     assert_eq!(heard(&mut one), [bytes(&[7; 1_000]), Event::End]);
+}
+
+#[test]
+fn sealed_bytes_may_have_arrived_unless_a_broken_socket_took_none() {
+    for (takes, committed) in [(0, 0), (1, 1_000)] {
+        let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());
+        let mut channel = Channel::new(origin, Wire::Tls(Box::new(pair(&TLS13).1)));
+        let (mut socket, words) =
+            (Slow { takes, breaks: true, ..Slow::default() }, outbox(&[7; 1_000]));
+        assert!(matches!(channel.write(&mut socket, Some(&words)), Err(Stop::Broken(_))));
+        assert_eq!(words.committed(), committed);
+    }
 }

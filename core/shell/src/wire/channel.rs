@@ -241,9 +241,14 @@ impl Channel {
             return socket.write(outbox).inspect_err(|stop| self.cut = stop.fault());
         };
         self.sealed = session.seal(outbox);
-        outbox.commit(self.sealed);
-        let broken = is_tls && session.cut().is_some();
-        self.flush(socket)?;
+        let (records, broken) = (session.outbox().len(), is_tls && session.cut().is_some());
+        let flushed = self.flush(socket);
+        // What a broken socket has refused whole never arrives.
+        let left = self.wire.session().map(|session| session.outbox().len());
+        if self.cut.is_none() || left != Some(records) {
+            outbox.commit(self.sealed);
+        }
+        flushed?;
         match mem::take(&mut self.sealed) {
             // It can say nothing more, and nobody who waits would hear of that.
             0 if broken => Err(Stop::Broken(Fault::Reset)),
