@@ -3,9 +3,11 @@
 #![cfg(unix)]
 
 use crate::cluster::{node, wait_until_served};
+use crate::hostile::bare_agent;
 use pico_core::Instant;
 use pico_shell::clock::Clock;
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, until};
+use std::thread;
 use std::time::Duration;
 
 pico_sim::on_each_pair!(a_node_that_drains_serves_for_as_long_as_new_clients_come);
@@ -16,23 +18,26 @@ pico_sim::on_each_runtime!(
 );
 
 fn an_agent_that_is_online_is_reached_by_another_node_at_the_first_try(on: &'static Runtime) {
-    let service = Service::start("new");
     let far = node(on, "n1", &[]);
     let near = node(on, "n2", &[&far]);
-    let (mut client, mut endpoints) = (near.client(), (0..).map(|at| format!("e{at}")));
-    // A busy machine may keep one of them from its work for longer than a request is held.
-    until("three in a row", || {
-        endpoints.by_ref().take(3).all(|endpoint| {
-            let _agent = Agent::start(on, &far, &endpoint, &service.target());
-            client.call("POST", "/", &endpoint, "").status == 200
+    // News that follows other news goes out a little later.
+    let mut endpoints = (0..).map(|at| format!("e{at}"));
+    // A busy machine may keep a node from its work for longer than a request is held.
+    until("five in a row", || {
+        endpoints.by_ref().take(5).all(|endpoint| {
+            let mut agent = bare_agent(&far, &endpoint);
+            thread::spawn(move || agent.until(b"/first"));
+            near.client().call("POST", "/first", &endpoint, "").code() == "upstream_lost"
         })
     });
 }
 
 fn a_node_that_stood_still_refuses_nothing_that_another_serves(on: &'static Runtime) {
     let service = Service::start("well");
-    let mut well = node(on, "n1", &[]);
-    let still = node(on, "n2", &[&well]);
+    // So that their link does not outlast the pause.
+    let beat = "--upstream.heartbeat=1s";
+    let mut well = Server::start(on, &[beat]);
+    let still = Server::start(on, &[beat, "--cluster.join", &well.gossip.to_string()]);
     let _agent = Agent::start(on, &well, "web", &service.target());
     wait_until_served(still.proxy, "web");
     still.process.pause();

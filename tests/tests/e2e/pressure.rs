@@ -92,14 +92,16 @@ fn memory_that_a_burst_took_goes_back(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let held = || kib(&server.process, "VmRSS:").expect("Linux tells");
     let (before, deaf) = (held(), crate::hostile::bare_agent(&server, "deaf"));
-    for _ in 0..8 {
+    let clients = [(); 8].map(|()| {
         let mut client = server.client();
         client.head("PUT", "/", "deaf", &format!("content-length: {HUGE}\r\n"));
         let mut writer = client.writer();
         thread::spawn(move || io::copy(&mut io::Read::take(io::repeat(0), HUGE), &mut writer));
-    }
+        client
+    });
     until("burst", || held() > before + 2 * ROOM_KIB);
     drop(deaf);
+    clients.iter().for_each(Client::finish);
     until("return of memory", || held() < before + ROOM_KIB / 2);
 }
 

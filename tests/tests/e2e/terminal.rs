@@ -63,7 +63,7 @@ fn an_agent_in_the_background_does_not_draw_over_its_terminal(on: &'static Runti
     }
     let (terminal, name) = terminal();
     let agent = format!("{} agent http a 1 --connect.url http://127.0.0.1:1", on.path().display());
-    let job = format!("set -m; timeout 60 {agent} & trap \"kill $!\" TERM; wait");
+    let job = format!("set -m; timeout -k 1 60 {agent} & trap \"kill $!\" TERM; wait");
     let run = format!("export TERM=vt100; exec {IN_A_SESSION} sh -c '{job}' <>{name} >&0 2>&0");
     let shell = Process::start("a shell", Command::new("sh").args(["-c", &run]));
     let mut shown = String::new();

@@ -23,7 +23,7 @@ pub(super) struct HeldEnd {
     pub(super) taken: usize,
 }
 
-/// More than the sockets between us and a server hold if it does not read.
+/// More than the sockets between us and a server usually hold if it does not read.
 const BUFFERED_MAX: usize = 4 * 1024 * 1024;
 
 impl Machine {
