@@ -81,17 +81,23 @@ impl Explanation {
         request: Option<u64>,
     ) -> Result<Self, Unexplained> {
         let id = request.or_else(|| broken.and_then(|broken| concerned(run, broken)));
-        // One that a judge has missed may never have begun: then it is told what went before.
-        let road = id.and_then(|id| Some((id, Road::of(run, id)?)));
+        // One that a judge has missed may never have begun, for what became of those before it.
+        let before = id.map(|id| request.unwrap_or(0)..=id).into_iter().flatten();
+        let road = before.rev().find_map(|id| Some((id, Road::of(run, id)?)));
         if let (Some(id), None) = (request, &road) {
             return Err(Unexplained::NoRequest(id));
         }
+        let missed = id.filter(|id| road.as_ref().is_some_and(|(made, _)| made != id));
         match (road, broken) {
             (Some((id, road)), _) => {
                 // What was found is told in words below.
-                let title = match broken.filter(|_| request.is_none()) {
-                    Some(broken) => broken.headline(),
-                    None => format!("what happened to request {id}"),
+                let title = match (broken.filter(|_| request.is_none()), missed) {
+                    (Some(broken), None) => broken.headline(),
+                    (Some(broken), Some(missed)) => format!(
+                        "{}\nrequest {missed} was never made; the last before it was {id}",
+                        broken.headline()
+                    ),
+                    (None, _) => format!("what happened to request {id}"),
                 };
                 let (lines, left_out) = story::tell(run, &road);
                 let request = road::request(run, id, &road);
@@ -199,15 +205,21 @@ mod tests {
     #[test]
     fn a_request_that_is_missed_and_was_never_made_has_a_story_too() {
         let run = Run::play(Case::default(), Trace::recorded());
+        let last = run.case.load.ids(true).last().unwrap();
         let broken = Broken {
             invariant: crate::check::judges()[5].invariant(),
             at: run.world.now(),
             seat: None,
-            request: Some(u64::MAX),
+            request: Some(last + 1),
             detail: "it ended 0 times".into(),
             dump: Box::default(),
         };
         let told = Explanation::about(&run, Some(&broken), None).unwrap();
-        assert!(told.title.contains(&broken.detail) && !told.lines.is_empty(), "{}", told.text());
+        assert!(
+            told.title.ends_with(&format!("the last before it was {last}"))
+                && !told.lines.is_empty(),
+            "{}",
+            told.text()
+        );
     }
 }
