@@ -1,5 +1,5 @@
-//! Requests that come when a node's news may be old: of an agent that has just come online, after
-//! the node has stood still, and from a balancer that does not know of its drain.
+//! Requests that are routed by what is no longer so, or not yet: to an agent that has just come online,
+//! after a node has stood still, and by a balancer that does not know of a drain.
 #![cfg(unix)]
 
 use crate::cluster::{node, wait_until_served};
@@ -43,7 +43,9 @@ fn a_node_that_stood_still_refuses_nothing_that_another_serves(on: &'static Runt
     still.process.pause();
     well.process.wait_for("its death", |line| line.contains("node is dead").then_some(()));
     let mut clients: Vec<Client> = (0..20).map(|_| still.client()).collect();
-    clients.iter_mut().for_each(|client| client.head("GET", "/", "web", ""));
+    for client in &mut clients {
+        client.head("GET", "/", "web", "");
+    }
     still.process.resume();
     for client in &mut clients {
         assert_eq!(client.response("GET").text(), "well");
