@@ -10,12 +10,13 @@ pico_sim::on_each_pair!(nodes_find_each_other_by_ipv6);
 
 fn a_node_that_is_to_end_without_others_says_why_and_ends_with_1(on: &'static Runtime) {
     let join = dead_address().to_string();
-    let args = ["--cluster.abort-if-join-fails", "true", "--cluster.join-timeout", "1s"];
+    // It dials at some moment of its first second.
+    let args = ["--cluster.abort-if-join-fails", "true", "--cluster.join-timeout", "4s"];
     let server = Server::start(on, &[&args[..], &["--cluster.join", &join]].concat());
     let ended = server.process.wait();
     assert_eq!(ended.status.code(), Some(1), "{ended:?}");
     let says = |what: &str| ended.stderr.iter().filter(|line| line.contains(what)).count();
-    assert_eq!(says("cluster.abort-if-join-fails: nobody at cluster.join was found in 1s"), 1);
+    assert_eq!(says("cluster.abort-if-join-fails: nobody at cluster.join was found in 4s"), 1);
     assert!(says("connection refused") > 0 && says(&join) > 0, "{ended:?}");
 }
 
