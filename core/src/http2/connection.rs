@@ -314,6 +314,10 @@ impl<A: Common> Connection<A> {
             }
             if mark.taken > 0 {
                 push_taken(&mut self.actions, mark.stream, mark.taken);
+                if self.side == Side::Client && stream.lingers.is_some() {
+                    // Only now can its parent go on.
+                    stream.waits_out = self.clock.now();
+                }
             }
             self.check_over(mark.stream);
             if mark.last && self.side == Side::Client {

@@ -322,8 +322,9 @@ impl<A: Common> Connection<A> {
         let now = self.clock.now();
         while let Some(id) = self.agenda.pop(now) {
             let Some(stream) = self.streams.get_mut(&id) else { continue };
-            if self.sender.is_ready(id) {
-                // It is held up by others, and not by the peer's window.
+            let lingers = self.side == Side::Client && stream.lingers.is_some();
+            if self.sender.is_ready(id) || lingers && self.sender.holds(id) {
+                // It is held up by others or by the socket, and not by a window or its parent.
                 stream.waits_out = now;
             }
             match stream.deadline(&self.limits) {

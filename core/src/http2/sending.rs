@@ -116,6 +116,11 @@ impl Sender {
         self.ready.contains(&stream)
     }
 
+    /// Whether some of a stream's body waits for the socket.
+    pub(super) fn holds(&self, stream: StreamId) -> bool {
+        self.marks.iter().any(|mark| mark.stream == stream && mark.taken > 0)
+    }
+
     /// A stream has nothing to send that could go now.
     pub(super) fn rest(&mut self, stream: StreamId) {
         self.ready.remove(&stream);

@@ -258,14 +258,27 @@ fn an_early_success_ends_behind_its_request() {
     assert_eq!(rig.frames()[1].payload, b"te");
     assert_eq!(rig.actions(), [data(b"k", true), Action::Taken(1, 4), Action::Finished(1)]);
     // It is whole also if the server takes no more, or the client waits for its end.
-    let ends: [fn(&mut Rig); 5] = [
+    let ends: [fn(&mut Rig); 6] = [
         |rig| {
             rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
             rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
             rig.now = rig.now + Limits::default().linger_timeout;
             rig.machine.tick(rig.now);
             rig.send(Kind::WindowUpdate, 0, 1, &[0, 0, 0, 9]);
+            rig.frames();
+            assert_eq!(rig.actions(), [Action::Taken(1, 2)]);
             rig.machine.tick(rig.now + Limits::default().linger_timeout);
+        },
+        // While the socket does not take its bytes, it is not the client that pauses.
+        |rig| {
+            let pause = Limits::default().linger_timeout;
+            rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
+            rig.machine.tick(rig.now + pause);
+            rig.now = rig.now + pause * 3 / 2;
+            rig.frames();
+            rig.machine.tick(rig.now + pause / 2);
+            assert_eq!(rig.actions(), [Action::Taken(1, 2)]);
+            rig.machine.tick(rig.now + pause);
         },
         |rig| {
             rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
