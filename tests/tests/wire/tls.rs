@@ -401,6 +401,8 @@ struct Slow {
     fin: bool,
     /// Whether it is broken then.
     breaks: bool,
+    /// Whether it seals what it is offered once more, as for a proxy.
+    seals: bool,
 }
 
 impl Socket for Slow {
@@ -412,6 +414,9 @@ impl Socket for Slow {
         let all: Vec<u8> = outbox.pieces().flatten().copied().take(self.takes).collect();
         self.takes -= all.len();
         self.took.extend(&all);
+        if self.seals {
+            outbox.commit(outbox.len());
+        }
         let stop =
             if self.breaks { Stop::Broken(pico_core::host::Fault::Reset) } else { Stop::Pending };
         if all.is_empty() { Err(stop) } else { Ok(all.len()) }
@@ -445,11 +450,11 @@ fn a_machine_hears_that_its_bytes_are_gone_when_the_socket_has_them_all() {
 
 #[test]
 fn sealed_bytes_may_have_arrived_unless_a_broken_socket_took_none() {
-    for (takes, committed) in [(0, 0), (1, 1_000)] {
+    for (takes, seals, committed) in [(0, false, 0), (1, false, 1_000), (0, true, 1_000)] {
         let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());
         let mut channel = Channel::new(origin, Wire::Tls(Box::new(pair(&TLS13).1)));
         let (mut socket, words) =
-            (Slow { takes, breaks: true, ..Slow::default() }, outbox(&[7; 1_000]));
+            (Slow { takes, seals, breaks: true, ..Slow::default() }, outbox(&[7; 1_000]));
         assert!(matches!(channel.write(&mut socket, Some(&words)), Err(Stop::Broken(_))));
         assert_eq!(words.committed(), committed);
     }

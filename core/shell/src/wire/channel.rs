@@ -243,9 +243,9 @@ impl Channel {
         self.sealed = session.seal(outbox);
         let (records, broken) = (session.outbox().len(), is_tls && session.cut().is_some());
         let flushed = self.flush(socket);
-        // What a broken socket has refused whole never arrives.
-        let left = self.wire.session().map(|session| session.outbox().len());
-        if self.cut.is_none() || left != Some(records) {
+        // What a broken socket has refused whole never arrives. One that seals them again commits them.
+        let left = self.wire.session().map(|session| session.outbox());
+        if self.cut.is_none() || left.map(|left| left.len() - left.committed()) != Some(records) {
             outbox.commit(self.sealed);
         }
         flushed?;
