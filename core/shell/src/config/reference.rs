@@ -67,13 +67,14 @@ Written by `pico config reference`; a test holds it to the program.
 Every key can be given in a YAML file (`--config FILE` or `PICO_CONFIG`; keys nest at the dots), in \
 the environment, and as a flag `--key`; the later of these wins. A list that is given as a flag or \
 a variable replaces that of the file. In the file, `${VAR}` and `${VAR:default}` or `${VAR:-default}` stand for \
-environment variables; `${VAR:?}` for one that must not be empty. A key without a value is as good as none, and so is one whose variables are empty; for one of `auth`, `tls` or `endpoints-file` that has to be said, by `${VAR:}`. A line end behind a value is no part of it.
+environment variables; `${VAR:?}` for one that must not be empty. A key without a value is as good as none, and so is one whose variables are empty; where the file takes one of `auth`, `tls` or `endpoints-file` from a variable, that has to be said, by `${VAR:}`. An empty `PICO_*` variable is not set, for these keys too. A line end behind a value is no part of it.
 
 | value | written as |
 | --- | --- |
-| `DURATION` | `100ms`, `10s`, `1m30s`, `2h`, `1d`, `2w`, `1y`, also `5min` or `30 seconds`; up to 100 years |
-| `SIZE` | bytes, or `64KiB`, `1MiB`, `64kB`; `64k` and `1M` are `64KiB` and `1MiB` |
-| `HOST:PORT` | an address or a name and a port; `:8001` is every interface; port 0 is any free one |
+| `DURATION` | `100ms`, `10s`, `1m30s`, `2h`, `1d`, `2w`, `1y`, also `1.5h`, `5min` or `30 seconds`, but no number alone; up to 100 years |
+| `SIZE` | bytes, or `64KiB`, `0.5MiB`, `64kB` (64,000); `64k` and `1M` are `64KiB` and `1MiB` |
+| `HOST:PORT` | an address or a name and a port; `:8001` is every interface; port 0 is any free one; in YAML, `\"[::]:8001\"` needs its quotes |
+| `true\\|false` | also `yes`, `on`, `1` and `no`, `off`, `0`, in any case |
 | `PERCENT` | `20%`, `0.5%` |
 | `FILE` | a path; a relative one counts from the folder in which the process was started, not from that of the configuration |
 
