@@ -66,15 +66,15 @@ impl ConnIds {
 /// Iterates in slot order, accepted ones first, which is the same in every run.
 #[derive(Clone, Debug)]
 pub struct ConnMap<T> {
-    accepted: alloc::vec::Vec<Option<(ConnId, T)>>,
-    dialed: alloc::vec::Vec<Option<(ConnId, T)>>,
+    /// Those that were accepted, and those that were dialled.
+    sides: [alloc::vec::Vec<Option<(ConnId, T)>>; 2],
     len: usize,
 }
 
 impl<T> ConnMap<T> {
     /// No connections.
     pub const fn new() -> Self {
-        Self { accepted: alloc::vec::Vec::new(), dialed: alloc::vec::Vec::new(), len: 0 }
+        Self { sides: [alloc::vec::Vec::new(), alloc::vec::Vec::new()], len: 0 }
     }
 
     /// How many there are.
@@ -110,11 +110,7 @@ impl<T> ConnMap<T> {
 
     /// What belongs to `id`, if it is still there.
     pub fn get(&self, id: ConnId) -> Option<&T> {
-        let list = match id.side {
-            Side::Accepted => &self.accepted,
-            Side::Dialed => &self.dialed,
-        };
-        match list.get(index(id.slot)) {
+        match self.sides.get(usize::from(id.side == Side::Dialed))?.get(index(id.slot)) {
             Some(Some((held, value))) if held.serial == id.serial => Some(value),
             Some(_) | None => None,
         }
@@ -135,14 +131,11 @@ impl<T> ConnMap<T> {
 
     /// Every connection with what belongs to it.
     pub fn iter(&self) -> impl Iterator<Item = (ConnId, &T)> {
-        self.accepted.iter().chain(&self.dialed).flatten().map(|(id, value)| (*id, value))
+        self.sides.iter().flatten().flatten().map(|(id, value)| (*id, value))
     }
 
     fn list_mut(&mut self, side: Side) -> &mut alloc::vec::Vec<Option<(ConnId, T)>> {
-        match side {
-            Side::Accepted => &mut self.accepted,
-            Side::Dialed => &mut self.dialed,
-        }
+        self.sides.get_mut(usize::from(side == Side::Dialed)).expect("there are two sides")
     }
 }
 

@@ -11,12 +11,16 @@ pub(crate) const END: u64 = 1 << 62;
 pub(crate) const SIZE_MAX: usize = 8;
 
 /// Appends `value`, which is below [`END`].
+#[inline]
 pub(crate) fn put(out: &mut impl BufMut, value: u64) {
-    if let Ok(short) = u8::try_from(value)
-        && short < 0x40
-    {
-        out.put_u8(short);
-    } else if let Ok(short) = u16::try_from(value)
+    match u8::try_from(value) {
+        Ok(short) if short < 0x40 => out.put_u8(short),
+        Ok(_) | Err(_) => put_long(out, value),
+    }
+}
+
+fn put_long(out: &mut impl BufMut, value: u64) {
+    if let Ok(short) = u16::try_from(value)
         && short < 0x4000
     {
         out.put_u16(0x4000 | short);

@@ -15,9 +15,8 @@ use crate::machine::Machine as _;
 use crate::note::Note;
 use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
-use crate::varint::wide;
+use crate::varint::{narrow, wide};
 use alloc::boxed::Box;
-use alloc::string::String;
 use bytes::BytesMut;
 
 /// A call of one agent, over all its tunnels: the tag by which tunnels know it.
@@ -194,10 +193,10 @@ impl Agent {
     ) {
         let Some(settings) = self.listeners.get(listener) else { return };
         // Nobody sends a longer body with an offer, because it has to be held.
-        let body = usize::try_from(framing::offered_body(&head.fields)).unwrap_or(usize::MAX);
-        let held = body <= self.limits.replay_bytes;
-        let upgrade = !end && held && head.fields.get("upgrade").is_some();
-        let body = if upgrade { (body, body) } else { (0, 0) };
+        let offers = !end && head.fields.get("upgrade").is_some();
+        let body = offers.then(|| narrow(framing::offered_body(&head.fields)));
+        let body = body.filter(|body| *body <= self.limits.replay_bytes);
+        let (upgrade, body) = (body.is_some(), body.map_or((0, 0), |body| (body, body)));
         let client = super::heads::connection(&head);
         let allowed = settings.rule.as_ref().map_or(Ok(()), |rule| access::check(rule, &mut head));
         let http2 = settings.http2(&head.fields, upgrade);
@@ -244,15 +243,10 @@ impl Agent {
 
     /// What people will be told of a request.
     fn record(&self, head: &RequestHead, http2: bool) -> Record {
-        let id = head.fields.get("x-request-id").map(String::from_utf8_lossy);
-        let id = id.unwrap_or_default().into_owned();
+        let id = head.fields.get("x-request-id").map(call::text).unwrap_or_default();
         let mut record = Record::new(self.clock.now(), id, Some(head.method.clone()));
         record.http2 = http2;
-        record.path = if self.log_queries {
-            String::from_utf8_lossy(head.target()).into_owned()
-        } else {
-            call::path(head)
-        };
+        record.path = if self.log_queries { call::text(head.target()) } else { call::path(head) };
         record
     }
 

@@ -11,7 +11,7 @@ mod response;
 mod retry;
 
 pub(crate) use body::Body;
-pub(crate) use record::{Outcome, Record, path};
+pub(crate) use record::{Outcome, Record, path, text};
 
 use crate::head::RequestHead;
 use crate::http1::framing;

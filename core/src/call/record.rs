@@ -112,5 +112,11 @@ impl Record {
 /// The path of a request, as it is told to people.
 pub(crate) fn path(head: &RequestHead) -> String {
     let path = head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
-    String::from_utf8_lossy(path).into_owned()
+    text(path)
+}
+
+/// Bytes of a head, as they are told to people.
+pub(crate) fn text(bytes: &[u8]) -> String {
+    // The lossy way takes twice as long where nothing is lost.
+    core::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), String::from)
 }

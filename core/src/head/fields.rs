@@ -240,7 +240,8 @@ impl Span {
     }
 
     fn len(self) -> usize {
-        self.range().len()
+        let range = self.range();
+        range.end - range.start
     }
 
     fn range(self) -> core::ops::Range<usize> {
@@ -262,13 +263,29 @@ pub(crate) fn same_name(one: &[u8], other: &[u8]) -> bool {
 /// Compares eight bytes at once, which the standard library does not for names as short as most.
 #[inline(never)]
 fn same_letters(one: &[u8], other: &[u8]) -> bool {
-    let Some(last) = one.last_chunk().zip(other.last_chunk()) else {
-        return one.eq_ignore_ascii_case(other);
+    let same = |(a, b): (&[u8; 8], &[u8; 8])| same_word(*a, *b);
+    if let Some(last) = one.last_chunk().zip(other.last_chunk()) {
+        return same(last) && one.as_chunks().0.iter().zip(other.as_chunks().0).all(same);
+    }
+    let ends = |name: &[u8]| {
+        let ends: [[u8; 4]; 2] = [*name.first_chunk()?, *name.last_chunk()?];
+        ends.as_flattened().try_into().ok()
     };
-    let same = |(a, b): (&[u8; 8], &[u8; 8])| {
-        a.iter().zip(b).fold(true, |all, (a, b)| all & a.eq_ignore_ascii_case(b))
-    };
-    same(last) && one.as_chunks().0.iter().zip(other.as_chunks().0).all(same)
+    match ends(one).zip(ends(other)) {
+        Some((a, b)) => same_word(a, b),
+        None => one.eq_ignore_ascii_case(other),
+    }
+}
+
+/// Whether two words differ in nothing but the bit that says the case of a letter.
+fn same_word(one: [u8; 8], other: [u8; 8]) -> bool {
+    let each = |byte| u64::from_ne_bytes([byte; 8]);
+    let (one, other) = (u64::from_ne_bytes(one), u64::from_ne_bytes(other));
+    let lower = one & each(0x7f) | each(0x20);
+    // The highest bit of each byte says whether it is so high, and nothing is carried into the next.
+    let from = |byte: u8| lower + each(0x80 - byte);
+    let letters = from(b'a') & !from(b'z' + 1) & !one & each(0x80);
+    (one ^ other) & !(letters >> 2) == 0
 }
 
 /// One of 64 bits, the same for all spellings of a name.
@@ -288,7 +305,7 @@ mod tests {
 
     #[test]
     fn names_are_the_same_if_they_differ_by_case_alone() {
-        for (len, at) in [(3, 1), (8, 0), (11, 10), (17, 8)] {
+        for (len, at) in [(3, 1), (4, 0), (7, 6), (8, 0), (11, 10), (17, 8)] {
             for [one, other] in (0..=u16::MAX).map(u16::to_be_bytes) {
                 let [mut a, mut b] = [*b"Transfer-Encoding", *b"tRANSFER-encoding"];
                 (a[at], b[at]) = (one, other);

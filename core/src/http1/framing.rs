@@ -61,7 +61,15 @@ pub(crate) fn response(
     if is_bodiless(head.status, method) {
         return Ok(Body::None);
     }
-    let fields = &mut head.fields;
+    match body(&head.fields, version) {
+        Ok(body) => Ok(body.unwrap_or(Body::UntilClose)),
+        Err(_) => overstated(&mut head.fields, version),
+    }
+}
+
+/// The same of a response whose fields do not say one thing once.
+#[cold]
+fn overstated(fields: &mut Fields, version: Version) -> Result<Body, Reason> {
     // What RFC 2616 called no coding at all.
     if fields.all("transfer-encoding").map(|coding| rules::is(coding, b"identity")).eq([true]) {
         fields.retain(|name, _| !rules::is(name, b"transfer-encoding"));

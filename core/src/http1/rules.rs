@@ -232,13 +232,15 @@ pub(crate) fn seems_to_frame(name: &[u8]) -> bool {
 }
 
 /// Whether a service that makes variables of names, as behind CGI, would take one name for the
-/// other, which is in lower case and begins with a letter: some do so with `-` only, some with `_` too, and some with all
-/// that is no letter and no digit.
+/// other, which is in lower case and has no mark but `-`: some do so with `-` only, some with `_` too,
+/// and some with all that is no letter and no digit.
 #[inline]
 pub(crate) fn reads_as(name: &[u8], other: &[u8]) -> bool {
-    name.len() == other.len()
-        && name.first().map(|first| first | 0x20) == other.first().copied()
-        && same_variable(name, other)
+    // Most differ in their first letter, or in the one behind `x-`.
+    let may_be = |at: usize| {
+        name.get(at).zip(other.get(at)).is_none_or(|(a, b)| a | 0x20 == *b || *b == b'-')
+    };
+    name.len() == other.len() && may_be(0) && may_be(2) && same_variable(name, other)
 }
 
 #[inline(never)]

@@ -5,7 +5,6 @@ use crate::head::{self, Fields, Line, RequestHead, ResponseHead, Span};
 use crate::reason::Reason;
 use crate::varint::{self, Cursor};
 use alloc::vec::Vec;
-use bytes::{BufMut as _, BytesMut};
 use http::{Method, StatusCode};
 
 /// Stands for a name, or a method, that is not in its table.
@@ -28,12 +27,12 @@ static METHODS: [Method; 9] = [
 ];
 
 /// Appends the block of a request.
-pub(super) fn put_request(out: &mut BytesMut, head: &RequestHead) {
+pub(super) fn put_request(out: &mut Vec<u8>, head: &RequestHead) {
     let place = METHODS.iter().position(|method| *method == head.method);
     if let Some(code) = place.and_then(|place| u8::try_from(place + 1).ok()) {
-        out.put_u8(code);
+        out.push(code);
     } else {
-        out.put_u8(LITERAL);
+        out.push(LITERAL);
         put_text(out, head.method.as_str().as_bytes());
     }
     put_text(out, head.target());
@@ -41,19 +40,19 @@ pub(super) fn put_request(out: &mut BytesMut, head: &RequestHead) {
 }
 
 /// Appends the block of a response.
-pub(super) fn put_response(out: &mut BytesMut, head: &ResponseHead) {
+pub(super) fn put_response(out: &mut Vec<u8>, head: &ResponseHead) {
     varint::put(out, u64::from(head.status.as_u16()));
     put_text(out, head.phrase());
     put_fields(out, &head.fields);
 }
 
 /// Appends the block of a trailer section.
-pub(super) fn put_fields(out: &mut BytesMut, fields: &Fields) {
+pub(super) fn put_fields(out: &mut Vec<u8>, fields: &Fields) {
     for (name, value) in fields.iter() {
         if let Some(code) = Code::of(name) {
-            out.put_u8(code.byte());
+            out.push(code.byte());
         } else {
-            out.put_u8(LITERAL);
+            out.push(LITERAL);
             put_text(out, name);
         }
         put_text(out, value);
@@ -87,7 +86,7 @@ pub(super) fn trailers(block: &[u8], fields_max: usize) -> Result<Fields, Reason
     fields_of(block, Cursor::new(block), fields_max)
 }
 
-fn put_text(out: &mut BytesMut, text: &[u8]) {
+fn put_text(out: &mut Vec<u8>, text: &[u8]) {
     varint::put(out, varint::wide(text.len()));
     out.extend_from_slice(text);
 }

@@ -189,7 +189,7 @@ impl<T: Copy> Machine<T> {
         let may_open = self.may_open();
         self.local.next += 2;
         let fits = head.fields.len() <= self.theirs.fields;
-        let put = |out: &mut BytesMut| block::put_request(out, head);
+        let put = |out: &mut _| block::put_request(out, head);
         let refusal = if self.peer_drains {
             Some(Reason::Draining)
         } else if !may_open {

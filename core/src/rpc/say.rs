@@ -9,7 +9,6 @@ use crate::id::StreamId;
 use crate::reason::Reason;
 use crate::varint;
 use alloc::boxed::Box;
-use bytes::BytesMut;
 
 impl<T: Copy> Machine<T> {
     pub(super) fn say(&mut self, id: StreamId, word: Word) {
@@ -25,7 +24,7 @@ impl<T: Copy> Machine<T> {
                 self.sender.data(id, stream, bytes, end);
                 if end {
                     self.ended(id);
-                } else {
+                } else if stream.withheld > 0 {
                     self.release_credit(id);
                 }
             }
@@ -50,7 +49,7 @@ impl<T: Copy> Machine<T> {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         assert!(stream.outbound == Stage::Head, "one final response answers a call from the peer");
         let stage = stage_after(head, end).expect("an interim response does not end a call");
-        let put = |out: &mut BytesMut| block::put_response(out, head);
+        let put = |out: &mut _| block::put_response(out, head);
         let few = head.fields.len() <= self.theirs.fields;
         if few && self.sender.block(Kind::Response, id, end, self.theirs.block, put) {
             stream.outbound = stage;
@@ -68,7 +67,9 @@ impl<T: Copy> Machine<T> {
     fn ended(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.outbound = Stage::Ended;
-            self.remove_done(id);
+            if stream.is_done() {
+                self.remove(id);
+            }
         }
     }
 

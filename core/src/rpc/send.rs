@@ -9,6 +9,7 @@ use crate::limits::Limits;
 use crate::outbox::{Outbox, split_front};
 use crate::varint;
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 use bytes::BytesMut;
 
 /// The sending half of a tunnel.
@@ -29,7 +30,7 @@ pub(super) struct Sender {
     /// room.
     turns: VecDeque<StreamId>,
     /// Where blocks are put together, so that their length is known before they are framed.
-    scratch: BytesMut,
+    scratch: Vec<u8>,
     frame_max: usize,
     message_max: usize,
 }
@@ -42,7 +43,7 @@ impl Sender {
             taken: 0,
             room: 0,
             turns: VecDeque::new(),
-            scratch: BytesMut::new(),
+            scratch: Vec::new(),
             frame_max: limits.frame_bytes.max(1),
             message_max: limits.message_bytes,
         }
@@ -83,7 +84,7 @@ impl Sender {
         stream: StreamId,
         end: bool,
         max: usize,
-        put: impl FnOnce(&mut BytesMut),
+        put: impl FnOnce(&mut Vec<u8>),
     ) -> bool {
         let mut scratch = core::mem::take(&mut self.scratch);
         scratch.clear();
@@ -189,7 +190,7 @@ impl Sender {
 
     /// Gives back memory that an idle tunnel does not need.
     pub(super) fn shrink(&mut self) {
-        self.scratch = BytesMut::new();
+        self.scratch = Vec::new();
         if self.turns.is_empty() {
             self.turns = VecDeque::new();
         }
@@ -203,7 +204,7 @@ impl Sender {
             Tail::None => {}
             Tail::End => self.frame(Kind::End, id, &[]),
             Tail::Trailers(fields) => {
-                let put = |out: &mut BytesMut| block::put_fields(out, &fields);
+                let put = |out: &mut _| block::put_fields(out, &fields);
                 self.block(Kind::Trailers, id, false, usize::MAX, put);
             }
         }

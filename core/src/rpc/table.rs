@@ -15,11 +15,10 @@ impl Code {
         loop {
             let index = *SLOTS.get(slot).expect("a hash is below the number of slots");
             let (lower, usual) = NAMES.get(usize::from(index).checked_sub(1)?)?;
-            if lower.as_bytes() == name {
-                return Some(Self(index));
-            }
-            if usual.as_bytes() == name {
-                return Some(Self(index | USUAL));
+            let (known, code) =
+                if first.is_ascii_uppercase() { (usual, index | USUAL) } else { (lower, index) };
+            if known.as_bytes() == name {
+                return Some(Self(code));
             }
             slot = (slot + 1) % SLOT_COUNT;
         }

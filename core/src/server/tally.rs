@@ -372,7 +372,8 @@ impl Histogram {
     pub const BOUNDS: [Duration; BOUNDS.len()] = BOUNDS;
 
     fn add(&mut self, took: Duration) {
-        let at = BOUNDS.partition_point(|bound| *bound < took);
+        // Most things are quick.
+        let at = BOUNDS.iter().take_while(|bound| **bound < took).count();
         if let Some(cell) = self.cells.get_mut(at) {
             *cell += 1;
         }

@@ -234,6 +234,9 @@ impl crate::Machine for Machine {
             }
             Input::Credit(count) => {
                 self.conn.credit = self.conn.credit.saturating_add(count);
+                if matches!(self.conn.reading, Reading::Head(_)) {
+                    return;
+                }
                 Moved::Neither
             }
         };

@@ -173,11 +173,6 @@ impl AgentConnection {
         })
     }
 
-    /// What it serves, if it serves.
-    pub(in crate::server) fn endpoint(&self) -> Option<&EndpointId> {
-        self.registration.as_ref().map(|registration| &registration.endpoint)
-    }
-
     /// Carries out what the handshake asks for.
     fn open(&mut self, now: Instant) {
         while let Stage::Opening(handshake) = &mut self.stage {

@@ -145,9 +145,8 @@ impl Streams {
             Word::Request { mut head, end } => {
                 let next = tunnel.next_stream();
                 let offers = !end && head.fields.get("upgrade").is_some();
-                let length = framing::offered_body(&head.fields);
-                let plain = offers && length > 0 && !tunnel.takes_upgrade_body();
-                let left = plain.then_some(length);
+                let plain = offers && !tunnel.takes_upgrade_body();
+                let left = plain.then(|| framing::offered_body(&head.fields)).filter(|n| *n > 0);
                 if left.is_some() {
                     head.fields.retain(|name, _| !rules::is(name, b"upgrade"));
                 }

@@ -116,9 +116,7 @@ impl Worker {
     /// is gone never started.
     pub(super) fn asked(&mut self, conn: ConnId, call: CallId, word: Word, waits: bool) {
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-            let others = matches!(word, Word::Request { .. })
-                && agent.endpoint().is_some_and(|endpoint| self.routes.get(endpoint).len() > 1);
-            agent.asked(self.clock.now(), call, word, waits, others);
+            agent.asked(self.clock.now(), call, word, waits, &self.routes);
             self.touch(conn);
         } else if matches!(word, Word::Request { .. }) {
             let reset = Reset { reason: Reason::UpstreamLost, started: false };

@@ -3,6 +3,7 @@
 
 use super::AgentConnection;
 use crate::reason::Reason;
+use crate::routing::Routes;
 use crate::rpc::{Reset, Word};
 use crate::server::connection::Action;
 use crate::server::letter::CallId;
@@ -11,26 +12,29 @@ use crate::time::Instant;
 use crate::tunnel::stage::Stage;
 
 impl AgentConnection {
-    /// A caller's word, of a call that `waits` or not if the tunnel has as many as it may, and that
-    /// `others` could serve too.
+    /// A caller's word, of a call that `waits` or not if the tunnel has as many as it may, and for
+    /// less long if the `routes` know of others that could serve it too.
     pub(in crate::server) fn asked(
         &mut self,
         now: Instant,
         call: CallId,
         word: Word,
         waits: bool,
-        others: bool,
+        routes: &Routes,
     ) {
         let now = self.clock.advance(now);
         if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &self.registration) {
+            let others = || routes.get(&registration.endpoint).len() > 1;
             let until = match (&word, registration.suspected) {
                 // Another node cannot know that this tunnel is drawn only if nothing else serves.
-                (Word::Request { .. }, Some(due)) if others && !waits => Some(due.max(now)),
+                (Word::Request { .. }, Some(due)) if !waits && others() => Some(due.max(now)),
                 (Word::Request { .. }, Some(_)) if !tunnel.is_busy() => None,
                 (Word::Request { .. }, _) if registration.paused => None,
                 _ => (waits && (tunnel.is_busy() || self.streams.is_awaited()))
                     // The wait for a response begins behind it, and is to be the longer one.
-                    .then(|| now + patience(others).min(self.settings.limits.response_timeout / 2)),
+                    .then(|| {
+                        now + patience(others()).min(self.settings.limits.response_timeout / 2)
+                    }),
             };
             let mut word = Some(word);
             if let Some(until) = until {
