@@ -17,6 +17,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
+use core::time::Duration;
 
 /// A machine with connections.
 ///
@@ -39,6 +40,12 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     /// is acknowledged (Nagle's algorithm): have the system do that at once, if it can.
     fn awaits_rest(&self, _conn: ConnId) -> bool {
         false
+    }
+
+    /// The shortest round trip on a connection, if it is a tunnel and has measured one: a driver lets
+    /// the system hold more for a long way.
+    fn min_rtt(&self, _conn: ConnId) -> Option<Duration> {
+        None
     }
 }
 

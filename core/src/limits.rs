@@ -15,7 +15,7 @@ pub struct Limits {
     /// Bytes of one chunk-size line with its extensions (RFC 9112, section 7.1.1).
     pub chunk_line_bytes: usize,
     /// Bytes waiting in one connection's outbox above which nothing more is put there, control
-    /// frames and heads aside.
+    /// frames and heads aside. A fast tunnel frames twice as much of the data that it holds.
     pub outbox_bytes: usize,
     /// Bytes of one data frame's payload.
     pub frame_bytes: usize,

@@ -4,11 +4,12 @@ use crate::listen;
 use crate::platform::{Platform, Stream};
 use crate::read_buffer::ReadBuffer;
 use crate::ready::{Ready, Token};
+use crate::unsent::{self, Unsent};
 use crate::wire::{self, Channel, Event, Origin, Stop, Wire};
 use bytes::{Buf as _, BytesMut};
-use pico_core::Outbox;
 use pico_core::host::Fault;
 use pico_core::id::ConnId;
+use pico_core::{Instant, Outbox};
 use std::future::Future;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::Shutdown;
@@ -26,6 +27,7 @@ pub(crate) struct Connection<P: Platform> {
     /// Whether it is on the list of those to be written.
     pub(crate) queued: bool,
     spent: Spent,
+    unsent: Unsent,
 }
 
 pub(crate) enum Socket<P: Platform> {
@@ -66,6 +68,7 @@ impl<P: Platform> Connection<P> {
             writer: ready.waker(Token::Write(conn)),
             queued: false,
             spent: Spent::default(),
+            unsent: Unsent::default(),
         }
     }
 
@@ -105,6 +108,20 @@ impl<P: Platform> Connection<P> {
     ) -> Result<usize, Stop> {
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
         channel.write(&mut io, outbox)
+    }
+
+    /// The socket has taken bytes: sees to it that it holds as many as its way needs.
+    pub(crate) fn took(
+        &mut self,
+        now: Instant,
+        count: usize,
+        round_trip: impl FnOnce() -> Option<Duration>,
+    ) {
+        if let Socket::Open(stream) = &self.socket
+            && let Some(bytes) = self.unsent.took(now, count, round_trip)
+        {
+            unsent::set(&stream.socket(), bytes);
+        }
     }
 
     /// Nothing follows what waits but the FIN: they may share a packet.

@@ -33,6 +33,7 @@ pub mod listen;
 pub mod log;
 pub mod platform;
 pub mod tls;
+mod unsent;
 pub mod wire;
 
 pub use clock::Clock;

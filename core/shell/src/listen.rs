@@ -1,5 +1,6 @@
 //! Binding ports.
 
+use crate::unsent;
 use socket2::{Domain, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -64,14 +65,13 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
 /// megabytes for a slow reader at once, and then nothing for as long as that reader needs.
 pub(crate) fn send_promptly(socket: &Socket) {
     let _ = socket.set_tcp_nodelay(true);
-    #[cfg(any(target_os = "android", target_os = "linux"))]
-    let _ = socket.set_tcp_notsent_lowat(UNSENT);
+    unsent::set(socket, unsent::USUAL);
 }
 
 /// Whether [`send_promptly`] would change nothing, as far as the system tells.
 pub(crate) fn sends_promptly(socket: &Socket) -> bool {
     #[cfg(any(target_os = "android", target_os = "linux"))]
-    if socket.tcp_notsent_lowat().ok() != Some(UNSENT) {
+    if socket.tcp_notsent_lowat().ok() != Some(unsent::USUAL) {
         return false;
     }
     socket.tcp_nodelay().unwrap_or(false)
@@ -92,9 +92,6 @@ fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Bytes that a socket holds unsent, so that a heartbeat on a tunnel overtakes the rest.
-#[cfg(any(target_os = "android", target_os = "linux"))]
-const UNSENT: u32 = 128 * 1024;
 /// Ports that are tried until one is free for both connections and datagrams.
 const ATTEMPTS: usize = 16;
 /// How long a connection is silent before the system asks whether the peer is there, and how often

@@ -322,7 +322,9 @@ impl<P: Platform, L> Sockets<P, L> {
     fn write(&mut self, conn: ConnId, host: &impl Host<Letter = L>) -> Option<Input<L>> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending);
         let written = connection.and_then(|connection| {
-            connection.write(self.turn, host.outbox(conn), &mut self.buffer)
+            let count = connection.write(self.turn, host.outbox(conn), &mut self.buffer)?;
+            connection.took(self.now, count, || host.min_rtt(conn));
+            Ok(count)
         });
         if let Ok(count) = written {
             return Some(Input::Sent { conn, count });

@@ -473,4 +473,8 @@ impl Host for Agent {
     fn awaits_rest(&self, conn: ConnId) -> bool {
         self.conns.get(conn).is_some_and(Conn::awaits_rest)
     }
+
+    fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
+        self.conns.get(conn)?.uplink()?.stage.min_rtt()
+    }
 }

@@ -32,8 +32,6 @@ pub(super) struct Uplink {
     pub(super) stage: Stage<Dial, CallId>,
     /// Which run of a node it is connected to, if that says so.
     pub(super) boot: Option<Boot>,
-    /// The shortest round trip, once there was one.
-    pub(super) rtt: Option<Duration>,
     /// Until when it counts as busy with large bodies, if it ever was.
     pub(super) busy: Option<Instant>,
     /// Which of the agent's tokens it has shown.
@@ -54,7 +52,6 @@ impl Uplink {
             due: Some(due),
             stage,
             boot: None,
-            rtt: None,
             busy: None,
             token: 0,
             node,
@@ -284,9 +281,6 @@ impl Agent {
                 }
             }
             rpc::Action::RoundTrip(rtt) => {
-                if let Some(uplink) = self.uplink_mut(conn) {
-                    uplink.rtt = Some(uplink.rtt.map_or(rtt, |before| before.min(rtt)));
-                }
                 if self.came_online(at, conn) {
                     self.set_due(conn, None);
                     self.tell_online(conn, at, rtt);

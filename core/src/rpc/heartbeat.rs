@@ -20,6 +20,8 @@ pub(super) struct Pulse {
     pub(super) pings: u64,
     /// The round-trip time, once a pong has come.
     pub(super) rtt: Option<Duration>,
+    /// The shortest of them.
+    pub(super) min_rtt: Option<Duration>,
     /// When the last ping was sent, if its pong is still to come.
     pub(super) waiting: Option<Instant>,
     /// Heartbeats since a call was under way.
@@ -31,6 +33,11 @@ impl<T: Copy> Machine<T> {
     /// memory then.
     pub(crate) const fn is_idle(&self) -> bool {
         self.pulse.idle > 0
+    }
+
+    /// The shortest round trip so far: one that has waited behind nothing.
+    pub(crate) const fn min_rtt(&self) -> Option<Duration> {
+        self.pulse.min_rtt
     }
 
     /// Notes a sign of life.

@@ -112,6 +112,7 @@ impl<T: Copy> Machine<T> {
                 beat: now,
                 pings: 0,
                 rtt: None,
+                min_rtt: None,
                 waiting: None,
                 idle: 1,
             },
@@ -176,6 +177,18 @@ impl<T: Copy> Machine<T> {
     /// Takes the frames that make up the next message.
     pub fn take_message(&mut self) -> Outbox {
         self.sender.take_message()
+    }
+
+    /// Whether anything waits to be polled.
+    pub(crate) fn has_action(&self) -> bool {
+        !self.actions.is_empty()
+    }
+
+    /// Takes [`Action::Closed`] ahead of the actions before it, if it waits.
+    pub(crate) fn take_closed(&mut self) -> Option<Reason> {
+        let Some(&Action::Closed(reason)) = self.actions.back() else { return None };
+        self.actions.pop_back();
+        Some(reason)
     }
 
     /// Takes note that bytes came, whatever they carry.

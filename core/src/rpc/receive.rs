@@ -221,6 +221,7 @@ impl<T: Copy> Machine<T> {
         {
             let rtt = self.clock.now().since(sent);
             self.pulse.rtt = Some(rtt);
+            self.pulse.min_rtt = Some(self.pulse.min_rtt.map_or(rtt, |least| least.min(rtt)));
             self.actions.push_back(Action::RoundTrip(rtt));
         }
     }

@@ -31,6 +31,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::IpAddr;
+use core::time::Duration;
 
 /// One connection of a worker: a further kind is one more type that implements this, and one more
 /// variant of [`Kind`].
@@ -62,6 +63,11 @@ pub(super) trait Connection {
 
     /// How many bytes would be taken now.
     fn room(&self) -> usize;
+
+    /// The shortest round trip, if it is a tunnel and has measured one.
+    fn min_rtt(&self) -> Option<Duration> {
+        None
+    }
 
     /// What it is for, as far as that is known.
     fn role(&self) -> Role;

@@ -15,7 +15,7 @@ pub type Shake = ClientHandshake;
 #[doc(hidden)]
 pub use HandshakeEvent as Shaken;
 
-use self::send_budget::SendBudget;
+use self::send_budget::{LEAST, SendBudget};
 use crate::host::Event;
 use crate::id::StreamId;
 use crate::limits::Limits;
@@ -77,6 +77,7 @@ pub struct Machine<T> {
     rpc: rpc::Machine<T>,
     limits: Arc<Limits>,
     clock: Monotonic,
+    /// What it says itself, which is of its end and comes behind all that the RPC machine says.
     actions: VecDeque<Action<T>>,
     stage: Stage,
     send_budget: SendBudget,
@@ -106,7 +107,7 @@ impl<T: Copy> Machine<T> {
         };
         let mut clock = Monotonic::default();
         clock.advance(now);
-        let mut tunnel = Self {
+        Self {
             ws: ws::Machine::binary(side, seed, Arc::clone(&limits), outbox),
             rpc: rpc::Machine::new(now, role, me, Arc::clone(&limits)),
             limits,
@@ -114,9 +115,7 @@ impl<T: Copy> Machine<T> {
             actions: VecDeque::new(),
             stage: Stage::Open,
             send_budget: SendBudget::default(),
-        };
-        tunnel.drain_rpc();
-        tunnel
+        }
     }
 
     /// What waits to be written.
@@ -191,7 +190,7 @@ impl<T: Copy> Machine<T> {
     fn feed(&mut self, input: rpc::Input<T>) {
         if self.stage == Stage::Open {
             self.rpc.handle(self.clock.now(), input);
-            self.drain_rpc();
+            self.follow_rpc();
         } else if let rpc::Input::Open { stream, tag, .. } = input {
             self.refuse(stream, tag);
         }
@@ -211,25 +210,15 @@ impl<T: Copy> Machine<T> {
         self.actions.extend(closed);
     }
 
-    fn drain_rpc(&mut self) {
-        while let Some(action) = self.rpc.poll() {
-            match action {
-                rpc::Action::Closed(reason) => {
-                    self.flush();
-                    self.stage = Stage::Closing(reason);
-                    self.ws.handle(self.clock.now(), ws::Input::Close(reason));
-                }
-                rpc::Action::Ready(_)
-                | rpc::Action::Opened { .. }
-                | rpc::Action::Said { .. }
-                | rpc::Action::RoundTrip(_)
-                | rpc::Action::PeerDrains
-                | rpc::Action::Nodes(_)
-                | rpc::Action::Urls(_)
-                | rpc::Action::Token(_)
-                | rpc::Action::Paused(_)
-                | rpc::Action::Drained => self.actions.push_back(Action::Rpc(action)),
-            }
+    /// Closes the WebSocket if the RPC machine has just ended.
+    fn follow_rpc(&mut self) {
+        if let Some(reason) = self.rpc.take_closed() {
+            self.flush();
+            self.stage = Stage::Closing(reason);
+            let is_orderly = matches!(reason, Reason::Closed | Reason::Draining);
+            let rtt = self.rpc.min_rtt().filter(|_| is_orderly).unwrap_or_default();
+            let more = rtt.saturating_mul(CLOSE_TRIPS).min(self.limits.tunnel_write_timeout);
+            self.ws.close(self.clock.now(), reason, more);
         }
     }
 
@@ -267,6 +256,14 @@ impl<T: Copy> Machine<T> {
         self.actions.push_back(Action::Closed(reason));
     }
 
+    /// Bytes of data that may wait in the outbox. Long writes cost less, but a pong waits until no more
+    /// than `outbox_bytes` do.
+    fn data_max(&self) -> usize {
+        let (budget, usual) = (self.send_budget.most(), self.limits.outbox_bytes);
+        let fast = budget > LEAST && !self.ws.owes_pong();
+        budget.min(if fast { usual.saturating_mul(2) } else { usual })
+    }
+
     /// Turns waiting frames into messages as far as the outbox has room: all that one turn
     /// produced shares a message.
     fn flush(&mut self) {
@@ -274,8 +271,8 @@ impl<T: Copy> Machine<T> {
             return;
         }
         let now = self.clock.now();
+        let most = self.data_max();
         loop {
-            let most = self.send_budget.most().min(self.limits.outbox_bytes);
             let room = most.saturating_sub(self.outbox().len());
             self.rpc.handle(now, rpc::Input::Room(room));
             if !self.rpc.has_message() {
@@ -307,7 +304,8 @@ impl<T: Copy> crate::Machine for Machine<T> {
                 self.ws.handle(now, ws::Input::Sent(count));
             }
             Input::Lost => self.closed(Reason::ConnectionLost),
-            Input::Rpc(input) => self.feed(input),
+            // The WebSocket has nothing to say of that.
+            Input::Rpc(input) => return self.feed(input),
             Input::Close(reason) => {
                 self.flush();
                 self.feed(rpc::Input::Lost(reason));
@@ -322,21 +320,19 @@ impl<T: Copy> crate::Machine for Machine<T> {
         self.drain_ws();
         if self.stage == Stage::Open {
             self.rpc.tick(now);
-            self.drain_rpc();
+            self.follow_rpc();
         }
     }
 
     fn poll(&mut self) -> Option<Action<T>> {
-        if self.actions.is_empty() {
-            self.flush();
+        if !self.rpc.has_action() && self.actions.is_empty() {
             // The last of an answer that goes out can be the end of its call, and of a drain.
-            self.drain_rpc();
-            self.drain_ws();
+            self.flush();
             if self.is_idle() {
                 self.ws.shrink();
             }
         }
-        next_action(&mut self.actions, self.rpc.is_idle())
+        self.rpc.poll().map(Action::Rpc).or_else(|| next_action(&mut self.actions, true))
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -347,3 +343,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
         }
     }
 }
+
+/// Round trips that the peer has more to answer a close in good order: the ends of answers may lie in
+/// front of it in the system, for half as many.
+const CLOSE_TRIPS: u32 = 16;

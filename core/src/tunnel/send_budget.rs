@@ -35,4 +35,4 @@ impl SendBudget {
 /// How long bytes are counted.
 const PERIOD: Duration = Duration::from_millis(20);
 /// Bytes that may wait however slow the socket is.
-const LEAST: usize = 64 * 1024;
+pub(super) const LEAST: usize = 64 * 1024;

@@ -8,6 +8,7 @@ use crate::reason::Reason;
 use crate::rpc;
 use crate::time::Instant;
 use alloc::boxed::Box;
+use core::time::Duration;
 
 /// How far a tunnel is.
 #[derive(Debug)]
@@ -104,6 +105,11 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
             Self::Open(tunnel) => tunnel.room(),
             Self::Closed => 0,
         }
+    }
+
+    /// The shortest round trip of an open tunnel, once it has measured one.
+    pub(crate) fn min_rtt(&self) -> Option<Duration> {
+        if let Self::Open(tunnel) = self { tunnel.rpc.min_rtt() } else { None }
     }
 
     /// Whether calls can be made by it, as far as the tunnel goes.

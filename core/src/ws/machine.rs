@@ -13,6 +13,7 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use bytes::{Buf, BytesMut};
+use core::time::Duration;
 
 /// One WebSocket connection after the handshake.
 ///
@@ -45,7 +46,7 @@ enum Stage {
         stalled: Option<Instant>,
     },
     /// We closed; the peer has yet to. Its time begins anew whenever it takes some of what waits.
-    Closing { until: Instant },
+    Closing { until: Instant, span: Duration },
     /// Both have closed, or the peer broke the rules: what arrives is thrown away, up to `left`
     /// bytes, so that a reset does not destroy our last frame.
     Lingering { until: Instant, reason: Reason, left: usize },
@@ -163,7 +164,7 @@ impl Machine {
     /// Closes with this payload, unless we have closed before, and listens no more.
     fn linger(&mut self, body: BytesMut, reason: Reason) {
         let mut until = self.last_moment();
-        if let Stage::Closing { until: begun } = self.stage {
+        if let Stage::Closing { until: begun, .. } = self.stage {
             until = begun;
         } else {
             self.control(Control::Close, body);
@@ -195,11 +196,10 @@ impl Machine {
 
     fn sent(&mut self, count: usize) {
         Buf::advance(&mut self.outbox, count);
-        let last_moment = self.last_moment();
         match &mut self.stage {
             Stage::Open { stalled } if count > 0 => *stalled = None,
             // The peer cannot answer before it has read what lies in front of our close frame.
-            Stage::Closing { until } if count > 0 => *until = last_moment,
+            Stage::Closing { until, span } if count > 0 => *until = self.clock.now() + *span,
             Stage::Open { .. }
             | Stage::Closing { .. }
             | Stage::Lingering { .. }
@@ -252,6 +252,21 @@ impl Machine {
         }
     }
 
+    /// Begins the close handshake, for which the peer has so much `more` time than is usual.
+    pub(crate) fn close(&mut self, now: Instant, reason: Reason, more: Duration) {
+        if self.stage.is_open() {
+            self.control(Control::Close, close::body(reason));
+            self.unanswered = None;
+            let span = self.limits.linger_timeout.saturating_add(more);
+            self.stage = Stage::Closing { until: self.clock.advance(now) + span, span };
+        }
+    }
+
+    /// Whether a ping waits for its answer, because too much else does.
+    pub(crate) const fn owes_pong(&self) -> bool {
+        self.unanswered.is_some()
+    }
+
     /// Gives back memory that an idle connection does not need.
     pub(crate) fn shrink(&mut self) {
         self.actions.shrink_to_fit();
@@ -290,7 +305,7 @@ impl Stage {
     fn end(self) -> Option<(Instant, Reason)> {
         match self {
             Self::Open { stalled } => stalled.map(|at| (at, Reason::WriteTimeout)),
-            Self::Closing { until } => Some((until, Reason::ConnectionLost)),
+            Self::Closing { until, .. } => Some((until, Reason::ConnectionLost)),
             Self::Lingering { until, reason, .. } | Self::Flushing { until, reason } => {
                 Some((until, reason))
             }
@@ -321,17 +336,13 @@ impl crate::Machine for Machine {
                     self.control(Control::Ping, payload);
                 }
             }
-            Input::Message { .. } | Input::Close(_) if !self.stage.is_open() => {}
+            Input::Message { .. } if !self.stage.is_open() => {}
             Input::Message { kind, mut payload } => {
                 let len = payload.len();
                 let segments = core::iter::from_fn(|| Outbox::take(&mut payload));
                 self.frame(Opcode::Data(kind), len, segments);
             }
-            Input::Close(reason) => {
-                self.control(Control::Close, close::body(reason));
-                self.unanswered = None;
-                self.stage = Stage::Closing { until: self.last_moment() };
-            }
+            Input::Close(reason) => self.close(now, reason, Duration::ZERO),
         }
         self.watch();
     }

@@ -4,6 +4,7 @@
 
 use crate::kit::{self, Node, Rig, SERVICE, settings};
 use pico_core::agent::Settings;
+use pico_core::host::Host as _;
 use pico_core::id::ConnId;
 use pico_core::note::Note;
 use pico_core::{Reason, rpc};
@@ -53,6 +54,13 @@ fn pass<const N: usize>(rig: &mut Rig, mut nodes: [&mut Node; N], secs: u64) {
             node.pump(rig);
         }
     }
+}
+
+#[test]
+fn the_driver_is_told_the_shortest_round_trip_of_a_tunnel_and_of_nothing_else() {
+    let (mut rig, mut node) = at(FAR);
+    let local = download(&mut rig, &mut node);
+    assert_eq!([node.conn, local].map(|conn| rig.agent.min_rtt(conn)), [Some(FAR), None]);
 }
 
 #[test]

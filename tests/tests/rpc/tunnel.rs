@@ -5,7 +5,7 @@ use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::rpc::{self, Identity, Role, Word};
 use pico_core::tunnel::{Action, Input, Machine};
-use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed};
+use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed, ws};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -143,12 +143,12 @@ fn a_call_that_is_opened_in_the_turn_in_which_the_tunnel_breaks_has_not_started(
     assert!(tunnel.poll().is_none());
 }
 
-#[test]
-fn a_small_answer_waits_behind_no_more_data_than_the_socket_takes_in_a_moment() {
+/// An agent that has a whole window to send for each of so many calls.
+fn answering(calls: u32) -> Machine<u32> {
     let limits = Limits::default();
     let [mut node, mut agent] = greeted();
     let mut large = Vec::new();
-    for tag in 0..20 {
+    for tag in 0..calls {
         let stream = node.next_stream();
         let head = RequestHead::new(Method::GET, b"/", Fields::new());
         node.handle(T0, Input::Rpc(rpc::Input::Open { stream, tag, head, end: true }));
@@ -166,6 +166,12 @@ fn a_small_answer_waits_behind_no_more_data_than_the_socket_takes_in_a_moment() 
         }
     }
     while agent.poll().is_some() {}
+    agent
+}
+
+#[test]
+fn a_small_answer_waits_behind_no_more_data_than_the_socket_takes_in_a_moment() {
+    let mut agent = answering(20);
     // A socket that takes 1 KiB in a millisecond, and one that takes all at once.
     let mut now = T0;
     for _ in 0..200 {
@@ -182,4 +188,47 @@ fn a_small_answer_waits_behind_no_more_data_than_the_socket_takes_in_a_moment() 
         while agent.poll().is_some() {}
     }
     assert!(most > 100 * 1024, "{most} bytes at once");
+}
+
+#[test]
+fn a_fast_tunnel_frames_twice_as_much_and_answers_a_ping_all_the_same() {
+    const PIECE: usize = 64 * 1024;
+    let (mut agent, limits) = (answering(100), Arc::new(Limits::default()));
+    let most = 2 * limits.outbox_bytes;
+    let mut peer = ws::Machine::new(ws::Role::Server, &Seed::from_u64(7), limits, Outbox::new());
+    // Whether a pong is in the next piece that the socket takes.
+    let mut take = |agent: &mut Machine<u32>| {
+        let piece = agent.outbox().pieces().flatten().take(PIECE).collect();
+        peer.handle(T0, ws::Input::Received(piece));
+        agent.handle(T0, Input::Sent(PIECE));
+        while agent.poll().is_some() {}
+        std::iter::from_fn(|| peer.poll()).any(|action| matches!(action, ws::Action::Pong(_)))
+    };
+    assert!(!(0..40).any(|_| take(&mut agent)));
+    let waits = agent.outbox().len();
+    assert!((most..most + 8192).contains(&waits), "{waits} bytes wait");
+    agent.handle(T0, Input::Received(BytesMut::from(&[0x89, 0][..])));
+    assert!(
+        (0..=most / PIECE + 1).any(|_| take(&mut agent)),
+        "it waits behind no more than was there"
+    );
+}
+
+#[test]
+fn a_far_peer_has_longer_to_answer_a_close_in_good_order() {
+    let waits = |round_trip, reason| {
+        let [mut node, mut agent] = greeted();
+        carry(&mut node, &mut agent);
+        // The node's first ping is answered now.
+        let now = T0 + Duration::from_millis(round_trip);
+        node.handle(now, Input::Received(agent.outbox().pieces().flatten().collect()));
+        node.handle(now, Input::Close(reason));
+        node.handle(now, Input::Sent(node.outbox().len()));
+        node.deadline().map(|until| (until - now).as_secs())
+    };
+    assert_eq!(waits(0, Reason::Draining), Some(2));
+    assert_eq!(waits(250, Reason::Draining), Some(6));
+    assert_eq!(waits(250, Reason::Closed), Some(6));
+    assert_eq!(waits(250, Reason::HeartbeatTimeout), Some(2));
+    assert_eq!(waits(9_000, Reason::Closed), Some(32));
 }

@@ -2,7 +2,10 @@
 //! have shown that they are there.
 
 use crate::kit::words::{POST, status};
-use crate::kit::{Agent, Cluster};
+use crate::kit::{Agent, Cluster, Rig};
+use pico_core::host::{Host as _, Port};
+use pico_core::id::Boot;
+use pico_core::server::Settings;
 use std::time::Duration;
 
 /// Two nodes, of which the first knows only of a tunnel at the second, whose agent is returned. That
@@ -56,4 +59,17 @@ fn where_nothing_else_serves_a_client_s_call_goes_there_all_the_same() {
     let (stream, _) = old.called(&mut c.nodes[1]);
     old.respond(&mut c.nodes[1], stream, &[], true);
     assert_eq!(status(&mut c, client), 200);
+}
+
+#[test]
+fn the_driver_is_told_the_shortest_round_trip_of_tunnels_and_of_nothing_else() {
+    let mut rig = Rig::with(1, Settings { boot: Boot(1), ..Settings::default() });
+    let mut agent = Agent::online(&mut rig, 0, "web");
+    let (link, client) = (Agent::link(&mut rig, 0, Boot(7)), rig.accept(0, Port::Proxy));
+    // The next ping is answered after a second.
+    rig.pass(Duration::from_secs(10));
+    rig.pass(Duration::from_secs(1));
+    agent.pump(&mut rig);
+    let told = [agent.at, link.at, client].map(|(_, conn)| rig.workers[0].min_rtt(conn));
+    assert_eq!(told, [Some(Duration::ZERO), Some(Duration::ZERO), None]);
 }

@@ -394,6 +394,10 @@ impl Connection for AgentConnection {
         self.stage.room()
     }
 
+    fn min_rtt(&self) -> Option<Duration> {
+        self.stage.min_rtt()
+    }
+
     fn role(&self) -> Role {
         Role::Agent
     }

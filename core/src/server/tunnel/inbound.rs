@@ -28,6 +28,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use bytes::Bytes;
 use core::net::SocketAddr;
+use core::time::Duration;
 
 /// Another node's link to us.
 #[derive(Debug)]
@@ -288,6 +289,10 @@ impl Connection for InboundLink {
 
     fn room(&self) -> usize {
         self.stage.room()
+    }
+
+    fn min_rtt(&self) -> Option<Duration> {
+        self.stage.min_rtt()
     }
 
     fn role(&self) -> Role {

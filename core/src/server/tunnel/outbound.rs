@@ -23,6 +23,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::net::SocketAddr;
+use core::time::Duration;
 
 /// Our link to another node.
 #[derive(Debug)]
@@ -311,6 +312,10 @@ impl Connection for OutboundLink {
 
     fn room(&self) -> usize {
         self.stage.room()
+    }
+
+    fn min_rtt(&self) -> Option<Duration> {
+        self.stage.min_rtt()
     }
 
     fn role(&self) -> Role {

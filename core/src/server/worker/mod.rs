@@ -37,6 +37,7 @@ use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
+use core::time::Duration;
 use drain::Life;
 use eviction::EvictionCandidates;
 use links::Links;
@@ -434,5 +435,9 @@ impl Host for Worker {
 
     fn room(&self, conn: ConnId) -> usize {
         self.conns.get(conn).map_or(0, Entry::room)
+    }
+
+    fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
+        self.conns.get(conn)?.connection().min_rtt()
     }
 }
