@@ -970,7 +970,7 @@
   killed-by: { seeds: { count: 1000, calm: false } }
 - name: a-close-does-not-wait-for-what-lies-before-it
   file: core/src/ws/machine.rs
-  find: Stage::Closing { until } if count > 0 => *until = last_moment,
+  find: Stage::Closing { until, span } if count > 0 => *until = self.clock.now() + *span,
   replace: Stage::Closing { .. } if count > usize::MAX - 1 => {}
   killed-by: { tests: [ws::machine] }
 - name: a-100-is-left-out
