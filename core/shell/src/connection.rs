@@ -1,10 +1,10 @@
 //! One socket of a driver, from being dialled to being dropped.
 
 use crate::listen;
+use crate::notsent_lowat::{self, NotSentLowat};
 use crate::platform::{Platform, Stream};
 use crate::read_buffer::ReadBuffer;
 use crate::ready::{Ready, Token};
-use crate::unsent::{self, Unsent};
 use crate::wire::{self, Channel, Event, Origin, Stop, Wire};
 use bytes::{Buf as _, BytesMut};
 use pico_core::host::Fault;
@@ -27,7 +27,7 @@ pub(crate) struct Connection<P: Platform> {
     /// Whether it is on the list of those to be written.
     pub(crate) queued: bool,
     spent: Spent,
-    unsent: Unsent,
+    lowat: NotSentLowat,
 }
 
 pub(crate) enum Socket<P: Platform> {
@@ -68,7 +68,7 @@ impl<P: Platform> Connection<P> {
             writer: ready.waker(Token::Write(conn)),
             queued: false,
             spent: Spent::default(),
-            unsent: Unsent::default(),
+            lowat: NotSentLowat::default(),
         }
     }
 
@@ -118,9 +118,9 @@ impl<P: Platform> Connection<P> {
         round_trip: impl FnOnce() -> Option<Duration>,
     ) {
         if let Socket::Open(stream) = &self.socket
-            && let Some(bytes) = self.unsent.took(now, count, round_trip)
+            && let Some(bytes) = self.lowat.took(now, count, round_trip)
         {
-            unsent::set(&stream.socket(), bytes);
+            notsent_lowat::set(&stream.socket(), bytes);
         }
     }
 

@@ -13,6 +13,7 @@ mod endpoints;
 mod hangup;
 mod mail;
 mod names;
+mod notsent_lowat;
 mod process;
 mod read_buffer;
 mod ready;
@@ -33,7 +34,6 @@ pub mod listen;
 pub mod log;
 pub mod platform;
 pub mod tls;
-mod unsent;
 pub mod wire;
 
 pub use clock::Clock;

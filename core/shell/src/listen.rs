@@ -1,6 +1,6 @@
 //! Binding ports.
 
-use crate::unsent;
+use crate::notsent_lowat;
 use socket2::{Domain, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -65,13 +65,13 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
 /// megabytes for a slow reader at once, and then nothing for as long as that reader needs.
 pub(crate) fn send_promptly(socket: &Socket) {
     let _ = socket.set_tcp_nodelay(true);
-    unsent::set(socket, unsent::USUAL);
+    notsent_lowat::set(socket, notsent_lowat::USUAL);
 }
 
 /// Whether [`send_promptly`] would change nothing, as far as the system tells.
 pub(crate) fn sends_promptly(socket: &Socket) -> bool {
     #[cfg(any(target_os = "android", target_os = "linux"))]
-    if socket.tcp_notsent_lowat().ok() != Some(unsent::USUAL) {
+    if socket.tcp_notsent_lowat().ok() != Some(notsent_lowat::USUAL) {
         return false;
     }
     socket.tcp_nodelay().unwrap_or(false)

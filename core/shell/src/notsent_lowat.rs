@@ -19,14 +19,14 @@ const LITTLE: u128 = 256 * 1024;
 
 /// The bound of one socket, which follows what it takes.
 #[derive(Default)]
-pub(crate) struct Unsent {
+pub(crate) struct NotSentLowat {
     /// Bytes that it has taken, and since when.
     taken: u32,
     since: Instant,
     large: bool,
 }
 
-impl Unsent {
+impl NotSentLowat {
     /// The socket has taken bytes. Returns its new bound, if it is to have another.
     pub(crate) fn took(
         &mut self,
@@ -62,11 +62,11 @@ mod tests {
 
     /// The bounds that a socket is given which takes so many KiB each 10 ms, for a second each.
     fn bounds(round_trip: Option<u64>, rates: &[usize]) -> Vec<u32> {
-        let (mut unsent, mut now) = (Unsent::default(), Instant::ZERO);
+        let (mut lowat, mut now) = (NotSentLowat::default(), Instant::ZERO);
         let writes = rates.iter().flat_map(|rate| [rate * 1024; 100]);
         let took = |count| {
             now = now + Duration::from_millis(10);
-            unsent.took(now, count, || round_trip.map(Duration::from_millis))
+            lowat.took(now, count, || round_trip.map(Duration::from_millis))
         };
         writes.filter_map(took).collect()
     }
