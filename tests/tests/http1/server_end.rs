@@ -483,3 +483,14 @@ fn a_fin_that_anybody_may_have_made_up_cuts_an_upgraded_connection() {
     let ends = [Action::Data { bytes: data(""), end: true }, Action::Closed(Reason::Closed)];
     assert_eq!(rig.actions(), ends);
 }
+
+#[test]
+fn who_is_signing_in_on_a_connection_may_finish_that_before_its_last_response() {
+    let mut rig = after(GET);
+    rig.input(Input::Last);
+    rig.respond(401, &[("WWW-Authenticate", "NTLM TlRMTVNTUAAC")], true);
+    assert!(!rig.out().contains("close"));
+    rig.feed(GET);
+    rig.respond(200, &[], true);
+    assert!(rig.out().contains("Connection: close\r\n"));
+}

@@ -60,7 +60,7 @@ pub enum Input {
     /// So many more bytes of the request's body (or raw bytes) are welcome; none are at first.
     Credit(usize),
     /// The next response that begins is the last: it says `Connection: close`. Who is idle is
-    /// left alone.
+    /// left alone, and who is signing in on this connection may finish that.
     Last,
     /// Finish the exchange under way, if any, with `Connection: close`, and close.
     Drain,

@@ -147,7 +147,8 @@ impl Machine {
             | Reading::Closed => false,
         };
         let gone = self.conn.eof && self.conn.input.is_empty();
-        let last = early || gone || self.last || self.draining || body == Body::UntilClose;
+        let asked = self.draining || self.last && !rules::is_challenge(head);
+        let last = early || gone || asked || body == Body::UntilClose;
         self.exchange.persist &= !last;
     }
 }
