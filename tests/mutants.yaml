@@ -211,8 +211,8 @@
   killed-by: { tests: [http1::rules] }
 - name: a-field-that-connection-names-is-forwarded
   file: core/src/http1/rules.rs
-  find: "!goes && (is_upgrade || !named.holds(name))"
-  replace: "!goes && (is_upgrade || !named.holds(name) || named.holds(name))"
+  find: if !named.0.is_empty() {
+  replace: if named.0.len() > 1_000 {
   killed-by: { tests: [http1::rules] }
 - name: the-fin-of-an-upgraded-client-is-lost
   file: core/src/http1/connection.rs
@@ -348,9 +348,9 @@
   replace: let _ = (&mut segment, &mut key);
   killed-by: { tests: [ws::machine, ws::oracle] }
 - name: a-mask-is-used-again
-  file: core/src/ws/machine.rs
-  find: .map(|dice| dice.word().to_le_bytes());
-  replace: .map(|dice| dice.clone().word().to_le_bytes());
+  file: core/src/ws/masks.rs
+  find: "self.drawn += 1;\n        dice.word()"
+  replace: dice.clone().word()
   killed-by: { tests: [ws::machine] }
 - name: a-mask-starts-over-with-each-piece
   file: core/src/ws/codec.rs
@@ -365,9 +365,9 @@
 - name: a-ping-is-not-answered
   file: core/src/ws/machine.rs
   find: |-
-    self.unanswered = Some(payload);
+    self.unanswered = Some(Box::new(payload));
                     self.answer();
-  replace: self.unanswered = Some(payload);
+  replace: self.unanswered = Some(Box::new(payload));
   killed-by: { tests: [ws::spec, ws::oracle] }
 - name: fragments-do-not-know-of-each-other
   file: core/src/ws/reader.rs
@@ -705,8 +705,8 @@
   killed-by: { tests: [server::links] }
 - name: an-agent-sees-what-is-between-nodes
   file: core/src/server/tunnel/inbound.rs
-  find: head.fields.retain(|name, _| !rules::is_pico(name) || rules::is_for_agent(name));
-  replace: let _ = rules::is_for_agent;
+  find: "!rules::is_pico(name) || rules::is_for_agent(name)"
+  replace: "rules::is_pico(name) || !rules::is_pico(name) || rules::is_for_agent(name)"
   killed-by: { tests: [server::links] }
 - name: a-drain-does-not-tell-other-nodes
   file: core/src/server/tunnel/inbound.rs

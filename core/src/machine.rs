@@ -35,7 +35,7 @@ pub(crate) fn next_action<A>(actions: &mut VecDeque<A>, idle: bool) -> Option<A>
     if !actions.is_empty() {
         return actions.pop_front();
     }
-    if idle {
+    if idle && actions.capacity() > 0 {
         *actions = VecDeque::new();
     }
     // The next one goes to the front, which is in the processor's cache, and not round the ring.

@@ -47,6 +47,13 @@ impl Seed {
     pub fn roll(self) -> Dice {
         Dice(ChaCha8Rng::from_seed(self.0))
     }
+
+    /// The same, of which so many [words](Dice::word) were drawn.
+    pub(crate) fn roll_behind(&self, words: u64) -> Dice {
+        let mut dice = self.clone().roll();
+        dice.0.set_word_pos(words.into());
+        dice
+    }
 }
 
 /// Says nothing: a seed is a secret.

@@ -68,6 +68,7 @@ impl Call {
             out.push_back(Action::Tell(word));
             if let Stage::Live(place) = self.stage
                 && taken > 0
+                && !self.download.has_ended()
             {
                 out.push_back(Action::Say(place, Word::Credit(taken)));
             }

@@ -1,6 +1,6 @@
 //! The fields of a head or a trailer section.
 
-use super::elements;
+use super::{Known, elements};
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ use core::slice::Iter;
 #[derive(Clone, Default)]
 pub struct Fields {
     shared: Arc<Shared>,
-    /// The [`name_bit`] of each. Most fields that are looked for are not there, and this tells so at
+    /// The [`Line::bit`] of each. Most fields that are looked for are not there, and this tells so at
     /// once.
     filter: u64,
 }
@@ -27,7 +27,9 @@ struct Shared {
 /// Where in the text one field's name and value lie.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Line {
-    pub(crate) name: Span,
+    known: Known,
+    /// Nowhere, if the table has the name.
+    name: Span,
     pub(crate) value: Span,
 }
 
@@ -38,6 +40,7 @@ pub(crate) struct Span {
     end: u32,
 }
 
+#[expect(clippy::inline_always, reason = "so the compiler looks up the names in the code")]
 impl Fields {
     /// No fields.
     pub fn new() -> Self {
@@ -51,35 +54,53 @@ impl Fields {
 
     /// The fields that lie at `lines` of `text`.
     pub(crate) fn from_text(text: Vec<u8>, lines: Vec<Line>) -> Self {
-        let filter = lines.iter().fold(0, |all, line| all | name_bit(slice(&text, line.name)));
+        let filter = lines.iter().fold(0, |all, line| all | line.bit());
         Self { shared: Arc::new(Shared { text, lines }), filter }
     }
 
     /// Appends a field. The caller vouches that `name` is a token and `value` holds no line end
     /// or NUL; [`valid_name`](super::valid_name) and [`valid_value`](super::valid_value) tell.
+    #[inline(always)]
     pub fn push(&mut self, name: &[u8], value: &[u8]) {
-        self.filter |= name_bit(name);
-        let Shared { text, lines } = self.own();
-        lines.push(Line { name: Span::append(text, name), value: Span::append(text, value) });
+        self.push_parts(name, &[value]);
     }
 
-    /// Puts a field in front of all others. The caller vouches as for [`push`](Self::push).
-    pub(crate) fn push_front(&mut self, name: &[u8], value: &[u8]) {
-        self.push(name, value);
+    /// The same, of a value that is put together.
+    #[inline(always)]
+    pub(crate) fn push_parts(&mut self, name: &[u8], value: &[&[u8]]) {
+        self.push_known(Known::of(name), name, value);
+    }
+
+    fn push_known(&mut self, known: Known, name: &[u8], value: &[&[u8]]) {
+        let Shared { text, lines } = Arc::make_mut(&mut self.shared);
+        let name = if known.code().is_some() { Span::default() } else { Span::append(text, name) };
+        let start = offset(text.len());
+        for part in value {
+            text.extend_from_slice(part);
+        }
+        let line = Line { known, name, value: Span { start, end: offset(text.len()) } };
+        self.filter |= line.bit();
+        lines.push(line);
+    }
+
+    /// Appends a field whose value lies in the text already.
+    #[inline(always)]
+    pub(crate) fn push_at(&mut self, name: &[u8], value: Span) {
+        let known = Known::of(name);
+        let name = if known.code().is_some() { Span::default() } else { self.append(name) };
+        self.add(Line { known, name, value });
+    }
+
+    /// Puts the last field in front of all others.
+    pub(crate) fn last_to_front(&mut self) {
         self.own().lines.rotate_right(1);
-    }
-
-    /// Puts a field that lies in the text already in front of all others.
-    pub(crate) fn add_front(&mut self, line: Line) {
-        self.filter |= name_bit(self.at(line.name));
-        self.own().lines.insert(0, line);
     }
 
     /// Puts what `change` makes of a name and its value in the value's place.
     pub(crate) fn rewrite(&mut self, change: impl Fn(&[u8], &[u8]) -> Option<Vec<u8>>) {
         let Shared { text, lines } = self.own();
         for line in lines {
-            if let Some(new) = change(slice(text, line.name), slice(text, line.value)) {
+            if let Some(new) = change(line.name(text), slice(text, line.value)) {
                 line.value = Span::append(text, &new);
             }
         }
@@ -87,7 +108,7 @@ impl Fields {
 
     /// Appends a field that lies in the text already.
     pub(crate) fn add(&mut self, line: Line) {
-        self.filter |= name_bit(self.at(line.name));
+        self.filter |= line.bit();
         self.own().lines.push(line);
     }
 
@@ -103,56 +124,65 @@ impl Fields {
 
     /// Bytes of all names and values.
     pub fn size(&self) -> usize {
-        self.shared.lines.iter().map(|line| line.name.len() + line.value.len()).sum()
+        self.iter().map(|(name, value)| name.len() + value.len()).sum()
     }
 
     /// About as many, with those of the first line, and known without counting.
     pub(crate) fn text_len(&self) -> usize {
-        self.shared.text.len()
+        self.shared.text.len() + self.len() * NAME_BYTES
     }
 
     /// Every field, as name and value.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.shared.lines.iter().map(|line| (self.at(line.name), self.at(line.value)))
+        self.lines().map(|(name, line)| (name, self.at(line.value)))
+    }
+
+    /// The names that are not known to be [end-to-end](Known::is_end_to_end).
+    pub(crate) fn names_of_hop(&self) -> impl Iterator<Item = &[u8]> {
+        let lines = self.shared.lines.iter().filter(|line| !line.is_end_to_end());
+        lines.map(|line| line.name(&self.shared.text))
     }
 
     /// The value of the first field called `name`, which is given in lower case.
-    #[inline]
+    #[inline(always)]
     pub fn get(&self, name: &str) -> Option<&[u8]> {
         self.all(name).next()
     }
 
     /// The values of all fields called `name`.
-    #[inline]
+    #[inline(always)]
     pub fn all(&self, name: &str) -> impl Iterator<Item = &[u8]> {
         self.lines_of(name).map(|line| self.at(line.value))
     }
 
     /// Every name, and where its field lies.
     pub(crate) fn lines(&self) -> impl Iterator<Item = (&[u8], Line)> {
-        self.shared.lines.iter().map(|line| (self.at(line.name), *line))
+        self.shared.lines.iter().map(|line| (line.name(&self.shared.text), *line))
     }
 
     /// Where the first field called `name` lies. Its text stays if it is removed.
+    #[inline(always)]
     pub(crate) fn line(&self, name: &str) -> Option<Line> {
         self.lines_of(name).next().copied()
     }
 
-    #[inline]
+    #[inline(always)]
     fn lines_of(&self, name: &str) -> impl Iterator<Item = &Line> {
-        let may_be = self.filter & name_bit(name.as_bytes()) != 0;
+        let (name, index) = (name.as_bytes(), Known::of(name.as_bytes()).index());
+        let may_be = self.filter & bit(index, name.len()) != 0;
         let mut rest = may_be.then(|| self.shared.lines.iter());
-        core::iter::from_fn(move || self.find(rest.as_mut()?, name.as_bytes()))
+        core::iter::from_fn(move || self.find(rest.as_mut()?, index, name))
     }
 
     /// One copy of this for all who ask stays in the processor's cache.
     #[inline(never)]
-    fn find<'a>(&self, lines: &mut Iter<'a, Line>, name: &[u8]) -> Option<&'a Line> {
-        lines.find(|line| line.name.len() == name.len() && same_name(self.at(line.name), name))
+    fn find<'a>(&self, lines: &mut Iter<'a, Line>, index: u8, name: &[u8]) -> Option<&'a Line> {
+        let is = |line: &Line| index != 0 || same_name(self.at(line.name), name);
+        lines.find(|line| line.known.index() == index && is(line))
     }
 
     /// Whether the comma-separated lists in the fields called `name` hold `token`, in any case.
-    #[inline]
+    #[inline(always)]
     pub fn has_token(&self, name: &str, token: &str) -> bool {
         self.all(name).any(|list| elements(list).any(|e| same_name(e, token.as_bytes())))
     }
@@ -160,7 +190,18 @@ impl Fields {
     /// Keeps the fields for whose name and value `keep` is true.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) {
         let Shared { text, lines } = self.own();
-        lines.retain(|line| keep(slice(text, line.name), slice(text, line.value)));
+        lines.retain(|line| keep(line.name(text), slice(text, line.value)));
+    }
+
+    /// The same by names alone, of which those stay unasked that are known to be end-to-end.
+    pub(crate) fn retain_of_hop(&mut self, keep: impl Fn(&[u8]) -> bool) {
+        let keep = |line: &Line, text: &[u8]| line.is_end_to_end() || keep(line.name(text));
+        let Shared { text, lines } = &*self.shared;
+        if let Some(first) = lines.iter().position(|line| !keep(line, text)) {
+            let Shared { text, lines } = self.own();
+            lines.remove(first);
+            lines.extract_if(first.., |line| !keep(line, text)).for_each(drop);
+        }
     }
 
     /// Puts `value` in the place of the first field called `name`, or behind all if there is none,
@@ -170,15 +211,14 @@ impl Fields {
         let value = self.append(value);
         let Shared { text, lines } = self.own();
         lines.retain_mut(|line| {
-            if !slice(text, line.name).eq_ignore_ascii_case(name) {
+            if !line.name(text).eq_ignore_ascii_case(name) {
                 return true;
             }
             line.value = value;
             !core::mem::replace(&mut found, true)
         });
         if !found {
-            let name = self.append(name);
-            self.add(Line { name, value });
+            self.push_at(name, value);
         }
     }
 
@@ -219,6 +259,38 @@ fn shown(bytes: &[u8]) -> Cow<'_, str> {
     match core::str::from_utf8(bytes) {
         Ok(text) if bytes.iter().all(plain) => Cow::Borrowed(text),
         Ok(_) | Err(_) => Cow::Owned(alloc::format!("{}", bytes.escape_ascii())),
+    }
+}
+
+impl Line {
+    /// A field of which both parts are slices of `text`.
+    #[inline]
+    pub(crate) fn of(text: &[u8], name: &[u8], value: &[u8]) -> Self {
+        Self { known: Known::of(name), name: Span::of(text, name), value: Span::of(text, value) }
+    }
+
+    /// One whose name has come as its code.
+    pub(crate) fn coded(known: Known, value: Span) -> Self {
+        Self { known, name: Span::default(), value }
+    }
+
+    /// What header blocks call its name, if they have a word for it.
+    pub(crate) fn code(&self) -> Option<u8> {
+        self.known.code()
+    }
+
+    /// See [`Known::is_end_to_end`].
+    pub(crate) fn is_end_to_end(&self) -> bool {
+        self.known.is_end_to_end()
+    }
+
+    fn name<'a>(&self, text: &'a [u8]) -> &'a [u8] {
+        self.known.spelling().unwrap_or_else(|| slice(text, self.name))
+    }
+
+    /// One of 64 bits, the same for all spellings of its name.
+    fn bit(&self) -> u64 {
+        bit(self.known.index(), self.name.len())
     }
 }
 
@@ -288,12 +360,15 @@ fn same_word(one: [u8; 8], other: [u8; 8]) -> bool {
     (one ^ other) & !(letters >> 2) == 0
 }
 
-/// One of 64 bits, the same for all spellings of a name.
+/// The bit of a name with this index in the table. Most of those that are not there share their length
+/// with none that is looked for.
 #[inline]
-fn name_bit(name: &[u8]) -> u64 {
-    let last = usize::from(name.last().map_or(0, |last| last & 0x1f));
-    1 << (name.len().wrapping_add(last * 7) % 64)
+fn bit(index: u8, len: usize) -> u64 {
+    1 << (if index == 0 { len.wrapping_add(32) } else { usize::from(index) } % 64)
 }
+
+/// Bytes of a usual name.
+const NAME_BYTES: usize = 12;
 
 fn offset(at: usize) -> u32 {
     u32::try_from(at).expect("a head is shorter than 4 GiB")

@@ -2,9 +2,11 @@
 //! their bytes (RFC 9110, section 5).
 
 mod fields;
+mod names;
 
 pub use fields::Fields;
 pub(crate) use fields::{Line, Span, same_name};
+pub(crate) use names::Known;
 
 use crate::reason::Reason;
 use core::net::Ipv6Addr;
@@ -184,11 +186,17 @@ pub fn valid_value(value: &[u8]) -> bool {
 
 /// Whether `phrase` may stand as a reason phrase (RFC 9112, section 4): no control bytes but tab.
 pub(crate) fn valid_phrase(phrase: &[u8]) -> bool {
-    // Looks at eight bytes at once: a loop that may stop early is not made into vector code.
-    let clear = |b: u8| matches!(b, b'\t' | b' '..=b'~' | 0x80..);
-    let all_clear = |bytes: &[u8]| bytes.iter().fold(true, |all, b| all & clear(*b));
-    let Some(last) = phrase.last_chunk::<8>() else { return all_clear(phrase) };
-    phrase.as_chunks::<8>().0.iter().all(|word| all_clear(word)) && all_clear(last)
+    let clear = |byte: &u8| matches!(byte, b'\t' | b' '..=b'~' | 0x80..);
+    let Some(last) = phrase.last_chunk() else { return phrase.iter().all(clear) };
+    // Eight bytes at once: the highest bit of one says that it is below a blank, or DEL.
+    let each = |byte| u64::from_ne_bytes([byte; 8]);
+    let controls = |word: &[u8; 8]| {
+        let word = u64::from_ne_bytes(*word);
+        let low = word & each(0x7f);
+        (!(low + each(0x60)) | (low + each(0x01))) & !word & each(0x80)
+    };
+    let none = controls(last) == 0 && phrase.as_chunks().0.iter().all(|word| controls(word) == 0);
+    none || phrase.iter().all(clear)
 }
 
 /// Whether `target` may stand as a request target: visible ASCII, and some of it.
@@ -252,4 +260,18 @@ const fn letters_and(marks: &[u8]) -> [bool; 256] {
         mark += 1;
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_control_byte_is_found_wherever_it_stands() {
+        for (len, byte) in (1..20).flat_map(|len| (0..=u8::MAX).map(move |byte| (len, byte))) {
+            for (at, others) in (0..len).flat_map(|at| b" ~\t\x80\xff".map(|others| (at, others))) {
+                let mut phrase = alloc::vec![others; len];
+                phrase[at] = byte;
+                assert_eq!(super::valid_phrase(&phrase), byte == b'\t' || !byte.is_ascii_control());
+            }
+        }
+    }
 }

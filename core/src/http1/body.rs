@@ -356,7 +356,7 @@ impl Encoder {
         if !matches!(self, Self::Chunked { .. }) {
             return self.end(out);
         }
-        head::put_section(out, &[b"0\r\n"], fields, rules::may_trail, &[]);
+        head::put_section(out, &[b"0\r\n"], fields, |name, _| rules::may_trail(name), &[]);
         Ok(())
     }
 

@@ -30,7 +30,7 @@ impl Body {
 /// Checks what a request's head says about itself and finds the framing of its body.
 pub(crate) fn request(head: &RequestHead, version: Version) -> Result<Body, Reason> {
     let body = body(&head.fields, version)?;
-    if head.fields.iter().any(|(name, _)| rules::seems_to_frame(name)) {
+    if head.fields.names_of_hop().any(rules::seems_to_frame) {
         return Err(Reason::BadFraming);
     }
     check_host(&head.fields, version)?;

@@ -247,27 +247,28 @@ pub(crate) fn parse_trailers(
     Ok(Fields::from_text(cut(input, len), lines))
 }
 
-/// Writes a request head; `extra` are fields of this hop, put behind those that `keep` lets pass.
+/// Writes a request head; `extra` are fields of this hop, put behind those that are end-to-end and
+/// those that `keep` lets pass.
 pub(crate) fn put_request(
     out: &mut Outbox,
     head: &RequestHead,
-    keep: impl FnMut(&[u8]) -> bool,
+    keep: impl Fn(&[u8]) -> bool,
     extra: &[&[u8]],
 ) {
     let line: [&[u8]; 4] = [head.method.as_str().as_bytes(), b" ", head.target(), b" HTTP/1.1\r\n"];
-    put_section(out, &line, &head.fields, keep, extra);
+    put_section(out, &line, &head.fields, |name, line| line.is_end_to_end() || keep(name), extra);
 }
 
 /// Writes a response head, as [`put_request`] does.
 pub(crate) fn put_response(
     out: &mut Outbox,
     head: &ResponseHead,
-    keep: impl FnMut(&[u8]) -> bool,
+    keep: impl Fn(&[u8]) -> bool,
     extra: &[&[u8]],
 ) {
     let line: [&[u8]; 5] =
         [b"HTTP/1.1 ", head.status.as_str().as_bytes(), b" ", head.phrase(), b"\r\n"];
-    put_section(out, &line, &head.fields, keep, extra);
+    put_section(out, &line, &head.fields, |name, line| line.is_end_to_end() || keep(name), extra);
 }
 
 /// Writes the parts of the `first` line, the fields that `keep` lets pass, whole lines of `extra`,
@@ -276,7 +277,7 @@ pub(crate) fn put_section(
     out: &mut Outbox,
     first: &[&[u8]],
     fields: &Fields,
-    mut keep: impl FnMut(&[u8]) -> bool,
+    keep: impl Fn(&[u8], &Line) -> bool,
     extra: &[&[u8]],
 ) {
     let size = fields.text_len() + b": \r\n".len() * fields.len() + SPARE_BYTES;
@@ -284,10 +285,10 @@ pub(crate) fn put_section(
         for part in first {
             text.extend_from_slice(part);
         }
-        for (name, value) in fields.iter().filter(|(name, _)| keep(name)) {
+        for (name, line) in fields.lines().filter(|(name, line)| keep(name, line)) {
             text.extend_from_slice(name);
             text.extend_from_slice(b": ");
-            text.extend_from_slice(value);
+            text.extend_from_slice(fields.at(line.value));
             text.extend_from_slice(b"\r\n");
         }
         for line in extra.iter().filter(|line| !line.is_empty()) {
@@ -315,10 +316,7 @@ fn with_headers<'b, T>(
 
 fn lines_of(text: &[u8], headers: &[Header<'_>]) -> Vec<Line> {
     let mut lines = Vec::with_capacity(headers.len() + SPARE_FIELDS);
-    lines.extend(headers.iter().map(|header| Line {
-        name: Span::of(text, header.name.as_bytes()),
-        value: Span::of(text, header.value),
-    }));
+    lines.extend(headers.iter().map(|header| Line::of(text, header.name.as_bytes(), header.value)));
     lines
 }
 

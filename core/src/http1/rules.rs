@@ -18,14 +18,16 @@ pub fn strip_hop_by_hop(fields: &mut Fields, upgrade: bool) {
     strip(fields, upgrade, |_| false);
 }
 
-/// The same, and removes those that are `ours` to remove, too.
+/// The same, and removes those that are `ours` to remove, too, none of which is end-to-end.
 pub(crate) fn strip(fields: &mut Fields, upgrade: bool, ours: impl Fn(&[u8]) -> bool) {
     let named = Named::by(fields);
-    fields.retain(|name, _| {
-        let is_upgrade = is(name, b"upgrade");
-        let goes = if is_upgrade { !upgrade } else { is_hop_by_hop(name) };
-        !goes && (is_upgrade || !named.holds(name)) && !ours(name)
+    let is_upgrade = |name: &[u8]| is(name, b"upgrade");
+    fields.retain_of_hop(|name| {
+        if is_upgrade(name) { upgrade } else { !is_hop_by_hop(name) && !ours(name) }
     });
+    if !named.0.is_empty() {
+        fields.retain(|name, _| is_upgrade(name) || !named.holds(name));
+    }
 }
 
 /// Whether the `Upgrade` of a response with this status is a part of what it says (RFC 9110,

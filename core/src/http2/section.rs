@@ -2,7 +2,7 @@
 
 use super::connection::Side;
 use crate::head::{
-    Fields, Line, RequestHead, ResponseHead, Span, valid_authority, valid_name, valid_phrase,
+    Fields, RequestHead, ResponseHead, Span, valid_authority, valid_name, valid_phrase,
     valid_target,
 };
 use crate::http1::{escape, framing, rules};
@@ -236,8 +236,8 @@ impl Section {
             return Err(Flaw::Malformed);
         }
         self.fields.retain(|name, _| name != b"host");
-        let name = self.fields.append(b"host");
-        self.fields.add_front(Line { name, value: authority });
+        self.fields.push_at(b"host", authority);
+        self.fields.last_to_front();
         Ok(())
     }
 

@@ -1,7 +1,6 @@
 //! Header blocks: heads and trailer sections on the wire, each complete in itself.
 
-use super::table::Code;
-use crate::head::{self, Fields, Line, RequestHead, ResponseHead, Span};
+use crate::head::{self, Fields, Known, Line, RequestHead, ResponseHead, Span};
 use crate::reason::Reason;
 use crate::varint::{self, Cursor};
 use alloc::vec::Vec;
@@ -10,8 +9,8 @@ use http::{Method, StatusCode};
 /// Stands for a name, or a method, that is not in its table.
 const LITERAL: u8 = 0;
 
-/// A guess of how much longer names are than their codes, for the first allocation.
-const EXPANSION: usize = 256;
+/// Room for the values of a few more fields.
+const SPARE_BYTES: usize = 64;
 
 /// The methods that have a code, which is their place counted from 1.
 static METHODS: [Method; 9] = [
@@ -48,14 +47,14 @@ pub(super) fn put_response(out: &mut Vec<u8>, head: &ResponseHead) {
 
 /// Appends the block of a trailer section.
 pub(super) fn put_fields(out: &mut Vec<u8>, fields: &Fields) {
-    for (name, value) in fields.iter() {
-        if let Some(code) = Code::of(name) {
-            out.push(code.byte());
+    for (name, line) in fields.lines() {
+        if let Some(code) = line.code() {
+            out.push(code);
         } else {
             out.push(LITERAL);
             put_text(out, name);
         }
-        put_text(out, value);
+        put_text(out, fields.at(line.value));
     }
 }
 
@@ -93,19 +92,24 @@ fn put_text(out: &mut Vec<u8>, text: &[u8]) {
 
 /// The fields that make up the rest of a block, in a copy of it: it may lie in a large buffer.
 fn fields_of(block: &[u8], mut cursor: Cursor<'_>, fields_max: usize) -> Result<Fields, Reason> {
-    let mut text = Vec::with_capacity(block.len() + EXPANSION);
+    let mut text = Vec::with_capacity(block.len() + SPARE_BYTES);
     text.extend_from_slice(block);
     let mut lines = Vec::with_capacity(fields_max.min(16));
     while !cursor.is_empty() {
         if lines.len() == fields_max {
             return Err(Reason::BadFrame);
         }
-        let name = match cursor.byte()? {
-            LITERAL => Span::of(block, valid(cursor.text()?, head::valid_name)?),
-            code => Span::append(&mut text, Code::from_byte(code).ok_or(Reason::BadFrame)?),
-        };
-        let value = Span::of(block, valid(cursor.text()?, head::valid_value)?);
-        lines.push(Line { name, value });
+        let code = cursor.byte()?;
+        if code == LITERAL {
+            let name = valid(cursor.text()?, head::valid_name)?;
+            lines.push(Line::of(block, name, valid(cursor.text()?, head::valid_value)?));
+        } else {
+            let known = Known::from_code(code).ok_or(Reason::BadFrame)?;
+            lines.push(Line::coded(
+                known,
+                Span::of(block, valid(cursor.text()?, head::valid_value)?),
+            ));
+        }
     }
     Ok(Fields::from_text(text, lines))
 }

@@ -20,7 +20,7 @@ impl<T: Copy> Machine<T> {
 
     /// Notes that the consumer took bytes, and grants more.
     pub(super) fn taken(&mut self, id: StreamId, count: usize) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let Some(stream) = self.streams.get_mut(id) else { return };
         let span = stream.window.taken(count, self.clock.now());
         if stream.abandoned && !stream.is_undelivered() {
             return self.end_abandoned(id);
@@ -42,7 +42,7 @@ impl<T: Copy> Machine<T> {
     /// be slow to learn better.
     fn grow(&mut self, id: StreamId) {
         let (spare, plenty) = (self.spare(), self.has_grown_below(4));
-        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let Some(stream) = self.streams.get_mut(id) else { return };
         let size = stream.window.size();
         let wanted = if plenty && size <= SMALL { size * 3 } else { size };
         let more = wanted.min(self.limits.window_bytes_max.saturating_sub(size)).min(spare);
@@ -51,7 +51,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn grant(&mut self, id: StreamId) {
-        if let Some(grant) = self.streams.get_mut(&id).and_then(|stream| stream.window.grant()) {
+        if let Some(grant) = self.streams.get_mut(id).and_then(|stream| stream.window.grant()) {
             self.sender.block(Kind::Credit, id, false, usize::MAX, |out| {
                 varint::put(out, varint::wide(grant));
             });

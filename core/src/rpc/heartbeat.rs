@@ -3,8 +3,8 @@
 use super::frame::Kind;
 use super::machine::Machine;
 use crate::id::StreamId;
+use crate::stream_map::StreamMap;
 use crate::time::Instant;
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 /// Signs of life.
@@ -74,8 +74,7 @@ impl<T: Copy> Machine<T> {
     fn count_idle(&mut self) {
         if self.streams.is_empty() {
             self.pulse.idle = self.pulse.idle.saturating_add(1);
-            self.streams = BTreeMap::new();
-            self.sender.shrink();
+            self.streams = StreamMap::new();
             self.reader.shrink();
         }
     }

@@ -14,10 +14,11 @@ use crate::limits::Limits;
 use crate::machine::next_action;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
+use crate::stream_map::StreamMap;
 use crate::time::{Instant, Monotonic};
 use crate::varint;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
 use bytes::BytesMut;
@@ -25,13 +26,12 @@ use bytes::BytesMut;
 /// One side of one tunnel.
 #[derive(Debug)]
 pub struct Machine<T> {
-    pub(super) limits: Arc<Limits>,
+    pub(crate) limits: Arc<Limits>,
     pub(super) clock: Monotonic,
     pub(super) life: Life,
     pub(super) reader: Reader,
     pub(super) sender: Sender,
-    /// In boxes, so that few bytes move when others come and go.
-    pub(super) streams: BTreeMap<StreamId, Box<Stream<T>>>,
+    pub(super) streams: StreamMap<Box<Stream<T>>>,
     pub(super) actions: VecDeque<Action<T>>,
     /// What we hold the peer to, and what it holds us to.
     pub(super) ours: Terms,
@@ -89,7 +89,7 @@ impl<T: Copy> Machine<T> {
         assert!(!limits.heartbeat.is_zero(), "a heartbeat takes time");
         let mut clock = Monotonic::default();
         let now = clock.advance(now);
-        let mut sender = Sender::new(&limits);
+        let mut sender = Sender::new(Arc::clone(&limits));
         sender.frame(Kind::Hello, StreamId(0), &hello::encode(me, &limits));
         let (local, remote) = match role {
             Role::Dialer => (1, 2),
@@ -100,7 +100,7 @@ impl<T: Copy> Machine<T> {
             life: Life::Hello { until: now + limits.handshake_timeout },
             reader: Reader::new(ours.block),
             sender,
-            streams: BTreeMap::new(),
+            streams: StreamMap::new(),
             actions: VecDeque::new(),
             ours,
             theirs: Terms::default(),
@@ -250,16 +250,16 @@ impl<T: Copy> Machine<T> {
 
     /// Tells the parent what it may say more, if it still says something.
     pub(super) fn release_credit(&mut self, id: StreamId) {
-        if let Some(stream) = self.streams.get_mut(&id) {
+        if let Some(stream) = self.streams.get_mut(id) {
             self.actions.extend(tell_credit(id, stream, &self.limits));
         }
     }
 
     /// Frames what waits, as far as there is room.
-    fn set_room(&mut self, room: usize) {
+    pub(crate) fn set_room(&mut self, room: usize) {
         self.sender.set_room(room);
         while let Some(id) = self.sender.next_turn() {
-            let stream = self.streams.get_mut(&id).expect("a stream that is gone has no turn");
+            let stream = self.streams.get_mut(id).expect("a stream that is gone has no turn");
             self.sender.turn(id, stream);
             if stream.stop_sending && !stream.waits() && !stream.is_over() {
                 self.send_reset(id, STOP_SENDING);
@@ -297,14 +297,14 @@ impl<T: Copy> Machine<T> {
 
     /// Forgets a call if nothing of it is left to do.
     pub(super) fn remove_done(&mut self, id: StreamId) {
-        if self.streams.get(&id).is_some_and(|stream| stream.is_done()) {
+        if self.streams.get(id).is_some_and(|stream| stream.is_done()) {
             self.remove(id);
         }
     }
 
     /// Forgets a call.
     pub(super) fn remove(&mut self, id: StreamId) {
-        let Some(stream) = self.streams.remove(&id) else { return };
+        let Some(stream) = self.streams.remove(id) else { return };
         self.sender.forget(id, &stream);
         self.grown -= stream.window.size() - self.ours.window;
         if self.is_local(id) {
@@ -326,7 +326,7 @@ impl<T: Copy> Machine<T> {
     /// that a request which nobody saw leave has not left.
     pub(super) fn close(&mut self, reason: Reason) {
         self.life = Life::Closed;
-        for (id, stream) in core::mem::take(&mut self.streams) {
+        for (id, stream) in self.streams.take() {
             if !stream.is_left() {
                 let started = !self.is_local(id) || self.sender.was_taken(stream.message);
                 let word = Word::Reset(Reset { reason, started });
@@ -358,7 +358,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
             Input::MessageEnd => self.message_end(),
             Input::Open { stream, tag, head, end } => self.open(stream, tag, &head, end),
             Input::Tag { stream, tag } => {
-                if let Some(stream) = self.streams.get_mut(&stream) {
+                if let Some(stream) = self.streams.get_mut(stream) {
                     stream.tag = Some(tag);
                 }
             }
@@ -402,6 +402,9 @@ impl<T: Copy> crate::Machine for Machine<T> {
 
     fn poll(&mut self) -> Option<Action<T>> {
         let idle = self.is_idle();
+        if idle {
+            self.sender.shrink();
+        }
         next_action(&mut self.actions, idle)
     }
 

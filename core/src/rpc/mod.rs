@@ -24,7 +24,6 @@ mod receive;
 mod say;
 mod send;
 mod stream;
-mod table;
 mod word;
 
 pub(crate) use flow::FAR;

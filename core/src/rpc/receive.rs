@@ -104,8 +104,7 @@ impl<T: Copy> Machine<T> {
         self.remote.next = id.0 + 2;
         if self.remote.open >= self.limits.streams {
             // The peer counts those no more.
-            let Some((&oldest, _)) = self.streams.iter().find(|(_, stream)| stream.abandoned)
-            else {
+            let Some((oldest, _)) = self.streams.iter().find(|(_, stream)| stream.abandoned) else {
                 self.send_reset(id, Reset { reason: Reason::StreamLimit, started: false });
                 return Ok(());
             };
@@ -149,7 +148,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn data(&mut self, id: StreamId, bytes: BytesMut, end: bool) {
-        if let Some(stream) = self.streams.get_mut(&id) {
+        if let Some(stream) = self.streams.get_mut(id) {
             stream.window.received(bytes.len());
             if end {
                 stream.inbound = Stage::Ended;
@@ -285,13 +284,13 @@ impl<T: Copy> Machine<T> {
         if id.0 >= calls.next {
             return Err(Reason::ProtocolError);
         }
-        Ok(self.streams.get_mut(&id).map(|stream| &mut **stream).filter(|stream| !stream.abandoned))
+        Ok(self.streams.get_mut(id).map(|stream| &mut **stream).filter(|stream| !stream.abandoned))
     }
 
     /// Passes a word on, unless the parent wants no more of the call, and forgets the call if that
     /// was all of it.
     fn said(&mut self, id: StreamId, word: Word) {
-        if let Some(stream) = self.streams.get(&id) {
+        if let Some(stream) = self.streams.get(id) {
             if !stream.stop_sending {
                 self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word });
             }

@@ -16,7 +16,7 @@ impl<T: Copy> Machine<T> {
             Word::Request { .. } => panic!("a call is begun by Open"),
             Word::Response { head, end } => self.say_response(id, &head, end),
             Word::Data { bytes, end } => {
-                let Some(stream) = self.streams.get_mut(&id) else { return };
+                let Some(stream) = self.streams.get_mut(id) else { return };
                 let open = matches!(stream.outbound, Stage::Body | Stage::Raw);
                 assert!(open, "data comes behind the head and before the end");
                 let left = stream.credit.checked_sub(bytes.len());
@@ -29,7 +29,7 @@ impl<T: Copy> Machine<T> {
                 }
             }
             Word::Trailers(fields) => {
-                let Some(stream) = self.streams.get_mut(&id) else { return };
+                let Some(stream) = self.streams.get_mut(id) else { return };
                 assert!(stream.outbound == Stage::Body, "trailers come behind the body");
                 let few = fields.len() <= self.theirs.fields;
                 if few && self.sender.fits(&fields, self.theirs.block) {
@@ -46,7 +46,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn say_response(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let Some(stream) = self.streams.get_mut(id) else { return };
         assert!(stream.outbound == Stage::Head, "one final response answers a call from the peer");
         let stage = stage_after(head, end).expect("an interim response does not end a call");
         let put = |out: &mut _| block::put_response(out, head);
@@ -65,7 +65,7 @@ impl<T: Copy> Machine<T> {
 
     /// Notes that the parent has said its last word of a call.
     fn ended(&mut self, id: StreamId) {
-        if let Some(stream) = self.streams.get_mut(&id) {
+        if let Some(stream) = self.streams.get_mut(id) {
             stream.outbound = Stage::Ended;
             if stream.is_done() {
                 self.remove(id);
@@ -75,7 +75,7 @@ impl<T: Copy> Machine<T> {
 
     /// Ends a call. Only what a complete message has still to send goes out before.
     fn say_reset(&mut self, id: StreamId, reset: Reset) {
-        let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.is_left()) else {
+        let Some(stream) = self.streams.get_mut(id).filter(|stream| !stream.is_left()) else {
             return;
         };
         if reset == STOP_SENDING && stream.outbound == Stage::Ended && stream.waits() {
@@ -102,7 +102,7 @@ impl<T: Copy> Machine<T> {
 
     /// Tells the parent that a call was cut short, unless it has had or said the last word of it.
     pub(super) fn tell_reset(&mut self, id: StreamId, reset: Reset) {
-        if let Some(stream) = self.streams.get(&id).filter(|stream| !stream.is_left()) {
+        if let Some(stream) = self.streams.get(id).filter(|stream| !stream.is_left()) {
             let (tag, word) = (stream.tag, Word::Reset(reset));
             self.actions.push_back(Action::Said { stream: id, tag, word });
         }

@@ -8,7 +8,9 @@ use crate::id::StreamId;
 use crate::limits::Limits;
 use crate::outbox::{Outbox, split_front};
 use crate::varint;
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::BytesMut;
 
@@ -18,39 +20,37 @@ use bytes::BytesMut;
 /// comes, the streams taking turns.
 #[derive(Debug)]
 pub(super) struct Sender {
-    /// Messages that are full, oldest first.
-    full: VecDeque<Outbox>,
-    /// The message that frames are put into.
-    open: Outbox,
+    /// None while a tunnel is idle.
+    queues: Option<Box<Queues>>,
     /// Messages taken so far, which is also the number of the oldest one that is not.
     taken: u64,
     /// Bytes that the connection would still take.
     room: usize,
+    limits: Arc<Limits>,
+}
+
+#[derive(Debug, Default)]
+struct Queues {
+    /// Messages that are full, oldest first.
+    full: VecDeque<Outbox>,
+    /// The message that frames are put into.
+    open: Outbox,
     /// Streams with something waiting, in the order of their turns. Never any while there is
     /// room.
     turns: VecDeque<StreamId>,
     /// Where blocks are put together, so that their length is known before they are framed.
     scratch: Vec<u8>,
-    frame_max: usize,
-    message_max: usize,
 }
 
 impl Sender {
-    pub(super) fn new(limits: &Limits) -> Self {
-        Self {
-            full: VecDeque::new(),
-            open: Outbox::new(),
-            taken: 0,
-            room: 0,
-            turns: VecDeque::new(),
-            scratch: Vec::new(),
-            frame_max: limits.frame_bytes.max(1),
-            message_max: limits.message_bytes,
-        }
+    pub(super) const fn new(limits: Arc<Limits>) -> Self {
+        Self { queues: None, taken: 0, room: 0, limits }
     }
 
     pub(super) fn has_message(&self) -> bool {
-        !self.full.is_empty() || !self.open.is_empty()
+        self.queues
+            .as_ref()
+            .is_some_and(|queues| !queues.full.is_empty() || !queues.open.is_empty())
     }
 
     pub(super) fn take_message(&mut self) -> Outbox {
@@ -58,12 +58,13 @@ impl Sender {
             return Outbox::new();
         }
         self.taken += 1;
-        self.full.pop_front().unwrap_or_else(|| core::mem::take(&mut self.open))
+        let Queues { full, open, .. } = self.queues();
+        full.pop_front().unwrap_or_else(|| core::mem::take(open))
     }
 
     /// The number of the message that the last frame was put into.
     pub(super) fn message(&self) -> u64 {
-        self.taken + varint::wide(self.full.len())
+        self.taken + self.queues.as_ref().map_or(0, |queues| varint::wide(queues.full.len()))
     }
 
     /// Whether the message with this number was taken.
@@ -73,8 +74,7 @@ impl Sender {
 
     /// Sends a frame of which `payload` is all.
     pub(super) fn frame(&mut self, kind: Kind, stream: StreamId, payload: &[u8]) {
-        self.begin(Header { kind, end: false, stream, length: payload.len() });
-        self.open.put(payload);
+        self.begin(Header { kind, end: false, stream, length: payload.len() }).put(payload);
     }
 
     /// Sends a header block, unless it is longer than `max`. Returns whether it was sent.
@@ -86,23 +86,23 @@ impl Sender {
         max: usize,
         put: impl FnOnce(&mut Vec<u8>),
     ) -> bool {
-        let mut scratch = core::mem::take(&mut self.scratch);
+        let mut scratch = core::mem::take(&mut self.queues().scratch);
         scratch.clear();
         put(&mut scratch);
         let fits = scratch.len() <= max;
         if fits {
-            self.begin(Header { kind, end, stream, length: scratch.len() });
-            self.open.put(&scratch);
+            self.begin(Header { kind, end, stream, length: scratch.len() }).put(&scratch);
         }
-        self.scratch = scratch;
+        self.queues().scratch = scratch;
         fits
     }
 
     /// Whether the fields of a trailer section are not more than `max` bytes as a block.
     pub(super) fn fits(&mut self, fields: &Fields, max: usize) -> bool {
-        self.scratch.clear();
-        block::put_fields(&mut self.scratch, fields);
-        self.scratch.len() <= max
+        let scratch = &mut self.queues().scratch;
+        scratch.clear();
+        block::put_fields(scratch, fields);
+        scratch.len() <= max
     }
 
     /// Sends data of a stream, or queues it.
@@ -127,7 +127,7 @@ impl Sender {
             if bytes.is_empty() {
                 return;
             }
-            self.turns.push_back(id);
+            self.queues().turns.push_back(id);
         }
         stream.queue.push(bytes);
         if end {
@@ -150,12 +150,13 @@ impl Sender {
 
     /// Bytes that are framed and were not taken.
     pub(super) fn pending(&self) -> usize {
-        self.full.iter().map(Outbox::len).sum::<usize>() + self.open.len()
+        let Some(queues) = &self.queues else { return 0 };
+        queues.full.iter().map(Outbox::len).sum::<usize>() + queues.open.len()
     }
 
     /// Whose turn it is to be framed, if there is room.
     pub(super) fn next_turn(&mut self) -> Option<StreamId> {
-        if self.room == 0 { None } else { self.turns.pop_front() }
+        if self.room == 0 { None } else { self.queues.as_mut()?.turns.pop_front() }
     }
 
     /// Frames a piece of what waits on a stream, and its end if that was the last.
@@ -169,34 +170,31 @@ impl Sender {
         } else if last {
             self.put_tail(id, stream);
         } else {
-            self.turns.push_back(id);
+            self.queues().turns.push_back(id);
         }
     }
 
     /// Forgets what waits on a stream that is gone.
     pub(super) fn forget<T>(&mut self, id: StreamId, stream: &Stream<T>) {
         if stream.waits() {
-            self.turns.retain(|turn| *turn != id);
+            self.queues().turns.retain(|turn| *turn != id);
         }
     }
 
     /// Forgets everything.
     pub(super) fn clear(&mut self) {
-        self.full = VecDeque::new();
-        self.open.clear();
-        self.turns = VecDeque::new();
-        self.shrink();
+        self.queues = None;
     }
 
     /// Gives back memory that an idle tunnel does not need.
     pub(super) fn shrink(&mut self) {
-        self.scratch = Vec::new();
-        if self.turns.is_empty() {
-            self.turns = VecDeque::new();
+        if !self.has_message() {
+            self.queues.take_if(|queues| queues.turns.is_empty());
         }
-        if self.full.is_empty() {
-            self.full = VecDeque::new();
-        }
+    }
+
+    fn queues(&mut self) -> &mut Queues {
+        self.queues.get_or_insert_default()
     }
 
     fn put_tail<T>(&mut self, id: StreamId, stream: &mut Stream<T>) {
@@ -211,26 +209,27 @@ impl Sender {
     }
 
     fn put_data(&mut self, stream: StreamId, payload: BytesMut, end: bool) {
-        self.begin(Header { kind: Kind::Data, end, stream, length: payload.len() });
-        self.open.push(payload);
+        self.begin(Header { kind: Kind::Data, end, stream, length: payload.len() }).push(payload);
     }
 
     /// How much goes into the next frame: no more than there is room for, but for few bytes.
     fn piece_max(&self) -> usize {
-        self.frame_max.min(self.room.max(PIECE_MIN))
+        self.limits.frame_bytes.max(1).min(self.room.max(PIECE_MIN))
     }
 
-    /// Puts a header where its payload has its place too.
-    fn begin(&mut self, header: Header) {
+    /// Puts a header where its payload has its place too, and returns that message.
+    fn begin(&mut self, header: Header) -> &mut Outbox {
+        let Queues { full, open, .. } = &mut **self.queues.get_or_insert_default();
         let mut size = header.length;
         header.write(|bytes| {
             size += bytes.len();
-            if self.open.len() + size > self.message_max && !self.open.is_empty() {
-                self.full.push_back(core::mem::take(&mut self.open));
+            if open.len() + size > self.limits.message_bytes && !open.is_empty() {
+                full.push_back(core::mem::take(open));
             }
-            self.open.put(bytes);
+            open.put(bytes);
         });
         self.room = self.room.saturating_sub(size);
+        open
     }
 }
 

@@ -75,7 +75,6 @@ pub enum Action<T> {
 pub struct Machine<T> {
     ws: ws::Machine,
     rpc: rpc::Machine<T>,
-    limits: Arc<Limits>,
     clock: Monotonic,
     /// What it says itself, which is of its end and comes behind all that the RPC machine says.
     actions: VecDeque<Action<T>>,
@@ -109,8 +108,7 @@ impl<T: Copy> Machine<T> {
         clock.advance(now);
         Self {
             ws: ws::Machine::binary(side, seed, Arc::clone(&limits), outbox),
-            rpc: rpc::Machine::new(now, role, me, Arc::clone(&limits)),
-            limits,
+            rpc: rpc::Machine::new(now, role, me, limits),
             clock,
             actions: VecDeque::new(),
             stage: Stage::Open,
@@ -127,10 +125,10 @@ impl<T: Copy> Machine<T> {
     /// without reading the answers is not read from. What we ask it ourselves does not count: two
     /// who both have much to say, and wait for each other to read it, would wait for ever.
     pub fn room(&self) -> usize {
-        let asked = self.rpc.opened().saturating_mul(self.limits.head_bytes);
-        let most = self.limits.outbox_bytes.saturating_mul(4).saturating_add(asked);
+        let asked = self.rpc.opened().saturating_mul(self.rpc.limits.head_bytes);
+        let most = self.rpc.limits.outbox_bytes.saturating_mul(4).saturating_add(asked);
         let flooded = self.outbox().len() > most;
-        if self.stage == Stage::Closed || flooded { 0 } else { self.limits.message_bytes }
+        if self.stage == Stage::Closed || flooded { 0 } else { self.rpc.limits.message_bytes }
     }
 
     /// What the next call opened here will be called.
@@ -174,7 +172,7 @@ impl<T: Copy> Machine<T> {
     /// Whether more waits to be written than should: what may be left out should be.
     pub fn is_full(&self) -> bool {
         let waits = self.outbox().len().saturating_add(self.rpc.pending());
-        waits > self.limits.outbox_bytes
+        waits > self.rpc.limits.outbox_bytes
     }
 
     /// Calls under way, in both directions.
@@ -217,7 +215,7 @@ impl<T: Copy> Machine<T> {
             self.stage = Stage::Closing(reason);
             let is_orderly = matches!(reason, Reason::Closed | Reason::Draining);
             let rtt = self.rpc.min_rtt().filter(|_| is_orderly).unwrap_or_default();
-            let more = rtt.saturating_mul(CLOSE_TRIPS).min(self.limits.tunnel_write_timeout);
+            let more = rtt.saturating_mul(CLOSE_TRIPS).min(self.rpc.limits.tunnel_write_timeout);
             self.ws.close(self.clock.now(), reason, more);
         }
     }
@@ -259,7 +257,7 @@ impl<T: Copy> Machine<T> {
     /// Bytes of data that may wait in the outbox. Long writes cost less, but a pong waits until no more
     /// than `outbox_bytes` do.
     fn data_max(&self) -> usize {
-        let (budget, usual) = (self.send_budget.most(), self.limits.outbox_bytes);
+        let (budget, usual) = (self.send_budget.most(), self.rpc.limits.outbox_bytes);
         let fast = budget > LEAST && !self.ws.owes_pong();
         budget.min(if fast { usual.saturating_mul(2) } else { usual })
     }
@@ -274,7 +272,7 @@ impl<T: Copy> Machine<T> {
         let most = self.data_max();
         loop {
             let room = most.saturating_sub(self.outbox().len());
-            self.rpc.handle(now, rpc::Input::Room(room));
+            self.rpc.set_room(room);
             if !self.rpc.has_message() {
                 return;
             }
@@ -347,3 +345,6 @@ impl<T: Copy> crate::Machine for Machine<T> {
 /// Round trips that the peer has more to answer a close in good order: the ends of answers may lie in
 /// front of it in the system, for half as many.
 const CLOSE_TRIPS: u32 = 16;
+
+// An allocator has no size between this one and a sixth more, which each idle tunnel would cost.
+const _: () = assert!(size_of::<Machine<()>>() <= 768);

@@ -1,13 +1,14 @@
 //! One connection: what is said, what is heard, and how it ends.
 
 use super::codec::{self, Control, Header, Opcode};
+use super::masks::Masks;
 use super::reader::{Event, Reader};
 use super::{Action, Input, Role, close};
 use crate::limits::Limits;
 use crate::machine::next_action;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
-use crate::seed::{Dice, Seed};
+use crate::seed::Seed;
 use crate::time::{Instant, Monotonic};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -29,10 +30,10 @@ pub struct Machine {
     /// Whether the reader may find more, be it in no bytes at all.
     more: bool,
     /// What a client masks its frames by; a server has none.
-    masks: Option<Box<Dice>>,
+    masks: Option<Box<Masks>>,
     stage: Stage,
     /// The latest ping that could not be answered yet, because the peer takes no bytes.
-    unanswered: Option<BytesMut>,
+    unanswered: Option<Box<BytesMut>>,
     clock: Monotonic,
     limits: Arc<Limits>,
 }
@@ -67,7 +68,7 @@ impl Machine {
             reader: Reader::new(!client),
             input: BytesMut::new(),
             more: false,
-            masks: client.then(|| Box::new(seed.fork("ws masks").roll())),
+            masks: client.then(|| Box::new(Masks::new(seed.fork("ws masks")))),
             stage: Stage::Open { stalled: None },
             unanswered: None,
             clock: Monotonic::default(),
@@ -124,7 +125,7 @@ impl Machine {
         match event {
             Event::Said(action) => self.actions.push_back(action),
             Event::Ping(payload) => {
-                self.unanswered = Some(payload);
+                self.unanswered = Some(Box::new(payload));
                 self.answer();
             }
             Event::Close(body) => self.peer_closed(&body),
@@ -138,7 +139,7 @@ impl Machine {
             && self.outbox.len() <= self.limits.outbox_bytes
             && let Some(payload) = self.unanswered.take()
         {
-            self.control(Control::Pong, payload);
+            self.control(Control::Pong, *payload);
         }
     }
 
@@ -217,7 +218,7 @@ impl Machine {
     /// Sends one frame, with a payload of so many bytes in these segments.
     fn frame(&mut self, opcode: Opcode, len: usize, payload: impl IntoIterator<Item = BytesMut>) {
         // Unpredictable to whoever chose the payload (section 5.3).
-        let mut key = self.masks.as_mut().map(|dice| dice.word().to_le_bytes());
+        let mut key = self.masks.as_mut().map(|masks| masks.next());
         let len = u64::try_from(len).expect("a message is shorter than 2^63 bytes");
         Header { opcode, fin: true, len, key }.put(&mut self.outbox);
         for mut segment in payload {
@@ -270,6 +271,7 @@ impl Machine {
     /// Gives back memory that an idle connection does not need.
     pub(crate) fn shrink(&mut self) {
         self.actions.shrink_to_fit();
+        self.masks.iter_mut().for_each(|masks| masks.shrink());
     }
 
     /// What waits to be written.

@@ -5,6 +5,7 @@ mod close;
 mod codec;
 pub mod handshake;
 mod machine;
+mod masks;
 mod reader;
 mod utf8;
 

@@ -10,9 +10,9 @@ use pico_sim::run::Run;
 const PINNED: [(u64, &str); 5] = [
     (1, "176b89d3d71f9a25"),
     (7, "bb23b4e7af4c3bf6"),
-    (12, "058e530adf4c6721"),
+    (12, "cc8cb32255fd91a9"),
     (500, "3d73929ac4acf116"),
-    (3133, "19e6e0bd541b5152"),
+    (3133, "ac657abcbfb2182e"),
 ];
 
 #[test]

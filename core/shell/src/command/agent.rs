@@ -150,6 +150,8 @@ impl Plan {
         let _watch = token.map(watch).transpose()?;
         let _users = users_file::watch(&self.agent.users, self.post.clone())?;
         let mut workers = self.workers()?.into_iter();
+        // They have what they need of it, which is much where there are many endpoints.
+        drop(self);
         let Some((machine, wiring)) = workers.next() else { return Ok(Ended::Drained) };
         let mut threads = Threads::default();
         for (number, (machine, wiring)) in (1..).zip(workers) {

@@ -126,7 +126,7 @@ impl Machine {
     fn respond_finally(&mut self, mut head: ResponseHead, version: Version) {
         let says = |name| head.fields.get(name).is_some();
         let codings = head.fields.all("transfer-encoding").count();
-        let doubtful = codings > 0 && codings > usize::from(!says("content-length"));
+        let doubtful = codings > usize::from(!says("content-length"));
         let body = match framing::response(&mut head, version, &self.exchange.method) {
             Ok(body) => body,
             Err(_) if head.fields.get("transfer-encoding").is_some() => {

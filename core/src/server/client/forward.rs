@@ -53,12 +53,10 @@ pub(super) fn request(head: &mut RequestHead, about: &About<'_>) {
         fields.push(b"CDN-Loop", ME);
     }
     told.others.iter().for_each(|line| fields.add(*line));
-    let way = (!told.way.is_empty()).then(|| [&told.way, about.address.as_bytes()].concat());
-    fields.push(b"X-Forwarded-For", way.as_deref().unwrap_or(about.address.as_bytes()));
+    fields.push_parts(b"X-Forwarded-For", &[&told.way, about.address.as_bytes()]);
     fields.push(b"X-Forwarded-Proto", told.scheme.as_deref().unwrap_or(about.scheme.as_bytes()));
     if let Some(value) = told.host.map(|host| fields.append(&host)).or(host) {
-        let name = fields.append(b"X-Forwarded-Host");
-        fields.add(Line { name, value });
+        fields.push_at(b"X-Forwarded-Host", value);
     }
     fields.push(b"X-Request-Id", about.request_id.as_bytes());
 }
@@ -165,7 +163,7 @@ pub(super) fn response(head: &mut ResponseHead, settings: &Settings) {
 
 /// Says that a message came here in this version of HTTP.
 fn push_via(fields: &mut Fields, version: &str, node: &str) {
-    fields.push(b"Via", [version, " ", node].concat().as_bytes());
+    fields.push_parts(b"Via", &[version, " ", node].map(str::as_bytes));
 }
 
 /// What is known about a request besides its head.

@@ -136,7 +136,7 @@ impl AgentConnection {
 
     /// Whether its token ends soon, and it has shown no other.
     pub(in crate::server) fn ends_soon(&self, now: Instant) -> bool {
-        let lease = self.registration.as_ref().and_then(|one| one.lease.as_ref());
+        let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         lease.is_some_and(|(_, lease)| lease.ends_soon(now))
     }
 
@@ -230,7 +230,7 @@ impl AgentConnection {
             agent,
             rtt,
             suspected: None,
-            lease: token.map(|(token, access)| (token, Lease::new(now, access))),
+            lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
             fresh: None,
         }));
     }
@@ -290,9 +290,9 @@ impl AgentConnection {
                 }
             }
             rpc::Action::Token(token) => {
-                let lasts = registration.lease.as_ref().is_some_and(|(_, one)| !one.is_over());
+                let lasts = registration.lease.as_deref().is_some_and(|(_, one)| !one.is_over());
                 if lasts && registration.fresh.is_none() {
-                    registration.fresh = Some(token.clone());
+                    registration.fresh = Some(Box::new(token.clone()));
                     self.actions.push_back(Action::Verify(Port::Upstream, token));
                 }
             }
@@ -381,7 +381,7 @@ impl Connection for AgentConnection {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let lease = self.registration.as_ref().and_then(|one| one.lease.as_ref());
+        let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let lease = lease.and_then(|(_, lease)| lease.deadline());
         self.stage.deadline().into_iter().chain(lease).chain(self.streams.deadline()).min()
     }
@@ -470,7 +470,8 @@ impl Connection for AgentConnection {
     }
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {
-        let lease = self.registration.iter().filter_map(|registration| registration.lease.as_ref());
+        let lease =
+            self.registration.iter().filter_map(|registration| registration.lease.as_deref());
         // Calls that are under way end by themselves.
         let lasting = lease.filter(|(_, lease)| !lease.is_over());
         lasting.map(|(token, _)| (Port::Upstream, token.clone())).collect()

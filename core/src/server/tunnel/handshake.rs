@@ -29,7 +29,7 @@ use bytes::{Bytes, BytesMut};
 pub(super) struct ServerHandshake {
     http: Box<http1::Machine>,
     /// What another node asks, as far as it has come.
-    question: Option<(Question, BytesMut)>,
+    question: Option<Box<(Question, BytesMut)>>,
     /// When a question must have been answered: only one that asks has this.
     due: Option<Instant>,
     since: Instant,
@@ -117,21 +117,21 @@ impl ServerHandshake {
         if end {
             return Some(question);
         }
-        self.question = Some((question, BytesMut::new()));
+        self.question = Some(Box::new((question, BytesMut::new())));
         self.http.handle(now, http1::Input::Credit(CONSULT_MAX));
         None
     }
 
     /// More of a question has come.
     fn asked(&mut self, bytes: &[u8], end: bool) -> Option<Event> {
-        let (_, question) = self.question.as_mut()?;
+        let (_, question) = self.question.as_deref_mut()?;
         question.extend_from_slice(bytes);
         // Without more credit there is only room for one byte too many.
         if question.len() >= CONSULT_MAX && !end {
             self.question = None;
             return Some(Event::Malformed(Reason::BadRequest));
         }
-        let (question, bytes) = self.question.take_if(|_| end)?;
+        let (question, bytes) = *self.question.take_if(|_| end)?;
         Some(Event::Asked(question, bytes.freeze()))
     }
 

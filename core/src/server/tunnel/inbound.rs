@@ -20,12 +20,14 @@ use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::letter::{CallId, PendingCall};
 use crate::server::settings::Settings;
 use crate::server::status::{Format, inquiry};
+use crate::stream_map::StreamMap;
 use crate::time::{Instant, Monotonic};
 use crate::tunnel::{self, node, stage::Stage};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -34,7 +36,7 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(in crate::server) struct InboundLink {
     stage: Stage<ServerHandshake, CallId>,
-    calls: BTreeMap<StreamId, Box<Call>>,
+    calls: StreamMap<Box<Call>>,
     /// What the call that was told something last asks for.
     asked: VecDeque<call::Action>,
     actions: VecDeque<Action>,
@@ -62,7 +64,7 @@ impl InboundLink {
         clock.advance(now);
         Self {
             stage: Stage::Opening(ServerHandshake::new(now, Arc::clone(&settings.limits))),
-            calls: BTreeMap::new(),
+            calls: StreamMap::new(),
             asked: VecDeque::new(),
             actions: VecDeque::new(),
             clock,
@@ -191,7 +193,8 @@ impl InboundLink {
         self.actions.push_back(Action::Begun);
         match self.admission.call(&head, self.calls.len()) {
             Ok(endpoint) => {
-                head.fields.retain(|name, _| !rules::is_pico(name) || rules::is_for_agent(name));
+                head.fields
+                    .retain_of_hop(|name| !rules::is_pico(name) || rules::is_for_agent(name));
                 let record = Record::new(now, String::new(), None);
                 let call = Call::new(Caller::Node, end, false, 0, record);
                 self.calls.insert(stream, Box::new(call));
@@ -210,7 +213,7 @@ impl InboundLink {
         stream: StreamId,
         tell: impl FnOnce(&mut Call, &mut VecDeque<call::Action>),
     ) {
-        if let Some(call) = self.calls.get_mut(&stream) {
+        if let Some(call) = self.calls.get_mut(stream) {
             tell(call, &mut self.asked);
             self.carry_out(stream);
         }
@@ -233,7 +236,7 @@ impl InboundLink {
                 call::Action::Busy(place) => self.actions.push_back(Action::Busy(place)),
                 call::Action::Tell(word) => self.say(stream, word),
                 call::Action::Over(answered) => {
-                    let stalls = self.calls.remove(&stream).map_or(0, |call| call.stalls());
+                    let stalls = self.calls.remove(stream).map_or(0, |call| call.stalls());
                     self.actions.push_back(Action::Relayed { answered, stalls });
                 }
                 // The other node answers its clients itself.
@@ -250,9 +253,10 @@ impl InboundLink {
     /// The connection is over. What is left here is what the other node thinks is over.
     fn close(&mut self, now: Instant) {
         self.stage = Stage::Closed;
-        while let Some((stream, _)) = self.calls.first_key_value() {
+        let streams: Vec<_> = self.calls.iter().map(|(stream, _)| stream).collect();
+        for stream in streams {
             let reset = Reset { reason: Reason::ConnectionLost, started: true };
-            self.tell(*stream, |call, asked| call.asked(now, Word::Reset(reset), asked));
+            self.tell(stream, |call, asked| call.asked(now, Word::Reset(reset), asked));
         }
         self.actions.push_back(Action::Closed);
     }
@@ -330,7 +334,7 @@ impl Connection for InboundLink {
     }
 
     fn refused_at(&self, serial: u64) -> &[Tried] {
-        self.calls.get(&StreamId(serial)).map_or(&[], |call| call.refused_at())
+        self.calls.get(StreamId(serial)).map_or(&[], |call| call.refused_at())
     }
 
     fn answered(&mut self, now: Instant, serial: u64, word: Word) {
@@ -348,7 +352,7 @@ impl Connection for InboundLink {
     }
 
     fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
-        let calls = core::mem::take(&mut self.calls).into_iter();
+        let calls = self.calls.take();
         self.actions.extend(calls.map(|_| Action::Relayed { answered: false, stalls: 0 }));
         core::mem::take(&mut self.actions)
     }

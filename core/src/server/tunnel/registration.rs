@@ -6,6 +6,7 @@ use crate::routing::EndpointId;
 use crate::rpc;
 use crate::server::access::Lease;
 use crate::time::Instant;
+use alloc::boxed::Box;
 use alloc::string::ToString as _;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -28,15 +29,15 @@ pub(super) struct Registration {
     /// By when it should show that it is there, if it has yet to.
     pub(super) suspected: Option<Instant>,
     /// The token by which the tunnel is open, if one was asked for, and how long that lasts.
-    pub(super) lease: Option<(Token, Lease)>,
+    pub(super) lease: Option<Box<(Token, Lease)>>,
     /// Another one, which is being verified.
-    pub(super) fresh: Option<Token>,
+    pub(super) fresh: Option<Box<Token>>,
 }
 
 impl Registration {
     /// Whom its token is for, if that is known.
     pub(super) fn subject(&self) -> &str {
-        self.lease.as_ref().map_or("", |(_, lease)| lease.access().name())
+        self.lease.as_deref().map_or("", |(_, lease)| lease.access().name())
     }
 
     /// What people are told when it begins to serve.

@@ -33,7 +33,7 @@ impl AgentConnection {
                 Err(reason) => self.refuse_agent(now, reason, &admitted.endpoint, &subject),
             }
         } else if let Some(registration) = &mut self.registration
-            && let Some(token) = registration.fresh.take_if(|token| *token == at.1)
+            && let Some(token) = registration.fresh.take_if(|token| **token == at.1)
         {
             // If it is not as good as the one that the agent had, that one still counts; and also if
             // the tunnel is counted for its owner: then the agent connects anew in time.
@@ -42,12 +42,15 @@ impl AgentConnection {
                 !lease.is_over() && (!counted || lease.access().subject() == access.subject())
             };
             if let Ok(access) = access.and_then(|access| access.to(&registration.endpoint))
-                && registration.lease.as_ref().is_some_and(|(_, lease)| may_follow(lease, &access))
+                && registration
+                    .lease
+                    .as_deref()
+                    .is_some_and(|(_, lease)| may_follow(lease, &access))
             {
-                registration.lease = Some((token, Lease::new(now, access)));
+                registration.lease = Some(Box::new((*token, Lease::new(now, access))));
             }
         } else if let Some(registration) = &mut self.registration
-            && let Some((token, lease)) = &mut registration.lease
+            && let Some((token, lease)) = registration.lease.as_deref_mut()
             && (Port::Upstream, &*token) == (at.0, &at.1)
         {
             match access.and_then(|access| access.to(&registration.endpoint)) {
@@ -65,7 +68,7 @@ impl AgentConnection {
     /// Operators have ended this.
     pub(super) fn heed_revocation(&mut self, now: Instant, revocation: &Revocation) {
         // Tunnels by valid tokens are verified again; one in its last minute is not.
-        let mut lease = self.registration.iter().filter_map(|one| one.lease.as_ref());
+        let mut lease = self.registration.iter().filter_map(|one| one.lease.as_deref());
         if lease.any(|(_, lease)| lease.is_over()) && self.is_ended_by(revocation) {
             self.leave();
             self.stage.close(now, Reason::Unauthenticated);
@@ -75,7 +78,7 @@ impl AgentConnection {
     /// Whether this ends its tunnel.
     pub(in crate::server) fn is_ended_by(&self, revocation: &Revocation) -> bool {
         self.registration.as_ref().is_some_and(|one| {
-            let grant = one.lease.as_ref().map(|(_, lease)| lease.access().grant());
+            let grant = one.lease.as_deref().map(|(_, lease)| lease.access().grant());
             revocation.ends(&one.endpoint, grant)
         })
     }
@@ -83,7 +86,7 @@ impl AgentConnection {
     /// Does what is due because the token has ended.
     pub(super) fn tick_lease(&mut self, now: Instant) {
         while let Some(registration) = &mut self.registration
-            && let Some((_, lease)) = &mut registration.lease
+            && let Some((_, lease)) = registration.lease.as_deref_mut()
             && let Some(due) = lease.tick(now, self.settings.grace_period)
         {
             match due {
@@ -96,7 +99,7 @@ impl AgentConnection {
 
     /// Whether the tunnel was only there for calls under way, and there are none.
     pub(super) fn is_spent(&self) -> bool {
-        let lease = self.registration.as_ref().and_then(|one| one.lease.as_ref());
+        let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let over = lease.is_some_and(|(_, lease)| lease.is_over());
         over && matches!(&self.stage, Stage::Open(tunnel) if tunnel.calls() == 0)
     }

@@ -1,0 +1,289 @@
+//! The static table of field names, each in its lower-case and its usual spelling (`spec/rpc.md`).
+//!
+//! A field's name is looked up once, when it comes. From then on it is a number to all who look for
+//! it, pass it on or write it into a header block.
+
+use super::same_name;
+
+/// What the table knows of a name: by default, nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Known {
+    /// Its place, counted from 1, however it is spelt.
+    index: u8,
+    /// What the wire calls it, if the table has it in this very spelling.
+    code: u8,
+}
+
+/// Set in the code of a name in its usual spelling rather than in lower case.
+const USUAL: u8 = 0x80;
+
+impl Known {
+    /// Looks a name up.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "so the compiler does it for a name in the code")]
+    pub(super) fn of(name: &[u8]) -> Self {
+        let index = TABLES.slots.get(slot(name)).copied().unwrap_or(0);
+        let code =
+            if name.first().is_some_and(u8::is_ascii_uppercase) { index | USUAL } else { index };
+        match spelling(code) {
+            Some(known) if known == name => Self { index, code },
+            Some(known) if same_name(known, name) => Self { index, code: 0 },
+            Some(_) | None => Self::default(),
+        }
+    }
+
+    /// The name of this code, if it is one.
+    pub(crate) fn from_code(code: u8) -> Option<Self> {
+        spelling(code).map(|_| Self { index: code & !USUAL, code })
+    }
+
+    /// What the wire calls it, if it has a word for it.
+    pub(crate) fn code(self) -> Option<u8> {
+        Some(self.code).filter(|code| *code != 0)
+    }
+
+    /// The name, if it has a code.
+    pub(super) fn spelling(self) -> Option<&'static [u8]> {
+        spelling(self.code)
+    }
+
+    /// The same for all spellings of a name, and 0 for all that are not in the table.
+    pub(super) const fn index(self) -> u8 {
+        self.index
+    }
+
+    /// Whether no hop has a say in it: it is known, and is neither of one hop, nor Pico's, nor tells of
+    /// a client or where a body ends.
+    pub(super) fn is_end_to_end(self) -> bool {
+        TABLES.end_to_end.get(usize::from(self.index)).is_some_and(|is| *is)
+    }
+}
+
+#[inline]
+fn spelling(code: u8) -> Option<&'static [u8]> {
+    TABLES.spellings.get(usize::from(code)).copied().flatten()
+}
+
+/// A perfect hash of the names, whatever their case. The compiler says if one more name needs another
+/// factor.
+#[expect(clippy::indexing_slicing, reason = "a name of two bytes has an eighth last, or a first")]
+#[expect(clippy::as_conversions, clippy::cast_possible_truncation, reason = "`From` is not const")]
+#[inline]
+const fn slot(name: &[u8]) -> usize {
+    let [first, .., last] = *name else { return 0 };
+    let some = [first, name[name.len().saturating_sub(8)], name[name.len() - 2], last];
+    let key = (u32::from_le_bytes(some) | 0x2020_2020).wrapping_add((name.len() as u32) << 5);
+    (key.wrapping_mul(0x9a9e_994d) >> 22) as usize
+}
+
+/// What is looked up.
+struct Tables {
+    /// The index of each name, at its hash.
+    slots: [u8; 1024],
+    /// Its spellings, at their codes.
+    spellings: [Option<&'static [u8]>; 256],
+    /// Whether it is [end-to-end](Known::is_end_to_end), at its index.
+    end_to_end: [bool; 256],
+}
+
+#[expect(clippy::indexing_slicing, reason = "evaluated by the compiler, which would refuse")]
+#[expect(clippy::as_conversions, reason = "`From` is not const")]
+static TABLES: Tables = {
+    let (mut slots, mut spellings, mut end_to_end) = ([0; 1024], [None; 256], [false; 256]);
+    let mut index = 0_u8;
+    while (index as usize) < NAMES.len() {
+        let (lower, usual) = NAMES[index as usize];
+        let (lower, usual) = (lower.as_bytes(), usual.as_bytes());
+        index += 1;
+        assert!(slots[slot(lower)] == 0, "two names have one hash");
+        slots[slot(lower)] = index;
+        spellings[index as usize] = Some(lower);
+        spellings[(index | USUAL) as usize] = Some(usual);
+        end_to_end[index as usize] = !matches!(
+            lower,
+            b"connection"
+                | b"content-length"
+                | b"forwarded"
+                | b"keep-alive"
+                | b"te"
+                | b"transfer-encoding"
+                | b"upgrade"
+                | b"x-forwarded-for"
+                | b"x-forwarded-host"
+                | b"x-forwarded-port"
+                | b"x-forwarded-proto"
+                | b"x-pico-endpoint"
+                | b"x-real-ip"
+                | b"x-request-id"
+        );
+    }
+    Tables { slots, spellings, end_to_end }
+};
+
+/// Index 1 is the first. The order is part of the protocol.
+const NAMES: [(&str, &str); 119] = [
+    ("host", "Host"),
+    ("user-agent", "User-Agent"),
+    ("accept", "Accept"),
+    ("accept-encoding", "Accept-Encoding"),
+    ("accept-language", "Accept-Language"),
+    ("content-type", "Content-Type"),
+    ("content-length", "Content-Length"),
+    ("cookie", "Cookie"),
+    ("set-cookie", "Set-Cookie"),
+    ("authorization", "Authorization"),
+    ("cache-control", "Cache-Control"),
+    ("date", "Date"),
+    ("server", "Server"),
+    ("vary", "Vary"),
+    ("etag", "ETag"),
+    ("last-modified", "Last-Modified"),
+    ("location", "Location"),
+    ("expires", "Expires"),
+    ("age", "Age"),
+    ("via", "Via"),
+    ("x-forwarded-for", "X-Forwarded-For"),
+    ("x-forwarded-proto", "X-Forwarded-Proto"),
+    ("x-forwarded-host", "X-Forwarded-Host"),
+    ("x-pico-endpoint", "X-Pico-Endpoint"),
+    ("connection", "Connection"),
+    ("upgrade", "Upgrade"),
+    ("te", "TE"),
+    ("trailer", "Trailer"),
+    ("transfer-encoding", "Transfer-Encoding"),
+    ("expect", "Expect"),
+    ("keep-alive", "Keep-Alive"),
+    ("referer", "Referer"),
+    ("origin", "Origin"),
+    ("pragma", "Pragma"),
+    ("range", "Range"),
+    ("if-none-match", "If-None-Match"),
+    ("if-modified-since", "If-Modified-Since"),
+    ("if-match", "If-Match"),
+    ("if-unmodified-since", "If-Unmodified-Since"),
+    ("if-range", "If-Range"),
+    ("accept-ranges", "Accept-Ranges"),
+    ("content-range", "Content-Range"),
+    ("content-encoding", "Content-Encoding"),
+    ("content-language", "Content-Language"),
+    ("content-disposition", "Content-Disposition"),
+    ("content-location", "Content-Location"),
+    ("accept-charset", "Accept-Charset"),
+    ("allow", "Allow"),
+    ("link", "Link"),
+    ("retry-after", "Retry-After"),
+    ("www-authenticate", "WWW-Authenticate"),
+    ("proxy-authenticate", "Proxy-Authenticate"),
+    ("proxy-authorization", "Proxy-Authorization"),
+    ("max-forwards", "Max-Forwards"),
+    ("forwarded", "Forwarded"),
+    ("x-real-ip", "X-Real-IP"),
+    ("x-request-id", "X-Request-ID"),
+    ("x-correlation-id", "X-Correlation-ID"),
+    ("x-forwarded-port", "X-Forwarded-Port"),
+    ("x-requested-with", "X-Requested-With"),
+    ("x-csrf-token", "X-CSRF-Token"),
+    ("x-api-key", "X-API-Key"),
+    ("x-powered-by", "X-Powered-By"),
+    ("traceparent", "Traceparent"),
+    ("tracestate", "Tracestate"),
+    ("baggage", "Baggage"),
+    ("idempotency-key", "Idempotency-Key"),
+    ("priority", "Priority"),
+    ("early-data", "Early-Data"),
+    ("alt-svc", "Alt-Svc"),
+    ("server-timing", "Server-Timing"),
+    ("timing-allow-origin", "Timing-Allow-Origin"),
+    ("strict-transport-security", "Strict-Transport-Security"),
+    ("content-security-policy", "Content-Security-Policy"),
+    ("x-content-type-options", "X-Content-Type-Options"),
+    ("x-frame-options", "X-Frame-Options"),
+    ("x-xss-protection", "X-XSS-Protection"),
+    ("referrer-policy", "Referrer-Policy"),
+    ("permissions-policy", "Permissions-Policy"),
+    ("clear-site-data", "Clear-Site-Data"),
+    ("cross-origin-opener-policy", "Cross-Origin-Opener-Policy"),
+    ("cross-origin-embedder-policy", "Cross-Origin-Embedder-Policy"),
+    ("cross-origin-resource-policy", "Cross-Origin-Resource-Policy"),
+    ("access-control-allow-origin", "Access-Control-Allow-Origin"),
+    ("access-control-allow-credentials", "Access-Control-Allow-Credentials"),
+    ("access-control-allow-headers", "Access-Control-Allow-Headers"),
+    ("access-control-allow-methods", "Access-Control-Allow-Methods"),
+    ("access-control-expose-headers", "Access-Control-Expose-Headers"),
+    ("access-control-max-age", "Access-Control-Max-Age"),
+    ("access-control-request-headers", "Access-Control-Request-Headers"),
+    ("access-control-request-method", "Access-Control-Request-Method"),
+    ("sec-fetch-dest", "Sec-Fetch-Dest"),
+    ("sec-fetch-mode", "Sec-Fetch-Mode"),
+    ("sec-fetch-site", "Sec-Fetch-Site"),
+    ("sec-fetch-user", "Sec-Fetch-User"),
+    ("sec-ch-ua", "Sec-CH-UA"),
+    ("sec-ch-ua-mobile", "Sec-CH-UA-Mobile"),
+    ("sec-ch-ua-platform", "Sec-CH-UA-Platform"),
+    ("sec-websocket-key", "Sec-WebSocket-Key"),
+    ("sec-websocket-version", "Sec-WebSocket-Version"),
+    ("sec-websocket-protocol", "Sec-WebSocket-Protocol"),
+    ("sec-websocket-extensions", "Sec-WebSocket-Extensions"),
+    ("sec-websocket-accept", "Sec-WebSocket-Accept"),
+    ("upgrade-insecure-requests", "Upgrade-Insecure-Requests"),
+    ("dnt", "DNT"),
+    ("save-data", "Save-Data"),
+    ("last-event-id", "Last-Event-ID"),
+    ("from", "From"),
+    ("nel", "NEL"),
+    ("report-to", "Report-To"),
+    ("warning", "Warning"),
+    ("content-digest", "Content-Digest"),
+    ("grpc-status", "Grpc-Status"),
+    ("grpc-message", "Grpc-Message"),
+    ("grpc-encoding", "Grpc-Encoding"),
+    ("grpc-accept-encoding", "Grpc-Accept-Encoding"),
+    ("grpc-timeout", "Grpc-Timeout"),
+    ("x-ratelimit-limit", "X-RateLimit-Limit"),
+    ("x-ratelimit-remaining", "X-RateLimit-Remaining"),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http1::rules;
+
+    #[test]
+    fn a_name_is_known_however_it_is_spelt_and_has_a_code_in_two_spellings() {
+        for (index, (lower, usual)) in (1..).zip(NAMES) {
+            for name in [lower, usual] {
+                let known = Known::of(name.as_bytes());
+                assert_eq!(Known::from_code(known.code().unwrap()), Some(known));
+                assert_eq!((known.index(), known.spelling()), (index, Some(name.as_bytes())));
+            }
+            let upper = Known::of(lower.to_uppercase().as_bytes());
+            assert_eq!(
+                (upper.index(), upper.code().is_some()),
+                (index, lower.to_uppercase() == usual)
+            );
+            for at in 0..lower.len() {
+                let mut other = lower.as_bytes().to_vec();
+                other[at] = if other[at] == b'-' { b'\r' } else { b'_' };
+                assert_eq!(Known::of(&other), Known::default());
+            }
+        }
+        assert_eq!([Known::of(b""), Known::of(b"a")], [Known::default(); 2]);
+        assert_eq!([0, USUAL, 120].map(Known::from_code), [None; 3]);
+    }
+
+    #[test]
+    fn a_name_is_end_to_end_if_no_rule_of_a_hop_concerns_it() {
+        for name in NAMES.map(|(name, _)| name.as_bytes()) {
+            let rules = [
+                rules::is_hop_by_hop,
+                rules::is_pico,
+                rules::tells_of_client,
+                rules::seems_to_frame,
+            ];
+            let ours = rules.iter().any(|rule| rule(name))
+                || matches!(name, b"upgrade" | b"content-length");
+            assert_eq!(Known::of(name).is_end_to_end(), !ours, "{}", name.escape_ascii());
+        }
+        assert!(!Known::default().is_end_to_end());
+    }
+}

@@ -1,0 +1,107 @@
+//! What belongs to each stream of a tunnel.
+
+use crate::id::StreamId;
+use crate::varint::narrow;
+use alloc::vec::Vec;
+
+/// A map in the order of stream IDs. Each side counts its own up by two, so that a stream lies as far from
+/// the end as its ID says, and a lookup is an index; else it is a binary search.
+#[derive(Debug)]
+pub(crate) struct StreamMap<T> {
+    /// One that is over keeps its place until those are the most.
+    places: Vec<(StreamId, Option<T>)>,
+    len: usize,
+}
+
+impl<T> StreamMap<T> {
+    pub(crate) const fn new() -> Self {
+        Self { places: Vec::new(), len: 0 }
+    }
+
+    pub(crate) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Adds a stream that never was here.
+    pub(crate) fn insert(&mut self, id: StreamId, value: T) {
+        if self.places.last().is_none_or(|(last, _)| *last < id) {
+            self.places.push((id, Some(value)));
+        } else {
+            let at = self.places.partition_point(|(other, _)| *other < id);
+            self.places.insert(at, (id, Some(value)));
+        }
+        self.len += 1;
+    }
+
+    pub(crate) fn get(&self, id: StreamId) -> Option<&T> {
+        self.places.get(self.place(id)?)?.1.as_ref()
+    }
+
+    pub(crate) fn get_mut(&mut self, id: StreamId) -> Option<&mut T> {
+        let at = self.place(id)?;
+        self.places.get_mut(at)?.1.as_mut()
+    }
+
+    pub(crate) fn remove(&mut self, id: StreamId) -> Option<T> {
+        let at = self.place(id)?;
+        let value = self.places.get_mut(at)?.1.take()?;
+        self.len -= 1;
+        if self.places.len() > self.len * 4 {
+            self.places.retain(|(_, value)| value.is_some());
+        }
+        Some(value)
+    }
+
+    /// Every stream, the lowest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (StreamId, &T)> {
+        self.places.iter().filter_map(|(id, value)| Some((*id, value.as_ref()?)))
+    }
+
+    /// Takes them all out, and gives their memory back.
+    pub(crate) fn take(&mut self) -> impl Iterator<Item = (StreamId, T)> + use<T> {
+        let Self { places, .. } = core::mem::replace(self, Self::new());
+        places.into_iter().filter_map(|(id, value)| Some((id, value?)))
+    }
+
+    fn place(&self, id: StreamId) -> Option<usize> {
+        let behind = self.places.last()?.0.0.checked_sub(id.0)? / 2;
+        let at = (self.places.len() - 1).saturating_sub(narrow(behind));
+        if self.places.get(at)?.0 == id {
+            return Some(at);
+        }
+        self.places.binary_search_by_key(&id, |(id, _)| *id).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::seed::Seed;
+    use alloc::collections::BTreeMap;
+
+    #[test]
+    fn it_is_a_map_and_has_at_most_four_places_for_each_stream() {
+        for seed in 0..40 {
+            let mut dice = Seed::from_u64(seed).roll();
+            let (mut map, mut model, mut next) = (StreamMap::new(), BTreeMap::new(), [1_u64, 2]);
+            for step in 0..1_000 {
+                let next = &mut next[usize::from(dice.below(20) < seed % 4)];
+                let id = StreamId(next.saturating_sub(dice.below(2 + seed)));
+                if dice.below(4) == 0 {
+                    *next += 2 + 2 * u64::from(dice.below(30) == 0);
+                    map.insert(StreamId(*next), step);
+                    model.insert(StreamId(*next), step);
+                } else {
+                    assert_eq!(map.get(id), model.get(&id));
+                    assert_eq!(map.remove(id), model.remove(&id));
+                }
+                assert!(map.len() == model.len() && map.places.len() <= 4 * map.len());
+            }
+            assert!(map.take().eq(model) && map.is_empty());
+        }
+    }
+}
