@@ -104,8 +104,8 @@ pub enum Input<L> {
         /// On which connection.
         conn: ConnId,
     },
-    /// The keys of the connection protect only so many records, and much of that is used up: in good
-    /// time, the peer is to go on by another one.
+    /// In good time, the peer is to go on by another connection: the keys of this one protect only so
+    /// many records, and much of that is used up; or its worker has too much to do.
     Expiring {
         /// Which connection.
         conn: ConnId,

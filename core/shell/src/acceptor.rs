@@ -13,7 +13,8 @@ use std::task::{Context, Poll, Waker, ready};
 pub(crate) struct Acceptor<P: Platform> {
     /// What is spoken on its connections.
     pub(crate) port: Port,
-    listener: P::Listener,
+    /// None while other workers accept.
+    listener: Option<P::Listener>,
     /// The same socket, to be asked itself whether anybody waits when it is to be closed: a
     /// runtime answers from what it has heard so far.
     bound: TcpListener,
@@ -37,7 +38,7 @@ impl<P: Platform> Acceptor<P> {
         ready: &Arc<Ready>,
     ) -> io::Result<Self> {
         let waker = ready.waker(Token::Accept(place));
-        let listener = P::listener(bound.try_clone()?)?;
+        let listener = Some(P::listener(bound.try_clone()?)?);
         let (closing, waiting) = (false, false);
         Ok(Self {
             port,
@@ -49,6 +50,18 @@ impl<P: Platform> Acceptor<P> {
             accepted: (0, 0),
             inherited: None,
         })
+    }
+
+    /// Whether other workers have the same port, and may accept in its stead.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.port != Port::Admin && !self.closing
+    }
+
+    /// If it is shared, nobody who connects wakes it any more, until it is polled again.
+    pub(crate) fn rest(&mut self) {
+        if self.is_shared() {
+            self.listener = None;
+        }
     }
 
     /// Counts one more in this turn, and says whether it may still be accepted.
@@ -72,7 +85,11 @@ impl<P: Platform> Acceptor<P> {
 
     fn poll_next(&mut self) -> Poll<io::Result<(P::Stream, SocketAddr)>> {
         if !self.closing {
-            return self.listener.poll_accept(&mut Context::from_waker(&self.waker));
+            let listener = match &mut self.listener {
+                Some(listener) => listener,
+                none => none.insert(P::listener(self.bound.try_clone()?)?),
+            };
+            return listener.poll_accept(&mut Context::from_waker(&self.waker));
         }
         match self.bound.accept() {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Poll::Pending,

@@ -20,6 +20,16 @@ impl Clock {
         Instant::ZERO + system_now().saturating_duration_since(self.0)
     }
 
+    /// For how long this thread has run, where the system tells.
+    pub(crate) fn thread_time() -> Option<Duration> {
+        cfg_select! {
+            any(target_os = "linux", target_os = "macos", target_os = "freebsd") => {
+                rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().ok()
+            }
+            _ => { None }
+        }
+    }
+
     /// What time it is for people, as far as the system knows.
     pub fn milliseconds_since_1970() -> u64 {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);

@@ -98,6 +98,11 @@ impl<P: Platform> Connection<P> {
         if self.spent.turn == turn { self.spent.read } else { 0 }
     }
 
+    /// The last turn in which it was read or written.
+    pub(crate) fn last_turn(&self) -> u64 {
+        self.spent.turn
+    }
+
     /// Writes what the socket takes of `outbox` in one call, and the FIN after the last byte if
     /// it was asked for.
     pub(crate) fn write(

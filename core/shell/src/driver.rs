@@ -104,7 +104,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
             self.alarm.poll();
         }
         let now = self.clock.now();
-        self.sockets.begin(now);
+        self.sockets.begin(now, &self.host);
         let deadline = settle(&mut self.host, now, &mut self.sockets);
         self.sockets.deliver();
         log::flush();

@@ -6,6 +6,7 @@ mod client;
 #[cfg(unix)]
 mod cluster;
 mod connection;
+mod connection_balance;
 mod datagrams;
 mod demo;
 mod endpoints;

@@ -1,5 +1,7 @@
 //! Letters between the machines of one process: one lock and one wake per batch.
 
+use crate::clock::Clock;
+use crate::connection_balance::{Balance, Member};
 use crate::ready::{Ready, Token};
 use pico_core::host::Address;
 use std::mem;
@@ -11,7 +13,10 @@ use std::task::Waker;
 /// No box refuses a letter, except after its owner has ended: what the machines say to each
 /// other is bounded by the credit that they grant.
 #[derive(Debug)]
-pub struct Post<L>(Arc<Vec<Letterbox<L>>>);
+pub struct Post<L> {
+    boxes: Arc<Vec<Letterbox<L>>>,
+    balance: Option<Arc<Mutex<Balance>>>,
+}
 
 #[derive(Debug)]
 pub(crate) struct Letterbox<L> {
@@ -32,7 +37,21 @@ impl<L> Post<L> {
     /// Boxes for a node, its verifier and so many workers.
     pub fn new(workers: u16) -> Self {
         let boxes = FIRST_WORKER + usize::from(workers);
-        Self(Arc::new((0..boxes).map(|_| Letterbox::new()).collect()))
+        Self { boxes: Arc::new((0..boxes).map(|_| Letterbox::new()).collect()), balance: None }
+    }
+
+    /// The same, of workers who share their ports and may hold so many connections each: they agree on
+    /// who accepts, if their loads can be known.
+    pub(crate) fn balanced(self, connections: usize) -> Self {
+        let wakers = self.boxes.iter().skip(FIRST_WORKER).map(|one| one.ready.waker(Token::Listen));
+        let agree = wakers.len() > 1 && Clock::thread_time().is_some();
+        let balance = agree.then(|| Arc::new(Mutex::new(Balance::new(wakers, connections))));
+        Self { balance, ..self }
+    }
+
+    /// The part that a machine has in that.
+    pub(crate) fn member(&self, of: Address) -> Option<Member> {
+        Some(Member::new(self.balance.clone()?, place(of).checked_sub(FIRST_WORKER)?))
     }
 
     /// Delivers one letter.
@@ -50,7 +69,7 @@ impl<L> Post<L> {
 
     /// Delivers all of `letters` to the box in this place and leaves the vector empty.
     pub(crate) fn deliver(&self, place: usize, letters: &mut Vec<L>) {
-        match self.0.get(place) {
+        match self.boxes.get(place) {
             Some(letterbox) => letterbox.deliver(letters),
             None => letters.clear(),
         }
@@ -59,7 +78,7 @@ impl<L> Post<L> {
     /// Ends all machines at once, wherever they are: their sockets close as if the process had
     /// been killed, and nothing that waits is said.
     pub fn cut(&self) {
-        for letterbox in self.0.iter() {
+        for letterbox in self.boxes.iter() {
             let mut state = letterbox.lock();
             state.cut = true;
             drop(state);
@@ -69,18 +88,18 @@ impl<L> Post<L> {
 
     /// The box of one machine.
     pub(crate) fn letterbox(&self, of: Address) -> Option<&Letterbox<L>> {
-        self.0.get(place(of))
+        self.boxes.get(place(of))
     }
 
     /// How many boxes there are.
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.boxes.len()
     }
 }
 
 impl<L> Clone for Post<L> {
     fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+        Self { boxes: Arc::clone(&self.boxes), balance: self.balance.clone() }
     }
 }
 

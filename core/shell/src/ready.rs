@@ -11,6 +11,8 @@ use std::task::{Wake, Waker};
 pub(crate) enum Token {
     /// A listener, by its place.
     Accept(usize),
+    /// All listeners: this worker is to accept again.
+    Listen,
     /// A connection that is being dialled, or that may have bytes for us.
     Read(ConnId),
     /// A connection that may take bytes again.

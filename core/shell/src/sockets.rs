@@ -2,10 +2,12 @@
 //! in one turn, and how they carry out what it asks for.
 
 mod accepting;
+mod transfer;
 
 use crate::acceptor::Acceptor;
 use crate::clock::Clock;
 use crate::connection::{Connection, Socket};
+use crate::connection_balance::Member;
 use crate::datagrams::Datagrams;
 use crate::driver::Notes;
 use crate::mail::{Post, place};
@@ -13,12 +15,12 @@ use crate::names::Names;
 use crate::platform::Platform;
 use crate::read_buffer::ReadBuffer;
 use crate::ready::{Ready, Token};
-use crate::wire::{Event, Origin, PendingHandshakes, Stop, Wire, Wires};
+use crate::wire::{Origin, PendingHandshakes, Stop, Wire, Wires};
 use pico_core::host::{Action, Address, Fault, Host, Input, Port};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::note::Distrust;
 use pico_core::throttle::Throttle;
-use pico_core::{Instant, Outbox, Turn, Wall};
+use pico_core::{Instant, Turn, Wall};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +40,9 @@ pub(crate) struct Sockets<P: Platform, L> {
     outgoing: Vec<Vec<L>>,
     waiting: bool,
     acceptors: Vec<Option<Acceptor<P>>>,
+    /// What says whether it is to accept, if other workers could; and what that said last.
+    balance: Option<Member>,
+    listens: bool,
     /// Out of descriptors: nothing is accepted before one is free, or this time has come.
     accept_after: Option<Instant>,
     /// How often that is said.
@@ -57,6 +62,8 @@ pub(crate) struct Sockets<P: Platform, L> {
     handshake_steps: usize,
     /// Connections that may have something to write.
     unwritten: VecDeque<ConnId>,
+    /// Those that were read or written, of which the machine is yet to hear.
+    batch: Vec<ConnId>,
     /// Those for which the machine had no room in this turn.
     paused: Vec<ConnId>,
     names: Names<P>,
@@ -91,6 +98,8 @@ impl<P: Platform, L> Sockets<P, L> {
             letters: Vec::new().into_iter(),
             outgoing: (0..post.len()).map(|_| Vec::new()).collect(),
             waiting: false,
+            balance: post.member(me),
+            listens: true,
             post,
             acceptors: acceptors.into_iter().map(Some).collect(),
             accept_after: None,
@@ -105,6 +114,7 @@ impl<P: Platform, L> Sockets<P, L> {
             closed: Vec::new(),
             handshake_steps: 0,
             unwritten: VecDeque::new(),
+            batch: Vec::new(),
             paused: Vec::new(),
             names: Names::new(),
             known: VecDeque::new(),
@@ -118,7 +128,7 @@ impl<P: Platform, L> Sockets<P, L> {
     }
 
     /// Begins a turn.
-    pub(crate) fn begin(&mut self, now: Instant) {
+    pub(crate) fn begin(&mut self, now: Instant, host: &impl Host) {
         self.turn += 1;
         self.now = now;
         if now >= self.wall_due {
@@ -140,6 +150,9 @@ impl<P: Platform, L> Sockets<P, L> {
         }
         if self.accept_after.is_some_and(|until| until <= now) {
             self.accept_again();
+        }
+        if let Some(since) = self.balance.as_mut().and_then(|member| member.begin(now, self.turn)) {
+            self.shed(since, host);
         }
         if self.receive_after.is_some_and(|until| until <= now) {
             self.receive_after = None;
@@ -180,6 +193,9 @@ impl<P: Platform, L> Sockets<P, L> {
                 self.end_handshake(conn, connection.channel.origin());
             }
             drop(connection);
+            if let Some(member) = &mut self.balance {
+                member.holds(self.connections.len());
+            }
             if self.accept_after.is_some() {
                 self.accept_again();
             }
@@ -198,7 +214,14 @@ impl<P: Platform, L> Sockets<P, L> {
     fn poll_source(&mut self, token: Token, host: &impl Host<Letter = L>) -> Option<Input<L>> {
         let found = match token {
             Token::Accept(place) => self.accept(place),
-            Token::Read(conn) => self.read(conn, host.room(conn)),
+            Token::Listen => {
+                self.listen();
+                Err(Stop::Pending)
+            }
+            Token::Read(_) => {
+                self.read_batch(host);
+                return None;
+            }
             Token::Ask(ask) => {
                 let found = self.names.poll(ask).ok_or(Stop::Pending);
                 found.map(|result| Input::Resolved { ask, result })
@@ -222,11 +245,7 @@ impl<P: Platform, L> Sockets<P, L> {
         self.todo.pop_front();
         match (stop, token) {
             (Stop::Later, _) => self.later.push(token),
-            (Stop::Broken(fault), Token::Read(conn)) => self.lose(conn, fault),
             (Stop::Broken(_), Token::Datagram) => self.receive_after = Some(self.now + PAUSE),
-            (Stop::Pending, Token::Read(conn)) if host.awaits_rest(conn) => {
-                self.connections.get(conn).inspect(|connection| connection.acknowledge(self.turn));
-            }
             (Stop::Pending | Stop::Broken(_), _) => {}
         }
         None
@@ -249,56 +268,6 @@ impl<P: Platform, L> Sockets<P, L> {
         known
     }
 
-    fn read(&mut self, conn: ConnId, room: usize) -> Result<Input<L>, Stop> {
-        let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
-        let open = connection.channel.is_open();
-        let shakes = !open && connection.channel.is_tls();
-        // Who has begun goes first: else all of a rush would be late.
-        let most = if connection.channel.has_read() { 8 } else { 1 } * HANDSHAKE_STEPS;
-        if shakes && self.handshake_steps >= most {
-            return Err(Stop::Later);
-        }
-        let before = connection.read_in(self.turn);
-        let found = connection.read(self.turn, room, &mut self.buffer);
-        if shakes && connection.read_in(self.turn) > before {
-            self.handshake_steps += 1;
-        }
-        if connection.channel.is_paused() {
-            self.paused.push(conn);
-        }
-        // What the machine wrote before can go now; so can what a wire could not send at once.
-        let opened = matches!(found, Ok(Event::Open)) || connection.channel.is_open() != open;
-        let write = opened || !connection.channel.is_flushed();
-        let origin = connection.channel.origin();
-        let input = found.map(|event| connection.channel.input(conn, event));
-        if write {
-            self.queue_write(conn);
-        }
-        if opened {
-            self.end_handshake(conn, origin);
-        }
-        input
-    }
-
-    /// Goes on reading where there is room again within the turn in which there was none: the
-    /// machine may not have seen that we stopped, and will not say so.
-    fn resume(&mut self, host: &impl Host<Letter = L>) -> bool {
-        let mut paused = mem::take(&mut self.paused);
-        for conn in paused.extract_if(.., |conn| host.room(*conn) > 0) {
-            self.read_on(conn);
-        }
-        self.paused = paused;
-        !self.todo.is_empty()
-    }
-
-    fn read_on(&mut self, conn: ConnId) {
-        if let Some(connection) = self.connections.get_mut(conn)
-            && connection.channel.resume()
-        {
-            self.todo.push_back(Token::Read(conn));
-        }
-    }
-
     fn datagram(&mut self) -> Result<Input<L>, Stop> {
         let datagrams = self.datagrams.as_mut().filter(|_| self.receive_after.is_none());
         let (from, bytes) = datagrams.ok_or(Stop::Pending)?.receive(self.turn)?;
@@ -317,56 +286,6 @@ impl<P: Platform, L> Sockets<P, L> {
         self.letters = letters.into_iter();
         self.letters.next().map(Input::Letter)
     }
-
-    /// Offers the outbox of the first of `unwritten` to its socket.
-    fn write(&mut self, conn: ConnId, host: &impl Host<Letter = L>) -> Option<Input<L>> {
-        let connection = self.connections.get_mut(conn).ok_or(Stop::Pending);
-        let written = connection.and_then(|connection| {
-            let count = connection.write(self.turn, host.outbox(conn), &mut self.buffer)?;
-            connection.took(self.now, count, || host.min_rtt(conn));
-            Ok(count)
-        });
-        if let Ok(count) = written {
-            return Some(Input::Sent { conn, count });
-        }
-        self.unwritten.pop_front();
-        let connection = self.connections.get_mut(conn)?;
-        connection.queued = false;
-        match written {
-            Ok(_) | Err(Stop::Pending) => None,
-            Err(Stop::Later) => {
-                self.later.push(Token::Write(conn));
-                None
-            }
-            // The peer may have said something before it broke the connection, which is still to
-            // be read: reading ends in the fault.
-            Err(Stop::Broken(Fault::Reset))
-                if connection.channel.is_reading() && host.room(conn) > 0 =>
-            {
-                self.todo.push_back(Token::Read(conn));
-                None
-            }
-            Err(Stop::Broken(fault)) => {
-                self.lose(conn, fault);
-                None
-            }
-        }
-    }
-
-    fn finish(&mut self, conn: ConnId, outbox: Option<&Outbox>) {
-        let Some(connection) = self.connections.get_mut(conn) else { return };
-        connection.channel.finish();
-        if outbox.is_none_or(Outbox::is_empty) {
-            // At once: should the machine close it now, or have let go of it, then all was said.
-            let written = connection.write(self.turn, None, &mut self.buffer);
-            if let Err(Stop::Broken(fault)) = written {
-                return self.lose(conn, fault);
-            }
-        } else {
-            connection.cork();
-        }
-        self.queue_write(conn);
-    }
 }
 
 impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
@@ -381,8 +300,9 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
             } else if self.waiting {
                 self.deliver();
                 None
-            } else if let Some(conn) = self.unwritten.front() {
-                self.write(*conn, host)
+            } else if !self.unwritten.is_empty() {
+                self.write_batch(host);
+                None
             } else if self.resume(host) {
                 None
             } else {
@@ -439,8 +359,5 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
 const PAUSE: Duration = Duration::from_millis(100);
 /// For how long the time of day is taken to be the same.
 const WALL_FOR: Duration = Duration::from_millis(1);
-/// Steps of handshakes by TLS in one turn: one takes up to a millisecond, in which nobody else is
-/// served.
-const HANDSHAKE_STEPS: usize = 8;
 /// How long nothing more is said of it.
 const QUIET: Duration = Duration::from_mins(1);

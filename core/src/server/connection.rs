@@ -75,8 +75,7 @@ pub(super) trait Connection {
     /// Another step of the node's drain has begun.
     fn drain(&mut self, now: Instant, step: Step);
 
-    /// Its keys will be used up: whoever is at its other end is to go on by another one, and nothing
-    /// is cut off.
+    /// Whoever is at its other end is to go on by another one, and nothing is cut off.
     fn expire(&mut self, _now: Instant) {}
 
     /// Whether it is over: it begins no call any more.

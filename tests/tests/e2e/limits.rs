@@ -11,6 +11,7 @@ use std::thread;
 pico_sim::on_each_pair!(
     connections_beyond_the_limit_are_refused_and_the_others_go_on,
     a_client_that_has_stalled_makes_room,
+    all_workers_take_their_share_and_reach_a_tunnel_of_any,
     calls_beyond_what_a_tunnel_takes_are_refused_or_go_elsewhere,
     a_head_beyond_the_limits_is_refused_in_either_direction,
     the_largest_head_that_a_node_can_be_set_to_passes_its_agent_in_either_direction,
@@ -46,6 +47,30 @@ fn connections_beyond_the_limit_are_refused_and_the_others_go_on(on: Pair) {
     let mut next = server.client();
     assert_eq!(next.call("GET", "/", "a", "").text(), "one");
     assert!(idle.until_closed().is_empty());
+}
+
+fn all_workers_take_their_share_and_reach_a_tunnel_of_any(on: Pair) {
+    let service = Service::start("one");
+    let flags = ["--workers", "4", "--proxy.limit.connections", "32"];
+    let server = Server::start(on.server, &flags);
+    let _agent = Agent::start(on.agent, &server, "a", &service.target());
+    // A worker that got more than it may hold would close one that is idle.
+    let mut clients: Vec<Client> = Vec::new();
+    for _ in 0..100 {
+        clients.push(server.client());
+        assert_eq!(clients.last_mut().expect("one").call("GET", "/", "a", "").text(), "one");
+    }
+    let body = "x".repeat(300_000);
+    for client in clients.iter_mut().step_by(3) {
+        assert!(client.call("POST", "/echo", "a", &body).text() == body);
+    }
+    for client in &mut clients {
+        assert_eq!(client.call("GET", "/", "a", "").text(), "one");
+    }
+    // Whoever accepts after a rush does so at all ports.
+    drop(clients);
+    drop((0..60).map(|_| server.client()).collect::<Vec<_>>());
+    until("room", || said(server.upstream, b"GET / HTTP/1.0\r\n\r\n").starts_with(b"HTTP/1.1 404"));
 }
 
 fn a_client_that_has_stalled_makes_room(on: Pair) {

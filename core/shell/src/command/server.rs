@@ -123,7 +123,8 @@ impl Plan {
         if redirect.is_some() && server.node.redirect.is_none() {
             server.node.redirect = Some(proxy.local_addr()?.port());
         }
-        let (clock, post) = (Clock::start(), Post::new(server.workers));
+        let post = Post::new(server.workers).balanced(server.node.limits.connections);
+        let clock = Clock::start();
         let seed = process::seed()?;
         // A name for this run of the process. 0 is nobody's.
         let boot = Boot(seed.fork("boot").roll().long().max(1));

@@ -168,8 +168,8 @@ impl Write for &Pending {
 /// Bytes that may wait.
 const MOST: usize = 4 * 1024 * 1024;
 /// Bytes of buffer that are kept when nothing waits.
-const KEPT: usize = 64 * 1024;
+const KEPT: usize = 128 * 1024;
 /// How long the writer rests when it has written.
-const REST: Duration = Duration::from_millis(20);
+const REST: Duration = Duration::from_millis(50);
 /// How long the end of the process waits for the last lines.
 const LAST: Duration = Duration::from_secs(2);

@@ -1,12 +1,13 @@
 //! Those who connect to the ports of a driver: accepting them, and their handshakes.
 
 use super::{PAUSE, QUIET, Sockets};
+use crate::acceptor::Acceptor;
 use crate::connection::{Socket, fault, is_of_one};
 use crate::log;
 use crate::platform::Platform;
 use crate::ready::Token;
 use crate::wire::{Origin, Stop, Wire};
-use pico_core::host::{Input, Port};
+use pico_core::host::{Host, Input, Port};
 use pico_core::id::ConnId;
 use pico_core::note::Distrust;
 use std::mem;
@@ -15,18 +16,13 @@ use std::task::Poll;
 impl<P: Platform, L> Sockets<P, L> {
     pub(super) fn accept(&mut self, place: usize) -> Result<Input<L>, Stop> {
         while self.accept_after.is_none()
+            && self.is_to_accept(place)
             && let Some(slot) = self.acceptors.get_mut(place)
             && let Some(acceptor) = slot
         {
-            let port = acceptor.port;
+            let (port, handshakes) = (acceptor.port, self.handshakes.count(acceptor.port));
             if !acceptor.may_accept(self.turn) {
                 return Err(Stop::Later);
-            }
-            let handshakes = self.handshakes.count(port);
-            let full = self.wires.is_full(handshakes, self.connections.len());
-            if full && !acceptor.closing {
-                acceptor.waiting = true;
-                return Err(Stop::Pending);
             }
             match acceptor.poll_accept() {
                 Poll::Pending if acceptor.closing => {
@@ -63,6 +59,27 @@ impl<P: Platform, L> Sockets<P, L> {
         Err(Stop::Pending)
     }
 
+    /// Whether this driver has room for who waits at a port, and no other worker is to take them. It
+    /// listens at all the ports that it shares, or at none.
+    fn is_to_accept(&mut self, place: usize) -> bool {
+        let Some(Some(acceptor)) = self.acceptors.get_mut(place) else { return false };
+        let connections = self.connections.len();
+        let full = self.wires.is_full(self.handshakes.count(acceptor.port), connections);
+        acceptor.waiting = full && !acceptor.closing;
+        let has_room = !acceptor.waiting;
+        let Some(member) = self.balance.as_mut().filter(|_| acceptor.is_shared()) else {
+            return has_room;
+        };
+        let full = self.acceptors.iter().flatten().any(|one| one.is_shared() && one.waiting);
+        let accepts = member.accepts(self.now, connections, full);
+        match (mem::replace(&mut self.listens, accepts), accepts) {
+            (false, true) => self.listen(),
+            (true, false) => self.acceptors.iter_mut().flatten().for_each(Acceptor::rest),
+            (false, false) | (true, true) => {}
+        }
+        accepts && has_room
+    }
+
     /// A handshake is over: who waited for that at its port may go on.
     pub(super) fn end_handshake(&mut self, conn: ConnId, origin: Origin) {
         self.handshakes.forget(conn);
@@ -92,10 +109,32 @@ impl<P: Platform, L> Sockets<P, L> {
 
     pub(super) fn accept_again(&mut self) {
         self.accept_after = None;
+        self.listen();
+    }
+
+    pub(super) fn listen(&mut self) {
         self.todo.extend((0..self.acceptors.len()).map(Token::Accept));
     }
 
+    /// Has some of those who were served since that turn go on by other connections, which other workers
+    /// accept.
+    pub(super) fn shed(&mut self, since: u64, host: &impl Host) {
+        let (mut clients, mut agents) = (Vec::new(), Vec::new());
+        for (conn, one) in self.connections.iter().filter(|(_, one)| one.last_turn() >= since) {
+            match one.channel.origin() {
+                Origin::Accepted(Port::Gossip | Port::Admin, _) | Origin::Dialled(_) => {}
+                Origin::Accepted(..) if host.min_rtt(conn).is_some() => agents.push(conn),
+                Origin::Accepted(Port::Proxy, _) if one.channel.is_known() => clients.push(conn),
+                Origin::Accepted(..) => {}
+            }
+        }
+        if let Some(member) = &self.balance {
+            self.known.extend(member.shed(clients, agents).map(|conn| Input::Expiring { conn }));
+        }
+    }
+
     pub(super) fn unlisten(&mut self, port: Port) {
+        self.balance.iter().for_each(|member| member.drain(self.now));
         let mut any = false;
         for (place, acceptor) in self.acceptors.iter_mut().enumerate() {
             if let Some(acceptor) = acceptor
