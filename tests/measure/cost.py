@@ -7,6 +7,8 @@ turns, so that what else the machine does meets them alike, and their ratios are
 
   local    the client's node holds the upstream
   remote   another node does, and the request crosses a link
+  relayed  as local, with the tunnel through a `haproxy`, if there is one, that passes its bytes on unread:
+           what any further process costs
   peers    as local, at a node of a cluster that is as large as the next one (without N left out)
   crowded  as local, at a node of a cluster in which N endpoints are served besides
 
@@ -113,13 +115,13 @@ class Node:
         self.pid = start(*command)
         wait("a node is ready", lambda: answers(self.admin, "/ready")[0] == 200)
 
-    def agent(self, *endpoints):
+    def agent(self, *endpoints, port=None):
         name = os.path.join(FOLDER, f"{self.proxy}.{len(PROCESSES)}.yaml")
         with open(name, "w") as file:
             file.write("listeners:\n")
             for endpoint in endpoints:
                 file.write(f"  - {{endpoint: {endpoint}, addr: '127.0.0.1:{PORT}'}}\n")
-        url = f"http://127.0.0.1:{self.upstream}"
+        url = f"http://127.0.0.1:{port or self.upstream}"
         rest = ["--connect.url", url, "--connect.heartbeat", HEARTBEAT, "--log.level", "error"]
         return start(ARGS.pico, "agent", "start", "--config", name, *rest)
 
@@ -193,17 +195,29 @@ def crowd(first, nodes, endpoints):
     return holder, [holder.pid, agent]
 
 
+def relayed():
+    node, port = Node(2), PORT + 9
+    with open(f"{FOLDER}/haproxy.cfg", "w") as file:
+        file.write("global\n  nbthread 1\n  maxconn 16\n  tune.bufsize 65536\n")
+        file.write(f"listen relay\n  mode tcp\n  bind 127.0.0.1:{port}\n")
+        file.write(f"  server node 127.0.0.1:{node.upstream}\n")
+    relay = start("haproxy", "-db", "-f", f"{FOLDER}/haproxy.cfg")
+    return node, [node.pid, relay, node.agent("web", port=port)]
+
+
 def cases():
     holder = Node(0)
     other = Node(1, holder)
     agent = holder.agent("web")
     made = {"local": (holder, [holder.pid, agent])}
     made["remote"] = (other, [holder.pid, other.pid, agent])
+    if shutil.which("haproxy"):
+        made["relayed"] = relayed()
     if ARGS.endpoints:
         room = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 200, PORTS)
         nodes = -(-ARGS.endpoints // room)
-        made["peers"] = crowd(2, nodes, nodes)
-        made["crowded"] = crowd(3 + nodes, nodes, ARGS.endpoints)
+        made["peers"] = crowd(3, nodes, nodes)
+        made["crowded"] = crowd(4 + nodes, nodes, ARGS.endpoints)
     for node, _ in made.values():
         wait("requests are answered", lambda: answers(node.proxy, "/", "web")[0] == 200)
     return made
