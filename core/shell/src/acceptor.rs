@@ -15,6 +15,8 @@ pub(crate) struct Acceptor<P: Platform> {
     pub(crate) port: Port,
     /// None while other workers accept.
     listener: Option<P::Listener>,
+    /// Its descriptor meanwhile: there may be none to be had when it is to listen again.
+    spare: Option<TcpListener>,
     /// The same socket, to be asked itself whether anybody waits when it is to be closed: a
     /// runtime answers from what it has heard so far.
     bound: TcpListener,
@@ -43,6 +45,7 @@ impl<P: Platform> Acceptor<P> {
         Ok(Self {
             port,
             listener,
+            spare: None,
             bound,
             waker,
             closing,
@@ -59,8 +62,9 @@ impl<P: Platform> Acceptor<P> {
 
     /// If it is shared, nobody who connects wakes it any more, until it is polled again.
     pub(crate) fn rest(&mut self) {
-        if self.is_shared() {
+        if self.is_shared() && self.listener.is_some() {
             self.listener = None;
+            self.spare = self.bound.try_clone().ok();
         }
     }
 
@@ -87,7 +91,10 @@ impl<P: Platform> Acceptor<P> {
         if !self.closing {
             let listener = match &mut self.listener {
                 Some(listener) => listener,
-                none => none.insert(P::listener(self.bound.try_clone()?)?),
+                none => {
+                    let spare = self.spare.take().map_or_else(|| self.bound.try_clone(), Ok)?;
+                    none.insert(P::listener(spare)?)
+                }
             };
             return listener.poll_accept(&mut Context::from_waker(&self.waker));
         }

@@ -27,6 +27,9 @@ struct Worker {
     /// Hundredths of a core that it has used of late, and until when that is believed: one that has
     /// nothing to do does not say so.
     load: (u32, Instant),
+    /// Whether it has so many more than another that it rests until that has half caught up: else they
+    /// would take turns for each connection.
+    ahead: bool,
     /// Whether it can begin no more handshakes. It asks again when it can.
     full: bool,
     /// Whether it waits for connections, or was woken to. That is always so of at least one.
@@ -52,6 +55,7 @@ impl Balance {
         let idle = |waker| Worker {
             connections: 0,
             load: (0, Instant::ZERO),
+            ahead: false,
             full: false,
             listens: true,
             waker,
@@ -68,9 +72,12 @@ impl Balance {
     fn accepts(&mut self, me: usize, now: Instant) -> bool {
         let load: u32 = self.workers.iter().map(|worker| worker.load(now)).sum();
         let fewest = self.workers.iter().map(|worker| worker.connections).min().unwrap_or(0);
-        let most = self.limit.min(fewest + SLACK.min(self.limit / 8) + 1);
-        let is_fit =
-            |one: &Worker| one.connections < most && !one.full && one.load(now) < SATURATED;
+        let slack = SLACK.min(self.limit / 8);
+        for one in &mut self.workers {
+            one.ahead = one.connections > fewest + if one.ahead { slack / 2 } else { slack };
+        }
+        let has_room = |one: &Worker| one.connections < self.limit && !one.full;
+        let is_fit = |one: &Worker| has_room(one) && !one.ahead && one.load(now) < SATURATED;
         let all = self.draining || !self.workers.iter().any(is_fit);
         let mut needed = if load < BUSY { 1 } else { load.div_ceil(HALF) };
         let mut accepts = false;
@@ -269,15 +276,19 @@ mod tests {
     #[test]
     fn connections_are_spread_before_a_worker_has_many_or_is_full() {
         for (limit, slack) in [(65_536, 256), (80, 10), (4, 0)] {
-            let mut node = Node::new(3, limit);
+            let (mut node, mut turns) = (Node::new(3, limit), Vec::new());
             for _ in 0..3 * limit.min(1_000) {
                 let [at] = node.accepting()[..] else { panic!("one at a time") };
+                turns.push(at);
                 let member = &mut node.workers[at].0;
                 member.holds(member.connections + 1);
                 let held = || node.workers.iter().map(|worker| worker.0.connections);
                 assert!(held().max().unwrap() <= held().min().unwrap() + slack + 1);
                 assert!(held().all(|held| held <= limit));
             }
+            let accepted = turns.len();
+            turns.dedup();
+            assert!(turns.len() * slack / 2 <= accepted, "each accepts many in a row");
         }
     }
 
