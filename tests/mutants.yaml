@@ -348,7 +348,7 @@
   replace: let _ = (&mut segment, &mut key);
   killed-by: { tests: [ws::machine, ws::oracle] }
 - name: a-mask-is-used-again
-  file: core/src/ws/masks.rs
+  file: core/src/ws/masking_keys.rs
   find: "self.drawn += 1;\n        dice.word()"
   replace: dice.clone().word()
   killed-by: { tests: [ws::machine] }

@@ -6,7 +6,7 @@ mod client;
 #[cfg(unix)]
 mod cluster;
 mod connection;
-mod connection_balance;
+mod connection_balancer;
 mod datagrams;
 mod demo;
 mod endpoints;

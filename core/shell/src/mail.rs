@@ -1,7 +1,7 @@
 //! Letters between the machines of one process: one lock and one wake per batch.
 
 use crate::clock::Clock;
-use crate::connection_balance::{Balance, Member};
+use crate::connection_balancer::{BalancerHandle, ConnectionBalancer};
 use crate::ready::{Ready, Token};
 use pico_core::host::Address;
 use std::mem;
@@ -15,7 +15,7 @@ use std::task::Waker;
 #[derive(Debug)]
 pub struct Post<L> {
     boxes: Arc<Vec<Letterbox<L>>>,
-    balance: Option<Arc<Mutex<Balance>>>,
+    balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
 }
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl<L> Post<L> {
     /// Boxes for a node, its verifier and so many workers.
     pub fn new(workers: u16) -> Self {
         let boxes = FIRST_WORKER + usize::from(workers);
-        Self { boxes: Arc::new((0..boxes).map(|_| Letterbox::new()).collect()), balance: None }
+        Self { boxes: Arc::new((0..boxes).map(|_| Letterbox::new()).collect()), balancer: None }
     }
 
     /// The same, of workers who share their ports and may hold so many connections each: they agree on
@@ -45,13 +45,14 @@ impl<L> Post<L> {
     pub(crate) fn balanced(self, connections: usize) -> Self {
         let wakers = self.boxes.iter().skip(FIRST_WORKER).map(|one| one.ready.waker(Token::Listen));
         let agree = wakers.len() > 1 && Clock::thread_time().is_some();
-        let balance = agree.then(|| Arc::new(Mutex::new(Balance::new(wakers, connections))));
-        Self { balance, ..self }
+        let balancer =
+            agree.then(|| Arc::new(Mutex::new(ConnectionBalancer::new(wakers, connections))));
+        Self { balancer, ..self }
     }
 
     /// The part that a machine has in that.
-    pub(crate) fn member(&self, of: Address) -> Option<Member> {
-        Some(Member::new(self.balance.clone()?, place(of).checked_sub(FIRST_WORKER)?))
+    pub(crate) fn balancer(&self, of: Address) -> Option<BalancerHandle> {
+        Some(BalancerHandle::new(self.balancer.clone()?, place(of).checked_sub(FIRST_WORKER)?))
     }
 
     /// Delivers one letter.
@@ -99,7 +100,7 @@ impl<L> Post<L> {
 
 impl<L> Clone for Post<L> {
     fn clone(&self) -> Self {
-        Self { boxes: Arc::clone(&self.boxes), balance: self.balance.clone() }
+        Self { boxes: Arc::clone(&self.boxes), balancer: self.balancer.clone() }
     }
 }
 

@@ -2,12 +2,12 @@
 //! in one turn, and how they carry out what it asks for.
 
 mod accepting;
-mod transfer;
+mod read_write;
 
 use crate::acceptor::Acceptor;
 use crate::clock::Clock;
 use crate::connection::{Connection, Socket};
-use crate::connection_balance::Member;
+use crate::connection_balancer::BalancerHandle;
 use crate::datagrams::Datagrams;
 use crate::driver::Notes;
 use crate::mail::{Post, place};
@@ -41,7 +41,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     waiting: bool,
     acceptors: Vec<Option<Acceptor<P>>>,
     /// What says whether it is to accept, if other workers could; and what that said last.
-    balance: Option<Member>,
+    balancer: Option<BalancerHandle>,
     listens: bool,
     /// Out of descriptors: nothing is accepted before one is free, or this time has come.
     accept_after: Option<Instant>,
@@ -98,7 +98,7 @@ impl<P: Platform, L> Sockets<P, L> {
             letters: Vec::new().into_iter(),
             outgoing: (0..post.len()).map(|_| Vec::new()).collect(),
             waiting: false,
-            balance: post.member(me),
+            balancer: post.balancer(me),
             listens: true,
             post,
             acceptors: acceptors.into_iter().map(Some).collect(),
@@ -151,7 +151,8 @@ impl<P: Platform, L> Sockets<P, L> {
         if self.accept_after.is_some_and(|until| until <= now) {
             self.accept_again();
         }
-        if let Some(since) = self.balance.as_mut().and_then(|member| member.begin(now, self.turn)) {
+        if let Some(since) = self.balancer.as_mut().and_then(|handle| handle.begin(now, self.turn))
+        {
             self.shed(since, host);
         }
         if self.receive_after.is_some_and(|until| until <= now) {
@@ -193,8 +194,8 @@ impl<P: Platform, L> Sockets<P, L> {
                 self.end_handshake(conn, connection.channel.origin());
             }
             drop(connection);
-            if let Some(member) = &mut self.balance {
-                member.holds(self.connections.len());
+            if let Some(handle) = &self.balancer {
+                handle.holds(self.connections.len());
             }
             if self.accept_after.is_some() {
                 self.accept_again();

@@ -24,8 +24,7 @@ pub(super) fn prepare(
     }
     if head.fields.get("host").is_none() {
         // A client of HTTP/1.0 may say none, and many services want one.
-        head.fields.push(b"Host", listener.authority.as_bytes());
-        head.fields.last_to_front();
+        head.fields.push_front(b"Host", listener.authority.as_bytes());
     }
     None
 }

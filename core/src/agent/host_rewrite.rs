@@ -38,8 +38,7 @@ impl HostRewrite {
             Some(scheme) => scheme.to_vec(),
         };
         fields.retain(|name, _| !is(name, b"host"));
-        fields.push(b"Host", host.as_bytes());
-        fields.last_to_front();
+        fields.push_front(b"Host", host.as_bytes());
         let client = client.filter(|client| scheme.len() + client.len() <= ORIGIN_MAX)?;
         let port = split_host(address.as_bytes()).1.to_vec();
         let mut rewrite = Self { scheme, client, service: host.into(), port, is_origin: false };

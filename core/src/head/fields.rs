@@ -1,6 +1,6 @@
 //! The fields of a head or a trailer section.
 
-use super::{Known, elements};
+use super::{KnownName, elements};
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -27,7 +27,7 @@ struct Shared {
 /// Where in the text one field's name and value lie.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Line {
-    known: Known,
+    known: KnownName,
     /// Nowhere, if the table has the name.
     name: Span,
     pub(crate) value: Span,
@@ -68,10 +68,10 @@ impl Fields {
     /// The same, of a value that is put together.
     #[inline(always)]
     pub(crate) fn push_parts(&mut self, name: &[u8], value: &[&[u8]]) {
-        self.push_known(Known::of(name), name, value);
+        self.push_known(KnownName::of(name), name, value);
     }
 
-    fn push_known(&mut self, known: Known, name: &[u8], value: &[&[u8]]) {
+    fn push_known(&mut self, known: KnownName, name: &[u8], value: &[&[u8]]) {
         let Shared { text, lines } = Arc::make_mut(&mut self.shared);
         let name = if known.code().is_some() { Span::default() } else { Span::append(text, name) };
         let start = offset(text.len());
@@ -86,9 +86,15 @@ impl Fields {
     /// Appends a field whose value lies in the text already.
     #[inline(always)]
     pub(crate) fn push_at(&mut self, name: &[u8], value: Span) {
-        let known = Known::of(name);
+        let known = KnownName::of(name);
         let name = if known.code().is_some() { Span::default() } else { self.append(name) };
         self.add(Line { known, name, value });
+    }
+
+    /// Puts a field in front of all others. The caller vouches as for [`push`](Self::push).
+    pub(crate) fn push_front(&mut self, name: &[u8], value: &[u8]) {
+        self.push(name, value);
+        self.last_to_front();
     }
 
     /// Puts the last field in front of all others.
@@ -137,7 +143,7 @@ impl Fields {
         self.lines().map(|(name, line)| (name, self.at(line.value)))
     }
 
-    /// The names that are not known to be [end-to-end](Known::is_end_to_end).
+    /// The names that are not known to be [end-to-end](KnownName::is_end_to_end).
     pub(crate) fn names_of_hop(&self) -> impl Iterator<Item = &[u8]> {
         let lines = self.shared.lines.iter().filter(|line| !line.is_end_to_end());
         lines.map(|line| line.name(&self.shared.text))
@@ -168,7 +174,7 @@ impl Fields {
 
     #[inline(always)]
     fn lines_of(&self, name: &str) -> impl Iterator<Item = &Line> {
-        let (name, index) = (name.as_bytes(), Known::of(name.as_bytes()).index());
+        let (name, index) = (name.as_bytes(), KnownName::of(name.as_bytes()).index());
         let may_be = self.filter & bit(index, name.len()) != 0;
         let mut rest = may_be.then(|| self.shared.lines.iter());
         core::iter::from_fn(move || self.find(rest.as_mut()?, index, name))
@@ -266,11 +272,15 @@ impl Line {
     /// A field of which both parts are slices of `text`.
     #[inline]
     pub(crate) fn of(text: &[u8], name: &[u8], value: &[u8]) -> Self {
-        Self { known: Known::of(name), name: Span::of(text, name), value: Span::of(text, value) }
+        Self {
+            known: KnownName::of(name),
+            name: Span::of(text, name),
+            value: Span::of(text, value),
+        }
     }
 
     /// One whose name has come as its code.
-    pub(crate) fn coded(known: Known, value: Span) -> Self {
+    pub(crate) fn coded(known: KnownName, value: Span) -> Self {
         Self { known, name: Span::default(), value }
     }
 
@@ -279,7 +289,7 @@ impl Line {
         self.known.code()
     }
 
-    /// See [`Known::is_end_to_end`].
+    /// See [`KnownName::is_end_to_end`].
     pub(crate) fn is_end_to_end(&self) -> bool {
         self.known.is_end_to_end()
     }

@@ -2,11 +2,11 @@
 //! their bytes (RFC 9110, section 5).
 
 mod fields;
-mod names;
+mod static_table;
 
 pub use fields::Fields;
 pub(crate) use fields::{Line, Span, same_name};
-pub(crate) use names::Known;
+pub(crate) use static_table::KnownName;
 
 use crate::reason::Reason;
 use core::net::Ipv6Addr;

@@ -1,6 +1,6 @@
 //! Header blocks: heads and trailer sections on the wire, each complete in itself.
 
-use crate::head::{self, Fields, Known, Line, RequestHead, ResponseHead, Span};
+use crate::head::{self, Fields, KnownName, Line, RequestHead, ResponseHead, Span};
 use crate::reason::Reason;
 use crate::varint::{self, Cursor};
 use alloc::vec::Vec;
@@ -104,7 +104,7 @@ fn fields_of(block: &[u8], mut cursor: Cursor<'_>, fields_max: usize) -> Result<
             let name = valid(cursor.text()?, head::valid_name)?;
             lines.push(Line::of(block, name, valid(cursor.text()?, head::valid_value)?));
         } else {
-            let known = Known::from_code(code).ok_or(Reason::BadFrame)?;
+            let known = KnownName::from_code(code).ok_or(Reason::BadFrame)?;
             lines.push(Line::coded(
                 known,
                 Span::of(block, valid(cursor.text()?, head::valid_value)?),

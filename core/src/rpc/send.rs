@@ -21,7 +21,7 @@ use bytes::BytesMut;
 #[derive(Debug)]
 pub(super) struct Sender {
     /// None while a tunnel is idle.
-    queues: Option<Box<Queues>>,
+    queues: Option<Box<SendQueues>>,
     /// Messages taken so far, which is also the number of the oldest one that is not.
     taken: u64,
     /// Bytes that the connection would still take.
@@ -30,7 +30,7 @@ pub(super) struct Sender {
 }
 
 #[derive(Debug, Default)]
-struct Queues {
+struct SendQueues {
     /// Messages that are full, oldest first.
     full: VecDeque<Outbox>,
     /// The message that frames are put into.
@@ -58,7 +58,7 @@ impl Sender {
             return Outbox::new();
         }
         self.taken += 1;
-        let Queues { full, open, .. } = self.queues();
+        let SendQueues { full, open, .. } = self.queues();
         full.pop_front().unwrap_or_else(|| core::mem::take(open))
     }
 
@@ -193,7 +193,7 @@ impl Sender {
         }
     }
 
-    fn queues(&mut self) -> &mut Queues {
+    fn queues(&mut self) -> &mut SendQueues {
         self.queues.get_or_insert_default()
     }
 
@@ -219,7 +219,7 @@ impl Sender {
 
     /// Puts a header where its payload has its place too, and returns that message.
     fn begin(&mut self, header: Header) -> &mut Outbox {
-        let Queues { full, open, .. } = &mut **self.queues.get_or_insert_default();
+        let SendQueues { full, open, .. } = &mut **self.queues.get_or_insert_default();
         let mut size = header.length;
         header.write(|bytes| {
             size += bytes.len();

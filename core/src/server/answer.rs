@@ -38,8 +38,7 @@ pub(super) fn explained(reason: Reason, why: &dyn Display, request_id: &str) -> 
 /// The same for who calls by gRPC: all of it stands in the head (`spec/errors.md`).
 pub(super) fn grpc(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
     let mut fields = grpc_status(reason, why, request_id);
-    fields.push(b"content-type", b"application/grpc");
-    fields.last_to_front();
+    fields.push_front(b"content-type", b"application/grpc");
     (ResponseHead::new(StatusCode::OK, b"OK", fields), BytesMut::new())
 }
 

@@ -1,7 +1,7 @@
 //! One connection: what is said, what is heard, and how it ends.
 
 use super::codec::{self, Control, Header, Opcode};
-use super::masks::Masks;
+use super::masking_keys::MaskingKeys;
 use super::reader::{Event, Reader};
 use super::{Action, Input, Role, close};
 use crate::limits::Limits;
@@ -30,7 +30,7 @@ pub struct Machine {
     /// Whether the reader may find more, be it in no bytes at all.
     more: bool,
     /// What a client masks its frames by; a server has none.
-    masks: Option<Box<Masks>>,
+    masks: Option<Box<MaskingKeys>>,
     stage: Stage,
     /// The latest ping that could not be answered yet, because the peer takes no bytes.
     unanswered: Option<Box<BytesMut>>,
@@ -68,7 +68,7 @@ impl Machine {
             reader: Reader::new(!client),
             input: BytesMut::new(),
             more: false,
-            masks: client.then(|| Box::new(Masks::new(seed.fork("ws masks")))),
+            masks: client.then(|| Box::new(MaskingKeys::new(seed.fork("ws masks")))),
             stage: Stage::Open { stalled: None },
             unanswered: None,
             clock: Monotonic::default(),

@@ -5,7 +5,7 @@ mod close;
 mod codec;
 pub mod handshake;
 mod machine;
-mod masks;
+mod masking_keys;
 mod reader;
 mod utf8;
 

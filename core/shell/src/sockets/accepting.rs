@@ -67,11 +67,11 @@ impl<P: Platform, L> Sockets<P, L> {
         let full = self.wires.is_full(self.handshakes.count(acceptor.port), connections);
         acceptor.waiting = full && !acceptor.closing;
         let has_room = !acceptor.waiting;
-        let Some(member) = self.balance.as_mut().filter(|_| acceptor.is_shared()) else {
+        let Some(handle) = self.balancer.as_ref().filter(|_| acceptor.is_shared()) else {
             return has_room;
         };
         let full = self.acceptors.iter().flatten().any(|one| one.is_shared() && one.waiting);
-        let accepts = member.accepts(self.now, connections, full);
+        let accepts = handle.accepts(self.now, connections, full);
         match (mem::replace(&mut self.listens, accepts), accepts) {
             (false, true) => self.listen(),
             (true, false) => self.acceptors.iter_mut().flatten().for_each(Acceptor::rest),
@@ -128,13 +128,13 @@ impl<P: Platform, L> Sockets<P, L> {
                 Origin::Accepted(..) => {}
             }
         }
-        if let Some(member) = &self.balance {
-            self.known.extend(member.shed(clients, agents).map(|conn| Input::Expiring { conn }));
+        if let Some(handle) = &self.balancer {
+            self.known.extend(handle.shed(clients, agents).map(|conn| Input::Expiring { conn }));
         }
     }
 
     pub(super) fn unlisten(&mut self, port: Port) {
-        self.balance.iter().for_each(|member| member.drain(self.now));
+        self.balancer.iter().for_each(|handle| handle.drain(self.now));
         let mut any = false;
         for (place, acceptor) in self.acceptors.iter_mut().enumerate() {
             if let Some(acceptor) = acceptor

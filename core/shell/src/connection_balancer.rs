@@ -11,8 +11,8 @@ use std::time::Duration;
 
 /// What the workers of a node know of each other.
 #[derive(Debug)]
-pub(crate) struct Balance {
-    workers: Vec<Worker>,
+pub(crate) struct ConnectionBalancer {
+    workers: Vec<WorkerLoad>,
     /// Connections that each may hold.
     limit: usize,
     /// No agent is asked to move before then: each move leaves a tunnel behind, with its long calls.
@@ -22,7 +22,7 @@ pub(crate) struct Balance {
 }
 
 #[derive(Debug)]
-struct Worker {
+struct WorkerLoad {
     connections: usize,
     /// Hundredths of a core that it has used of late, and until when that is believed: one that has
     /// nothing to do does not say so.
@@ -37,22 +37,27 @@ struct Worker {
     waker: Waker,
 }
 
-/// One worker's part in the balance.
-pub(crate) struct Member {
-    balance: Arc<Mutex<Balance>>,
+/// How one worker asks the balancer, and tells it of itself.
+pub(crate) struct BalancerHandle {
+    balancer: Arc<Mutex<ConnectionBalancer>>,
     me: usize,
-    /// How many connections the others know of.
-    connections: usize,
-    /// When its load was measured last, in which turn, and how long its thread had run by then.
-    measured: (Instant, u64, Duration),
+    measured: LoadSample,
     /// For how many periods in a row it has been saturated.
     saturated: u32,
 }
 
-impl Balance {
+/// When a load was measured last, in which turn, and how long the thread had run by then.
+#[derive(Clone, Copy, Default)]
+struct LoadSample {
+    at: Instant,
+    turn: u64,
+    ran: Duration,
+}
+
+impl ConnectionBalancer {
     /// That of workers who may hold so many connections each, and are woken so to look at their ports.
     pub(crate) fn new(wakers: impl Iterator<Item = Waker>, connections: usize) -> Self {
-        let idle = |waker| Worker {
+        let idle = |waker| WorkerLoad {
             connections: 0,
             load: (0, Instant::ZERO),
             ahead: false,
@@ -76,8 +81,8 @@ impl Balance {
         for one in &mut self.workers {
             one.ahead = one.connections > fewest + if one.ahead { slack / 2 } else { slack };
         }
-        let has_room = |one: &Worker| one.connections < self.limit && !one.full;
-        let is_fit = |one: &Worker| has_room(one) && !one.ahead && one.load(now) < SATURATED;
+        let has_room = |one: &WorkerLoad| one.connections < self.limit && !one.full;
+        let is_fit = |one: &WorkerLoad| has_room(one) && !one.ahead && one.load(now) < SATURATED;
         let all = self.draining || !self.workers.iter().any(is_fit);
         let mut needed = if load < BUSY { 1 } else { load.div_ceil(HALF) };
         let mut accepts = false;
@@ -94,21 +99,20 @@ impl Balance {
     }
 }
 
-impl Worker {
+impl WorkerLoad {
     fn load(&self, now: Instant) -> u32 {
         if now < self.load.1 { self.load.0 } else { 0 }
     }
 }
 
-impl Member {
+impl BalancerHandle {
     /// The worker in this place.
-    pub(crate) fn new(balance: Arc<Mutex<Balance>>, me: usize) -> Self {
-        Self { balance, me, connections: 0, measured: Default::default(), saturated: 0 }
+    pub(crate) fn new(balancer: Arc<Mutex<ConnectionBalancer>>, me: usize) -> Self {
+        Self { balancer, me, measured: LoadSample::default(), saturated: 0 }
     }
 
     /// Whether it is to wait for connections. If not, another does, and it is woken when it is to again.
-    pub(crate) fn accepts(&mut self, now: Instant, connections: usize, full: bool) -> bool {
-        self.connections = connections;
+    pub(crate) fn accepts(&self, now: Instant, connections: usize, full: bool) -> bool {
         self.tell(|me| (me.connections, me.full) = (connections, full));
         self.lock().accepts(self.me, now)
     }
@@ -121,10 +125,10 @@ impl Member {
         clients: Vec<T>,
         agents: Vec<T>,
     ) -> impl Iterator<Item = T> + use<T> {
-        let ((now, turn, _), mut balance) = (self.measured, self.lock());
+        let (LoadSample { at: now, turn, .. }, mut balancer) = (self.measured, self.lock());
         let some = match (clients.len(), agents.len()) {
-            (0, 2..) if now >= balance.moves_after => {
-                balance.moves_after = now + MOVE_PAUSE;
+            (0, 2..) if now >= balancer.moves_after => {
+                balancer.moves_after = now + MOVE_PAUSE;
                 agents
             }
             (0, _) | (1, 0) => Vec::new(),
@@ -135,31 +139,30 @@ impl Member {
     }
 
     /// It has so many connections.
-    pub(crate) fn holds(&mut self, connections: usize) {
-        if std::mem::replace(&mut self.connections, connections) != connections {
-            self.tell(|me| me.connections = connections);
-        }
+    pub(crate) fn holds(&self, connections: usize) {
+        self.tell(|me| me.connections = connections);
     }
 
     /// It closes a port: from now on all accept, until they have closed theirs.
     pub(crate) fn drain(&self, now: Instant) {
-        let mut balance = self.lock();
-        balance.draining = true;
-        balance.accepts(usize::MAX, now);
+        let mut balancer = self.lock();
+        balancer.draining = true;
+        balancer.accepts(usize::MAX, now);
     }
 
     /// A turn begins. If some of its connections are to go to other workers, returns the turn since which
     /// they have been in use.
     pub(crate) fn begin(&mut self, now: Instant, turn: u64) -> Option<u64> {
-        if now.since(self.measured.0) < PERIOD {
+        if now.since(self.measured.at) < PERIOD {
             return None;
         }
         self.measure(now, turn, Clock::thread_time()?)
     }
 
     fn measure(&mut self, now: Instant, turn: u64, ran: Duration) -> Option<u64> {
-        let (then, first_turn, before) = std::mem::replace(&mut self.measured, (now, turn, ran));
-        let load = (ran.saturating_sub(before) * WHOLE).as_nanos() / now.since(then).as_nanos();
+        let last = std::mem::replace(&mut self.measured, LoadSample { at: now, turn, ran });
+        let load =
+            (ran.saturating_sub(last.ran) * WHOLE).as_nanos() / now.since(last.at).as_nanos();
         let load = u32::try_from(load).unwrap_or(WHOLE).min(WHOLE);
         self.tell(|me| me.load = (load, now + BELIEVED));
         self.saturated = if load < SATURATED { 0 } else { self.saturated + 1 };
@@ -167,15 +170,15 @@ impl Member {
             return None;
         }
         self.saturated = 0;
-        self.lock().workers.iter().any(|worker| worker.load(now) < HALF).then_some(first_turn)
+        self.lock().workers.iter().any(|worker| worker.load(now) < HALF).then_some(last.turn)
     }
 
-    fn tell(&self, change: impl FnOnce(&mut Worker)) {
+    fn tell(&self, change: impl FnOnce(&mut WorkerLoad)) {
         self.lock().workers.get_mut(self.me).map(change);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Balance> {
-        self.balance.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, ConnectionBalancer> {
+        self.balancer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -212,20 +215,26 @@ mod tests {
         }
     }
 
+    fn held(handle: &BalancerHandle) -> usize {
+        handle.lock().workers[handle.me].connections
+    }
+
     /// Workers as their drivers have them: who does not listen asks nothing before it is woken.
     struct Node {
-        workers: Vec<(Member, Arc<Woken>, bool)>,
+        workers: Vec<(BalancerHandle, Arc<Woken>, bool)>,
         now: Instant,
     }
 
     impl Node {
         fn new(workers: usize, connections: usize) -> Self {
             let woken: Vec<Arc<Woken>> = (0..workers).map(|_| Arc::default()).collect();
-            let balance = Balance::new(woken.iter().cloned().map(Waker::from), connections);
-            let balance = Arc::new(Mutex::new(balance));
-            let member = |(at, woken)| (Member::new(Arc::clone(&balance), at), woken, true);
+            let balancer =
+                ConnectionBalancer::new(woken.iter().cloned().map(Waker::from), connections);
+            let balancer = Arc::new(Mutex::new(balancer));
+            let handle =
+                |(at, woken)| (BalancerHandle::new(Arc::clone(&balancer), at), woken, true);
             Self {
-                workers: woken.into_iter().enumerate().map(member).collect(),
+                workers: woken.into_iter().enumerate().map(handle).collect(),
                 now: Instant::ZERO,
             }
         }
@@ -233,9 +242,9 @@ mod tests {
         /// Who would accept one who connects now.
         fn accepting(&mut self) -> Vec<usize> {
             for _ in 0..2 {
-                for (member, woken, listens) in &mut self.workers {
+                for (handle, woken, listens) in &mut self.workers {
                     if woken.0.swap(false, Ordering::Relaxed) || *listens {
-                        *listens = member.accepts(self.now, member.connections, false);
+                        *listens = handle.accepts(self.now, held(handle), false);
                     }
                 }
             }
@@ -247,9 +256,9 @@ mod tests {
             self.now = self.now + PERIOD;
             let all = 0..self.workers.len();
             let sheds = |at: &usize| {
-                let (member, load) =
+                let (handle, load) =
                     (&mut self.workers[*at].0, loads.get(*at).map_or(0, |load| *load));
-                member.measure(self.now, 0, member.measured.2 + PERIOD * load / 100).is_some()
+                handle.measure(self.now, 0, handle.measured.ran + PERIOD * load / 100).is_some()
             };
             all.filter(sheds).collect()
         }
@@ -280,9 +289,9 @@ mod tests {
             for _ in 0..3 * limit.min(1_000) {
                 let [at] = node.accepting()[..] else { panic!("one at a time") };
                 turns.push(at);
-                let member = &mut node.workers[at].0;
-                member.holds(member.connections + 1);
-                let held = || node.workers.iter().map(|worker| worker.0.connections);
+                let handle = &node.workers[at].0;
+                handle.holds(held(handle) + 1);
+                let held = || node.workers.iter().map(|worker| held(&worker.0));
                 assert!(held().max().unwrap() <= held().min().unwrap() + slack + 1);
                 assert!(held().all(|held| held <= limit));
             }
@@ -319,9 +328,10 @@ mod tests {
     fn a_quarter_of_its_clients_go_and_agents_seldom() {
         let mut node = Node::new(2, 65_536);
         let mut shed = |at: usize, minutes, clients: Range<u8>, agents: Range<u8>| {
-            let member = &mut node.workers[at].0;
-            member.measured = (node.now + Duration::from_mins(minutes), minutes, Duration::ZERO);
-            member.shed(clients.collect(), agents.collect()).collect::<Vec<_>>()
+            let handle = &mut node.workers[at].0;
+            (handle.measured.at, handle.measured.turn) =
+                (node.now + Duration::from_mins(minutes), minutes);
+            handle.shed(clients.collect(), agents.collect()).collect::<Vec<_>>()
         };
         assert_eq!(shed(0, 0, 0..8, 10..12), [0, 4]);
         assert_eq!(shed(0, 1, 0..8, 10..12), [1, 5]);

@@ -6,14 +6,14 @@ use alloc::boxed::Box;
 
 /// The keys that a seed stands for, one after the other.
 #[derive(Debug)]
-pub(super) struct Masks {
+pub(super) struct MaskingKeys {
     seed: Seed,
     drawn: u64,
     /// None while the connection is idle: it is six times as large as the rest.
     dice: Option<Box<Dice>>,
 }
 
-impl Masks {
+impl MaskingKeys {
     pub(super) const fn new(seed: Seed) -> Self {
         Self { seed, drawn: 0, dice: None }
     }
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn the_keys_go_on_where_they_were_after_a_rest() {
-        let (mut masks, mut dice) = (Masks::new(Seed::from_u64(1)), Seed::from_u64(1).roll());
+        let (mut masks, mut dice) = (MaskingKeys::new(Seed::from_u64(1)), Seed::from_u64(1).roll());
         for at in 0..1_000 {
             assert_eq!(masks.next(), dice.word().to_le_bytes());
             if at % 101 < 3 {

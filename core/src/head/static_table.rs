@@ -7,7 +7,7 @@ use super::same_name;
 
 /// What the table knows of a name: by default, nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct KnownName {
     /// Its place, counted from 1, however it is spelt.
     index: u8,
     /// What the wire calls it, if the table has it in this very spelling.
@@ -17,7 +17,7 @@ pub(crate) struct Known {
 /// Set in the code of a name in its usual spelling rather than in lower case.
 const USUAL: u8 = 0x80;
 
-impl Known {
+impl KnownName {
     /// Looks a name up.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "so the compiler does it for a name in the code")]
@@ -77,18 +77,18 @@ const fn slot(name: &[u8]) -> usize {
 }
 
 /// What is looked up.
-struct Tables {
+struct NameTables {
     /// The index of each name, at its hash.
     slots: [u8; 1024],
     /// Its spellings, at their codes.
     spellings: [Option<&'static [u8]>; 256],
-    /// Whether it is [end-to-end](Known::is_end_to_end), at its index.
+    /// Whether it is [end-to-end](KnownName::is_end_to_end), at its index.
     end_to_end: [bool; 256],
 }
 
 #[expect(clippy::indexing_slicing, reason = "evaluated by the compiler, which would refuse")]
 #[expect(clippy::as_conversions, reason = "`From` is not const")]
-static TABLES: Tables = {
+static TABLES: NameTables = {
     let (mut slots, mut spellings, mut end_to_end) = ([0; 1024], [None; 256], [false; 256]);
     let mut index = 0_u8;
     while (index as usize) < NAMES.len() {
@@ -117,7 +117,7 @@ static TABLES: Tables = {
                 | b"x-request-id"
         );
     }
-    Tables { slots, spellings, end_to_end }
+    NameTables { slots, spellings, end_to_end }
 };
 
 /// Index 1 is the first. The order is part of the protocol.
@@ -252,11 +252,11 @@ mod tests {
     fn a_name_is_known_however_it_is_spelt_and_has_a_code_in_two_spellings() {
         for (index, (lower, usual)) in (1..).zip(NAMES) {
             for name in [lower, usual] {
-                let known = Known::of(name.as_bytes());
-                assert_eq!(Known::from_code(known.code().unwrap()), Some(known));
+                let known = KnownName::of(name.as_bytes());
+                assert_eq!(KnownName::from_code(known.code().unwrap()), Some(known));
                 assert_eq!((known.index(), known.spelling()), (index, Some(name.as_bytes())));
             }
-            let upper = Known::of(lower.to_uppercase().as_bytes());
+            let upper = KnownName::of(lower.to_uppercase().as_bytes());
             assert_eq!(
                 (upper.index(), upper.code().is_some()),
                 (index, lower.to_uppercase() == usual)
@@ -264,11 +264,11 @@ mod tests {
             for at in 0..lower.len() {
                 let mut other = lower.as_bytes().to_vec();
                 other[at] = if other[at] == b'-' { b'\r' } else { b'_' };
-                assert_eq!(Known::of(&other), Known::default());
+                assert_eq!(KnownName::of(&other), KnownName::default());
             }
         }
-        assert_eq!([Known::of(b""), Known::of(b"a")], [Known::default(); 2]);
-        assert_eq!([0, USUAL, 120].map(Known::from_code), [None; 3]);
+        assert_eq!([KnownName::of(b""), KnownName::of(b"a")], [KnownName::default(); 2]);
+        assert_eq!([0, USUAL, 120].map(KnownName::from_code), [None; 3]);
     }
 
     #[test]
@@ -282,8 +282,8 @@ mod tests {
             ];
             let ours = rules.iter().any(|rule| rule(name))
                 || matches!(name, b"upgrade" | b"content-length");
-            assert_eq!(Known::of(name).is_end_to_end(), !ours, "{}", name.escape_ascii());
+            assert_eq!(KnownName::of(name).is_end_to_end(), !ours, "{}", name.escape_ascii());
         }
-        assert!(!Known::default().is_end_to_end());
+        assert!(!KnownName::default().is_end_to_end());
     }
 }
