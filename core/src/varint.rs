@@ -37,17 +37,19 @@ fn put_long(out: &mut impl BufMut, value: u64) {
 /// The number at the front of `bytes` and how many bytes it took; `None` if more bytes are
 /// needed to tell.
 pub(crate) fn read(bytes: &[u8]) -> Result<Option<(u64, usize)>, Reason> {
-    let Some(&first) = bytes.first() else { return Ok(None) };
-    if first < 0x40 {
-        return Ok(Some((u64::from(first), 1)));
-    }
-    let size = 1_usize << (first >> 6);
-    let Some(raw) = bytes.get(..size) else { return Ok(None) };
-    let value = raw.iter().fold(0, |value, byte| (value << 8) | u64::from(*byte));
     // The two highest bits of the first byte say the size, and half the size holds half the bits.
-    let value = value & ((1 << (size * 8 - 2)) - 1);
-    let shorter_holds = value < 1 << (size * 4 - 2);
-    if shorter_holds { Err(Reason::BadFrame) } else { Ok(Some((value, size))) }
+    let (value, size, least) = match *bytes {
+        [first @ ..0x40, ..] => return Ok(Some((u64::from(first), 1))),
+        [a @ 0x40..0x80, b, ..] => (u16::from_be_bytes([a & 0x3f, b]).into(), 2, 1 << 6),
+        [a @ 0x80..0xc0, b, c, d, ..] => {
+            (u32::from_be_bytes([a & 0x3f, b, c, d]).into(), 4, 1 << 14)
+        }
+        [0xc0..=0xff, ..] if let Some(all) = bytes.first_chunk() => {
+            (u64::from_be_bytes(*all) % END, 8, 1 << 30)
+        }
+        [..] => return Ok(None),
+    };
+    if value < least { Err(Reason::BadFrame) } else { Ok(Some((value, size))) }
 }
 
 /// Reads a complete payload from front to back. Whatever is missing is a bad frame.

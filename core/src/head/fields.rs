@@ -18,10 +18,21 @@ pub struct Fields {
     filter: u64,
 }
 
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Shared {
     text: Vec<u8>,
     lines: Vec<Line>,
+}
+
+/// A copy is made to be changed, so it has room for one more field.
+impl Clone for Shared {
+    fn clone(&self) -> Self {
+        let mut text = Vec::with_capacity(self.text.len() + FIELD_BYTES);
+        let mut lines = Vec::with_capacity(self.lines.len() + 1);
+        text.extend_from_slice(&self.text);
+        lines.extend_from_slice(&self.lines);
+        Self { text, lines }
+    }
 }
 
 /// Where in the text one field's name and value lie.
@@ -379,6 +390,8 @@ fn bit(index: u8, len: usize) -> u64 {
 
 /// Bytes of a usual name.
 const NAME_BYTES: usize = 12;
+/// And of a usual field.
+const FIELD_BYTES: usize = 64;
 
 fn offset(at: usize) -> u32 {
     u32::try_from(at).expect("a head is shorter than 4 GiB")
