@@ -7,8 +7,11 @@ same by plain HTTP over the same link.
 Run it by hand, as root, on Linux, with Debian's `vde-switch`, `vde-wirefilter` and `nftables`.
 Clients and a node are in one network namespace, an agent and its service in another, and between
 them is a link of the given rate, round trip and loss. A direct client has a TCP connection for each
-of its three; what goes through Pico shares that of the tunnel. Nothing leaves the namespaces, and
-they end with this process.
+of its three; what goes through Pico shares that of the tunnel. Both bodies begin on connections that
+have carried none: one that knows the way takes it from one that does not, which `--apart` and
+`--warm` show. Each
+cell has the median of the rounds through Pico, and that of plain HTTP. Nothing leaves the namespaces,
+and they end with this process.
 """
 
 import argparse
@@ -35,14 +38,24 @@ ARGS.add_argument("--rate", type=float, default=50, help="million bits a second"
 ARGS.add_argument("--queue", type=float, default=0.05, help="seconds of it that the link's queue holds")
 ARGS.add_argument("--congestion", help="the congestion control, if not that of the system")
 ARGS.add_argument("--apart", type=float, default=0, help="seconds from the download to the upload")
-ARGS.add_argument("--settle", type=float, default=6, help="seconds before bodies are measured")
-ARGS.add_argument("--seconds", type=float, default=8, help="for which they are")
+ARGS.add_argument("--warm", action="store_true", help="the tunnel has carried downloads before")
+ARGS.add_argument("--settle", type=float, default=8, help="seconds before bodies are measured")
+ARGS.add_argument("--seconds", type=float, default=16, help="for which they are")
+ARGS.add_argument("--rounds", type=int, default=5)
 ARGS = ARGS.parse_args()
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 CLONE_NEWNET = 0x40000000
 NEAR, FAR, SERVICE = "10.213.8.1", "10.213.8.2", 8000
 PIECE, MEGABYTE, PATIENCE = 65536, 1_000_000, 60
+COLUMNS = {
+    "download, Mbit/s": ".1f",
+    "upload, Mbit/s": ".1f",
+    "small request alone, ms": ".0f",
+    "beside both, ms": ".0f",
+    "slowest, ms": ".0f",
+    "1 MB, s": ".2f",
+}
 
 
 def succeed(result):
@@ -77,15 +90,15 @@ class Link:
         self.stack = stack
         self.near, self.far = Namespace(), Namespace()
         sock = stack.enter_context(tempfile.TemporaryDirectory()) + "/switch"
+        quiet = {"stdin": subprocess.PIPE, "stderr": subprocess.DEVNULL}
         with self.near:
-            self.start("vde_switch", "--hub", "--tap", "way", "--sock", sock, stdin=subprocess.PIPE)
+            self.start("vde_switch", "--hub", "--tap", "way", "--sock", sock, **quiet)
         while not Path(sock, "ctl").exists():
             time.sleep(0.01)
         rate, delay = ARGS.rate * 1e6 / 8, round_trip / 2000
         wire = ["-d", str(round_trip / 2), "-b", str(int(rate))]
         wire += ["-c", str(int(rate * (delay + ARGS.queue)))]
         with self.far:
-            quiet = {"stdin": subprocess.PIPE, "stderr": subprocess.DEVNULL}
             self.start("wirefilter", "-v", f"{sock}:tap://way", *wire, **quiet)
         for side, address in ((self.near, NEAR), (self.far, FAR)):
             with side:
@@ -245,13 +258,18 @@ class Bodies:
             conn.close()
 
 
-def measure(client, service):
-    """Seconds of a megabyte; small requests alone; rates of both bodies; small requests beside."""
-    fresh = []
+def megabyte(client):
+    """Seconds that one takes."""
+    times = []
     for _ in range(3):
         time.sleep(1)
-        fresh.append(client.fresh())
-    alone = client.small(2)
+        times.append(client.fresh())
+    return statistics.median(times)
+
+
+def measure(client, service):
+    """Rates of both bodies; a small request alone, beside them, and the slowest of those."""
+    alone = client.small(1)
     bodies = Bodies(client, service)
     time.sleep(ARGS.settle)
     begun, before = time.monotonic(), bodies.moved()
@@ -259,28 +277,37 @@ def measure(client, service):
     spent = time.monotonic() - begun
     rates = [(now - then) * 8 / 1e6 / spent for now, then in zip(bodies.moved(), before)]
     bodies.end()
-    return statistics.median(fresh), statistics.median(alone), rates, beside
+    return [*rates, statistics.median(alone), statistics.median(beside), max(beside)]
+
+
+def one_round(round_trip, loss, through_pico):
+    """All figures of one way, over a link that nothing has used."""
+    # Whatever hangs, ends.
+    signal.alarm(int(ARGS.apart + ARGS.settle + ARGS.seconds + 2 * PATIENCE))
+    with contextlib.ExitStack() as stack:
+        link = Link(stack, round_trip, loss)
+        service = Service(link)
+        stack.callback(service.door.close)
+
+        def client():
+            return Client(link, ("127.0.0.1", link.pico()) if through_pico else (FAR, SERVICE))
+
+        used = client()
+        seconds = megabyte(used)
+        return [*measure(used if ARGS.warm else client(), service), seconds]
 
 
 def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended"))
     # What else the machine does should not be measured.
     os.nice(-15)
-    print("| round trip, loss | | download | upload | small request: alone | beside both | worst | 1 MB |")
-    print("| --- | --- | --: | --: | --: | --: | --: | --: |")
+    print("| round trip, loss |", " | ".join(COLUMNS), "|")
+    print("|" + " --- |" * (1 + len(COLUMNS)))
     for round_trip, loss in itertools.product(ARGS.round_trips, ARGS.losses):
-        # Whatever hangs, ends.
-        signal.alarm(int(2 * (ARGS.apart + ARGS.settle + ARGS.seconds) + 2 * PATIENCE))
-        with contextlib.ExitStack() as stack:
-            link = Link(stack, round_trip, loss)
-            service = Service(link)
-            stack.callback(service.door.close)
-            ways = {"direct": (FAR, SERVICE), "Pico": ("127.0.0.1", link.pico())}
-            for name, at in ways.items():
-                fresh, alone, (down, up), beside = measure(Client(link, at), service)
-                times = f"{alone:.0f} ms | {statistics.median(beside):.0f} ms | {max(beside):.0f} ms"
-                where = f"{round_trip} ms, {loss:g} %"
-                print(f"| {where} | {name} | {down:.1f} | {up:.1f} | {times} | {fresh:.2f} s |", flush=True)
+        rounds = [[one_round(round_trip, loss, way) for way in (True, False)] for _ in range(ARGS.rounds)]
+        pico, direct = (map(statistics.median, zip(*way)) for way in zip(*rounds))
+        cells = (f"{a:{form}} / {b:{form}}" for a, b, form in zip(pico, direct, COLUMNS.values()))
+        print(f"| {round_trip} ms, {loss:g} % |", " | ".join(cells), "|", flush=True)
 
 
 if __name__ == "__main__":
