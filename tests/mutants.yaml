@@ -18,6 +18,16 @@
   find: owed < GRANT.min(self.size / 2)
   replace: owed < self.size / 2
   killed-by: { tests: [rpc::windows] }
+- name: a-window-falls-behind-slow-start
+  file: core/src/rpc/flow.rs
+  find: if early { size / 4 } else { size }
+  replace: if early && size == 0 { 0 } else { size }
+  killed-by: { tests: [rpc::window_growth] }
+- name: a-window-grows-for-a-slow-consumer
+  file: core/src/rpc/stream.rs
+  find: self.unread > self.size / 8
+  replace: self.unread > self.size
+  killed-by: { tests: [rpc::window_growth] }
 - name: a-window-takes-one-byte-too-many
   file: core/src/rpc/stream.rs
   find: count <= self.left

@@ -12,16 +12,21 @@ impl<T: Copy> Machine<T> {
     /// A whole request has gone. Over a long way its response need not wait for its first credit.
     /// Those that stay silent leave others room to grow fast.
     pub(super) fn grant_ahead(&mut self, id: StreamId) {
-        if self.pulse.rtt.is_some_and(|rtt| rtt >= FAR) && self.has_grown_below(8) {
-            self.grow(id);
+        if self.is_far() && self.has_grown_below(4) {
+            self.grow(id, self.ours.window);
             self.grant(id);
         }
     }
 
     /// Notes that the consumer took bytes, and grants more.
     pub(super) fn taken(&mut self, id: StreamId, count: usize) {
+        // TCP that begins slowly takes many round trips for one window and few for the next, and
+        // credit that waits behind lost packets comes several late.
+        let early = self.is_far() && self.has_grown_below(2);
         let Some(stream) = self.streams.get_mut(id) else { return };
-        let span = stream.window.taken(count, self.clock.now());
+        let size = stream.window.size();
+        let enough = if early { size / 4 } else { size };
+        let sample = stream.window.taken(count, enough, self.clock.now());
         if stream.abandoned && !stream.is_undelivered() {
             return self.end_abandoned(id);
         }
@@ -29,22 +34,22 @@ impl<T: Copy> Machine<T> {
             return;
         }
         let most = self.pulse.rtt.unwrap_or_default().saturating_mul(FAST);
-        if span.is_some_and(|span| span <= most) {
-            self.grow(id);
+        if let Some((taken, _)) = sample.filter(|(_, span)| *span <= most) {
+            self.grow(id, taken);
         }
         self.grant(id);
-        if span.is_some_and(|span| span > most) {
+        if sample.is_some_and(|(_, span)| span > most) {
             self.measure_again();
         }
     }
 
-    /// A small window grows faster than that of TCP, which would take our pace for that of the way, and
-    /// be slow to learn better.
-    fn grow(&mut self, id: StreamId) {
-        let (spare, plenty) = (self.spare(), self.has_grown_below(4));
+    /// So many bytes were taken fast. A window grows faster than that of TCP, which would take our
+    /// pace for that of the way, and be slow to learn better.
+    fn grow(&mut self, id: StreamId, taken: usize) {
+        let (spare, plenty) = (self.spare(), self.has_grown_below(2));
         let Some(stream) = self.streams.get_mut(id) else { return };
         let size = stream.window.size();
-        let wanted = if plenty && size <= SMALL { size * 3 } else { size };
+        let wanted = taken.min(size).saturating_mul(if plenty { 3 } else { 1 });
         let more = wanted.min(self.limits.window_bytes_max.saturating_sub(size)).min(spare);
         stream.window.grow(more);
         self.grown += more;
@@ -68,6 +73,11 @@ impl<T: Copy> Machine<T> {
         }
     }
 
+    /// By the shortest round trip: a near peer that is busy answers late too.
+    fn is_far(&self) -> bool {
+        self.min_rtt().is_some_and(|rtt| rtt >= FAR)
+    }
+
     /// Bytes by which windows may still grow.
     fn spare(&self) -> usize {
         self.limits.tunnel_bytes - first_windows(&self.limits) - self.grown
@@ -86,8 +96,6 @@ pub(super) fn first_windows(limits: &Limits) -> usize {
 
 /// A round trip from which on a way is long.
 pub(crate) const FAR: Duration = Duration::from_millis(10);
-/// The largest window that grows fourfold.
-const SMALL: usize = 1024 * 1024;
 /// Round trips within which a whole window is taken if it may be what holds the peer back. It would
 /// be one, but for lost packets, behind which everything waits, and for a window that has just grown.
 const FAST: u32 = 4;

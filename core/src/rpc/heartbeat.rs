@@ -49,7 +49,12 @@ impl<T: Copy> Machine<T> {
     /// Sends a ping, unless one is unanswered.
     pub(super) fn beat(&mut self) {
         self.count_idle();
-        self.beat_in(if self.is_at_rest() && !self.is_dialer() { 6 } else { 4 });
+        let rests = self.is_at_rest() && !self.is_dialer();
+        self.beat_in(if rests { 6 } else { 4 });
+        if rests {
+            self.pulse.beat =
+                Instant::from_nanos(self.pulse.beat.as_nanos() / REST_STEP * REST_STEP);
+        }
         if self.pulse.waiting.is_none() {
             self.ping();
         }
@@ -98,3 +103,6 @@ impl<T: Copy> Machine<T> {
 
 /// Heartbeats without a call after which a tunnel is at rest.
 const REST_AFTER: u8 = 6;
+/// Nanoseconds, at whose multiples tunnels at rest are pinged: to wake a process costs more than a ping,
+/// so all that are due within them share a turn.
+const REST_STEP: u64 = 100_000_000;

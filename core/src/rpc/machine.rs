@@ -231,7 +231,7 @@ impl<T: Copy> Machine<T> {
             tag,
             inbound,
             outbound,
-            window: Window::new(self.ours.window, self.clock.now()),
+            window: Window::new(self.ours.window),
             credit: 0,
             withheld: varint::wide(self.theirs.window),
             queue: Outbox::new(),

@@ -119,14 +119,14 @@ pub(super) struct Window {
     size: usize,
     left: usize,
     unread: usize,
-    /// Bytes taken since `since`.
+    /// Bytes taken since `since`, which begins with the first of all: a sender may think before it.
     taken: usize,
-    since: Instant,
+    since: Option<Instant>,
 }
 
 impl Window {
-    pub(super) fn new(size: usize, now: Instant) -> Self {
-        Self { size, left: size, unread: 0, taken: 0, since: now }
+    pub(super) const fn new(size: usize) -> Self {
+        Self { size, left: size, unread: 0, taken: 0, since: None }
     }
 
     pub(super) const fn size(&self) -> usize {
@@ -144,18 +144,26 @@ impl Window {
         self.unread += count;
     }
 
-    /// Notes that bytes were taken. Returns how long a whole window of them took, once that many
-    /// were: if it was about a round trip, the window may be what holds the peer back.
-    pub(super) fn taken(&mut self, count: usize, now: Instant) -> Option<Duration> {
+    /// Notes that bytes were taken. Once they are `enough`, and next to none wait, returns how many they
+    /// are and how long they took: if that was few round trips, the window may be what holds the peer back.
+    pub(super) fn taken(
+        &mut self,
+        count: usize,
+        enough: usize,
+        now: Instant,
+    ) -> Option<(usize, Duration)> {
         let count = count.min(self.unread);
-        self.unread -= count;
-        self.taken += count;
-        if self.taken < self.size {
+        if count == 0 {
             return None;
         }
-        self.taken = 0;
-        let since = core::mem::replace(&mut self.since, now);
-        Some(now.since(since))
+        self.unread -= count;
+        self.taken = self.taken.saturating_add(count);
+        let span = now.since(*self.since.get_or_insert(now));
+        if self.taken < enough || self.unread > self.size / 8 {
+            return None;
+        }
+        self.since = Some(now);
+        Some((core::mem::take(&mut self.taken), span))
     }
 
     pub(super) fn grow(&mut self, count: usize) {

@@ -256,101 +256,19 @@ fn a_pong_tells_the_round_trip_time() {
 }
 
 #[test]
-fn windows_grow_for_a_consumer_that_keeps_up_and_never_over_the_cap() {
-    let limits = small();
-    let mut pair = Pair::new(&limits);
-    let streams: Vec<_> = (0..4).map(|tag| pair.open(D, tag, get(&[]), false)).collect();
-    let mut granted = [0_usize; 4];
-    let mut sent = [0_usize; 4];
-    let mut most = 0;
-    for _ in 0..200 {
-        for action in actions(&mut pair.dialer) {
-            if let Action::Said { tag: Some(tag), word: Word::Credit(n), .. } = action {
-                granted[usize::try_from(tag).unwrap()] += n;
-            }
+fn tunnels_at_rest_are_pinged_together() {
+    let next_ping = |first: u64| {
+        let mut pair = Pair::new(&Limits::default());
+        pair.now = millis(10_000 + first);
+        for _ in 0..10 {
+            pair.acceptor.tick(pair.now);
+            pair.exchange();
+            pair.now = pair.acceptor.deadline().expect("a ping");
         }
-        let open: usize = granted.iter().zip(&sent).map(|(g, s)| g - s).sum();
-        most = most.max(open);
-        for (at, stream) in streams.iter().enumerate() {
-            let count = granted[at] - sent[at];
-            sent[at] = granted[at];
-            pair.say(D, *stream, data(&vec![0; count], false));
-        }
-        pair.exchange();
-        actions(&mut pair.acceptor);
-        for stream in &streams {
-            pair.say(A, *stream, Word::Credit(usize::MAX));
-        }
-        pair.exchange();
-    }
-    // The acceptor keeps the first windows of its own four calls free.
-    assert!(most > 4 * limits.window_bytes, "grew to {most}");
-    assert!(most <= limits.tunnel_bytes - 4 * limits.window_bytes, "grew to {most}");
-}
-
-/// Carries data from the acceptor for so many round trips, each of which takes so many
-/// milliseconds, and returns how much came in the last.
-fn carry(pair: &mut Pair, stream: StreamId, round_trips: u64, each: u64) -> usize {
-    let (mut credit, mut came) = (0, 0);
-    for _ in 0..round_trips {
-        for action in actions(&mut pair.acceptor) {
-            if let Action::Said { word: Word::Credit(count), .. } = action {
-                credit += count;
-            }
-        }
-        came = std::mem::take(&mut credit);
-        pair.say(A, stream, data(&vec![0; came], false));
-        let there = kit::messages(&mut pair.acceptor);
-        pair.now = pair.now + Duration::from_millis(each);
-        for message in there {
-            kit::deliver(&mut pair.dialer, pair.now, &message);
-        }
-        actions(&mut pair.dialer);
-        pair.say(D, stream, Word::Credit(came));
-        for message in kit::messages(&mut pair.dialer) {
-            kit::deliver(&mut pair.acceptor, pair.now, &message);
-        }
-    }
-    came
-}
-
-#[test]
-fn a_window_grows_although_the_way_has_become_longer_than_the_last_heartbeat_found() {
-    let mut pair = Pair::new(&Limits::default());
-    let stream = pair.open(D, 1, get(&[]), false);
-    pair.exchange();
-    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
-    let first = carry(&mut pair, stream, 1, 100);
-    let last = carry(&mut pair, stream, 8, 100);
-    assert!(last >= 16 * first, "{last} bytes in a round trip, and at first {first}");
-}
-
-/// Two ends whose round trip takes so many milliseconds, as the dialer has measured.
-fn apart(round_trip: u64) -> Pair {
-    let mut pair = Pair::new(&Limits::default());
-    pair.dialer.handle(pair.now, Input::Ping);
-    pair.now = millis(round_trip);
-    pair.exchange();
-    pair
-}
-
-#[test]
-fn windows_start_larger_over_a_long_way_unless_many_have_and_grow_fourfold() {
-    let kibibytes = |round_trip, others| {
-        let mut pair = apart(round_trip);
-        for tag in 0..others {
-            pair.open(D, tag, get(&[]), true);
-        }
-        pair.exchange();
-        actions(&mut pair.acceptor);
-        let stream = pair.open(D, others, get(&[]), true);
-        pair.exchange();
-        pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
-        [(); 4].map(|()| carry(&mut pair, stream, 1, round_trip) / 1024)
+        pair.now
     };
-    assert_eq!(kibibytes(1, 0), [64, 256, 1024, 4096]);
-    assert_eq!(kibibytes(100, 0), [256, 1024, 4096, 8192]);
-    assert_eq!(kibibytes(100, 100), [64, 256, 1024, 4096]);
+    assert_eq!([1, 50, 99].map(next_ping), [next_ping(0); 3]);
+    assert!(next_ping(100) > next_ping(0));
 }
 
 #[test]

@@ -7,4 +7,5 @@ mod life;
 mod tables;
 mod tunnel;
 mod vectors;
+mod window_growth;
 mod windows;

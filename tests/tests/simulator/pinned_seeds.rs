@@ -8,11 +8,11 @@ use pico_sim::run::Run;
 /// change them, and is then to put the new ones here; a build for release comes to the same ones
 /// as any other.
 const PINNED: [(u64, &str); 5] = [
-    (1, "176b89d3d71f9a25"),
-    (7, "bb23b4e7af4c3bf6"),
-    (12, "cc8cb32255fd91a9"),
+    (1, "8d6bab6bfe1893a7"),
+    (7, "43f5047a2ad184a1"),
+    (12, "30621d9199f4c990"),
     (500, "3d73929ac4acf116"),
-    (3133, "ac657abcbfb2182e"),
+    (3133, "3fee582f74765a36"),
 ];
 
 #[test]

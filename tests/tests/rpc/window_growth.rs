@@ -1,0 +1,200 @@
+//! When the window of a stream grows, and by how much.
+
+use crate::kit::{self, Pair, T0, actions, data, get, millis, new, ok, small};
+use bytes::Bytes;
+use pico_core::id::StreamId;
+use pico_core::rpc::{Action, Input, Role, Word};
+use pico_core::{Limits, Machine as _};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+const D: Role = Role::Dialer;
+const A: Role = Role::Acceptor;
+
+#[test]
+fn windows_grow_for_a_consumer_that_keeps_up_and_never_over_the_cap() {
+    let limits = small();
+    let mut pair = Pair::new(&limits);
+    let streams: Vec<_> = (0..4).map(|tag| pair.open(D, tag, get(&[]), false)).collect();
+    let mut granted = [0_usize; 4];
+    let mut sent = [0_usize; 4];
+    let mut most = 0;
+    for _ in 0..200 {
+        for action in actions(&mut pair.dialer) {
+            if let Action::Said { tag: Some(tag), word: Word::Credit(n), .. } = action {
+                granted[usize::try_from(tag).unwrap()] += n;
+            }
+        }
+        let open: usize = granted.iter().zip(&sent).map(|(g, s)| g - s).sum();
+        most = most.max(open);
+        for (at, stream) in streams.iter().enumerate() {
+            let count = granted[at] - sent[at];
+            sent[at] = granted[at];
+            pair.say(D, *stream, data(&vec![0; count], false));
+        }
+        pair.exchange();
+        actions(&mut pair.acceptor);
+        for stream in &streams {
+            pair.say(A, *stream, Word::Credit(usize::MAX));
+        }
+        pair.exchange();
+    }
+    // The acceptor keeps the first windows of its own four calls free.
+    assert!(most > 4 * limits.window_bytes, "grew to {most}");
+    assert!(most <= limits.tunnel_bytes - 4 * limits.window_bytes, "grew to {most}");
+}
+
+/// What the acceptor has been granted since it was asked last.
+fn credit(pair: &mut Pair) -> usize {
+    let granted = |action| {
+        let Action::Said { word: Word::Credit(count), .. } = action else { return 0 };
+        count
+    };
+    actions(&mut pair.acceptor).into_iter().map(granted).sum()
+}
+
+/// Carries data from the acceptor for so many round trips, each of which takes so many
+/// milliseconds, and returns how much came in the last.
+fn carry(pair: &mut Pair, stream: StreamId, round_trips: u64, each: u64) -> usize {
+    let mut came = 0;
+    for _ in 0..round_trips {
+        came = credit(pair);
+        pair.say(A, stream, data(&vec![0; came], false));
+        let there = kit::messages(&mut pair.acceptor);
+        pair.now = pair.now + Duration::from_millis(each);
+        for message in there {
+            kit::deliver(&mut pair.dialer, pair.now, &message);
+        }
+        actions(&mut pair.dialer);
+        pair.say(D, stream, Word::Credit(came));
+        for message in kit::messages(&mut pair.dialer) {
+            kit::deliver(&mut pair.acceptor, pair.now, &message);
+        }
+    }
+    came
+}
+
+#[test]
+fn a_window_grows_although_the_way_has_become_longer_than_the_last_heartbeat_found() {
+    let mut pair = Pair::new(&Limits::default());
+    let stream = pair.open(D, 1, get(&[]), false);
+    pair.exchange();
+    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    let first = carry(&mut pair, stream, 1, 100);
+    let last = carry(&mut pair, stream, 8, 100);
+    assert!(last >= 16 * first, "{last} bytes in a round trip, and at first {first}");
+}
+
+/// Two ends whose round trips have all taken so many milliseconds.
+fn apart(round_trip: u64) -> Pair {
+    let [mut dialer, mut acceptor] = [D, A].map(|role| new(role, &Limits::default()));
+    let hellos = [&mut acceptor, &mut dialer].map(kit::messages);
+    for (end, hello) in [&mut dialer, &mut acceptor].into_iter().zip(hellos) {
+        end.handle(T0, Input::Room(usize::MAX));
+        kit::deliver(end, T0, &hello.concat());
+    }
+    let mut pair = Pair { dialer, acceptor, now: millis(round_trip) };
+    pair.exchange();
+    pair
+}
+
+#[test]
+fn windows_start_larger_over_a_long_way_unless_many_have_and_grow_fourfold() {
+    let kibibytes = |round_trip, others| {
+        let mut pair = apart(round_trip);
+        for tag in 0..others {
+            pair.open(D, tag, get(&[]), true);
+        }
+        pair.exchange();
+        actions(&mut pair.acceptor);
+        let stream = pair.open(D, others, get(&[]), true);
+        pair.exchange();
+        pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+        [(); 4].map(|()| carry(&mut pair, stream, 1, round_trip) / 1024)
+    };
+    assert_eq!(kibibytes(1, 0), [64, 256, 1024, 4096]);
+    assert_eq!(kibibytes(100, 0), [256, 1024, 4096, 16_384]);
+    assert_eq!(kibibytes(100, 200), [64, 256, 1024, 4096]);
+}
+
+/// In which of so many round trips of 100 ms a sender has less credit than its TCP would carry. That begins
+/// with ten segments and grows by so many percent in each; credit is so many on its way.
+fn starved(has_body: bool, growth: usize, late: usize, round_trips: usize) -> Vec<usize> {
+    let mut pair = apart(100);
+    let stream = pair.open(D, 1, get(&[]), !has_body);
+    pair.exchange();
+    // The service thinks.
+    pair.now = pair.now + Duration::from_secs(2);
+    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    let (mut left, mut carried) = (0, 14_480);
+    let mut on_its_way = VecDeque::from(vec![Vec::<Bytes>::new(); late]);
+    let is_starved = |_: &usize| {
+        for message in on_its_way.pop_front().into_iter().flatten() {
+            kit::deliver(&mut pair.acceptor, pair.now, &message);
+        }
+        left += credit(&mut pair);
+        let (count, starved) = (carried.min(left), left < carried);
+        (left, carried) = (left - count, carried * (100 + growth) / 100);
+        pair.say(A, stream, data(&vec![0; count], false));
+        pair.now = pair.now + Duration::from_millis(100);
+        for message in kit::messages(&mut pair.acceptor) {
+            kit::deliver(&mut pair.dialer, pair.now, &message);
+        }
+        actions(&mut pair.dialer);
+        pair.say(D, stream, Word::Credit(count));
+        on_its_way.push_back(kit::messages(&mut pair.dialer));
+        starved
+    };
+    (0..round_trips).filter(is_starved).collect()
+}
+
+#[test]
+fn a_window_stays_ahead_of_tcp_that_begins_slowly() {
+    for has_body in [false, true] {
+        assert_eq!(starved(has_body, 100, 1, 8), [0; 0], "{has_body}");
+    }
+    // Behind lost packets credit comes late, and TCP grows more slowly.
+    assert_eq!(starved(false, 30, 3, 16), [0; 0]);
+}
+
+#[test]
+fn a_window_does_not_grow_with_what_waits_for_its_consumer() {
+    let mut pair = apart(100);
+    let stream = pair.open(D, 1, get(&[]), true);
+    pair.exchange();
+    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    let (mut unread, mut on_its_way) = (0, VecDeque::from([0; 10]));
+    for step in 0..1_000 {
+        on_its_way.push_back(credit(&mut pair));
+        let count = on_its_way.pop_front().unwrap();
+        pair.say(A, stream, data(&vec![0; count], false));
+        pair.exchange();
+        actions(&mut pair.dialer);
+        unread += count;
+        assert!(unread <= 4 << 20, "{unread}");
+        // At 50 Mbit/s, of which the way holds 625 kB.
+        assert!(unread >= 62_500 || step < 100, "{unread}");
+        pair.now = pair.now + Duration::from_millis(10);
+        pair.say(D, stream, Word::Credit(62_500));
+        unread = unread.saturating_sub(62_500);
+        pair.exchange();
+    }
+}
+
+#[test]
+fn a_window_grows_although_its_consumer_takes_it_in_pieces() {
+    let mut pair = apart(8);
+    let stream = pair.open(D, 1, get(&[]), true);
+    pair.exchange();
+    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    let mut left = credit(&mut pair);
+    // A whole window has been taken with the first piece of what has come.
+    for (count, piece) in [(48 * 1024, 48 * 1024), (64 * 1024, 16 * 1024)] {
+        pair.say(A, stream, data(&vec![0; count], false));
+        pair.exchange();
+        (0..count / piece).for_each(|_| pair.say(D, stream, Word::Credit(piece)));
+        pair.exchange();
+        left = left - count + credit(&mut pair);
+    }
+    assert!(left > 128 * 1024, "{left}");
+}
