@@ -145,7 +145,8 @@ impl Window {
     }
 
     /// Notes that bytes were taken. Once they are `enough`, and next to none wait, returns how many they
-    /// are and how long they took: if that was few round trips, the window may be what holds the peer back.
+    /// are and how long `enough` took of them on average: if that was few round trips, the window may be
+    /// what holds the peer back.
     pub(super) fn taken(
         &mut self,
         count: usize,
@@ -163,7 +164,8 @@ impl Window {
             return None;
         }
         self.since = Some(now);
-        Some((core::mem::take(&mut self.taken), span))
+        let times = u32::try_from(self.taken / enough.max(1)).unwrap_or(u32::MAX);
+        Some((core::mem::take(&mut self.taken), span / times))
     }
 
     pub(super) fn grow(&mut self, count: usize) {

@@ -198,3 +198,13 @@ fn a_window_grows_although_its_consumer_takes_it_in_pieces() {
     }
     assert!(left > 128 * 1024, "{left}");
 }
+
+#[test]
+fn a_window_grows_that_has_waited_whole_behind_a_lost_packet() {
+    let mut pair = apart(100);
+    let stream = pair.open(D, 1, get(&[]), true);
+    pair.exchange();
+    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    let came = [100, 600, 100].map(|late| carry(&mut pair, stream, 1, late) / 1024);
+    assert_eq!(came, [256, 1024, 4096]);
+}
