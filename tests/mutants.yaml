@@ -28,6 +28,11 @@
   find: self.unread > self.size / 8
   replace: self.unread > self.size
   killed-by: { tests: [rpc::window_growth] }
+- name: a-window-grows-when-a-slow-consumer-catches-up
+  file: core/src/rpc/stream.rs
+  find: waited.max(span / times)
+  replace: waited.min(span / times)
+  killed-by: { tests: [rpc::window_growth] }
 - name: a-window-takes-one-byte-too-many
   file: core/src/rpc/stream.rs
   find: count <= self.left

@@ -149,7 +149,7 @@ impl<T: Copy> Machine<T> {
 
     fn data(&mut self, id: StreamId, bytes: BytesMut, end: bool) {
         if let Some(stream) = self.streams.get_mut(id) {
-            stream.window.received(bytes.len());
+            stream.window.received(bytes.len(), self.clock.now());
             if end {
                 stream.inbound = Stage::Ended;
             }

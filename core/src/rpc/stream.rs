@@ -122,11 +122,13 @@ pub(super) struct Window {
     /// Bytes taken since `since`, which begins with the first of all: a sender may think before it.
     taken: usize,
     since: Option<Instant>,
+    /// Since when more than an eighth of it has waited for the consumer.
+    backlog: Option<Instant>,
 }
 
 impl Window {
     pub(super) const fn new(size: usize) -> Self {
-        Self { size, left: size, unread: 0, taken: 0, since: None }
+        Self { size, left: size, unread: 0, taken: 0, since: None, backlog: None }
     }
 
     pub(super) const fn size(&self) -> usize {
@@ -139,14 +141,21 @@ impl Window {
     }
 
     /// Notes bytes that came, after [`allows`](Self::allows) said yes to all of their frame.
-    pub(super) fn received(&mut self, count: usize) {
+    pub(super) fn received(&mut self, count: usize, now: Instant) {
         self.left = self.left.saturating_sub(count);
         self.unread += count;
+        if self.has_backlog() {
+            self.backlog.get_or_insert(now);
+        }
+    }
+
+    const fn has_backlog(&self) -> bool {
+        self.unread > self.size / 8
     }
 
     /// Notes that bytes were taken. Once they are `enough`, and next to none wait, returns how many they
-    /// are and how long `enough` took of them on average: if that was few round trips, the window may be
-    /// what holds the peer back.
+    /// are and how long `enough` took of them on average, or their backlog if that lasted longer: if it was
+    /// few round trips, the window may be what holds the peer back.
     pub(super) fn taken(
         &mut self,
         count: usize,
@@ -160,12 +169,16 @@ impl Window {
         self.unread -= count;
         self.taken = self.taken.saturating_add(count);
         let span = now.since(*self.since.get_or_insert(now));
-        if self.taken < enough || self.unread > self.size / 8 {
+        if self.has_backlog() {
+            return None;
+        }
+        let waited = now.since(self.backlog.take().unwrap_or(now));
+        if self.taken < enough {
             return None;
         }
         self.since = Some(now);
         let times = u32::try_from(self.taken / enough.max(1)).unwrap_or(u32::MAX);
-        Some((core::mem::take(&mut self.taken), span / times))
+        Some((core::mem::take(&mut self.taken), waited.max(span / times)))
     }
 
     pub(super) fn grow(&mut self, count: usize) {

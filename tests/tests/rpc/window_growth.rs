@@ -165,7 +165,9 @@ fn a_window_does_not_grow_with_what_waits_for_its_consumer() {
     pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
     let (mut unread, mut on_its_way) = (0, VecDeque::from([0; 10]));
     for step in 0..1_000 {
-        on_its_way.push_back(credit(&mut pair));
+        // Now and then the sender pauses, and the consumer catches up.
+        let pauses = step % 400 >= 350;
+        on_its_way.push_back(if pauses { 0 } else { credit(&mut pair) });
         let count = on_its_way.pop_front().unwrap();
         pair.say(A, stream, data(&vec![0; count], false));
         pair.exchange();
@@ -173,12 +175,27 @@ fn a_window_does_not_grow_with_what_waits_for_its_consumer() {
         unread += count;
         assert!(unread <= 4 << 20, "{unread}");
         // At 50 Mbit/s, of which the way holds 625 kB.
-        assert!(unread >= 62_500 || step < 100, "{unread}");
+        assert!(unread >= 62_500 || !(100..350).contains(&step), "{unread}");
         pair.now = pair.now + Duration::from_millis(10);
         pair.say(D, stream, Word::Credit(62_500));
         unread = unread.saturating_sub(62_500);
         pair.exchange();
     }
+}
+
+#[test]
+fn a_window_does_not_grow_when_a_consumer_that_stalled_takes_all_at_once() {
+    let mut pair = apart(100);
+    let stream = pair.open(D, 1, get(&[]), true);
+    pair.exchange();
+    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    let window = credit(&mut pair);
+    pair.say(A, stream, data(&vec![0; window], false));
+    pair.exchange();
+    pair.now = pair.now + Duration::from_secs(1);
+    pair.say(D, stream, Word::Credit(window));
+    pair.exchange();
+    assert_eq!(credit(&mut pair), window);
 }
 
 #[test]
