@@ -76,7 +76,8 @@ impl Machine {
     pub(super) fn contact(&mut self) {
         self.members.reap(self.clock.now(), self.settings.pace.gone);
         let alone = self.members.live.is_empty();
-        let soon = (alone || !self.is_ready()) && !self.join.seeds.is_empty();
+        // One that is not ready has seeds, also if their names have yet to be looked up.
+        let soon = !self.is_ready() || alone && !self.join.seeds.is_empty();
         let span = self.settings.pace.contact;
         // Those who start together must not all try at one moment, and then all wait.
         let next = if soon { span.min(SOON) } else { span / 2 + self.part_of(span) };

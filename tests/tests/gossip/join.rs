@@ -39,7 +39,13 @@ fn heads(of: &Member, head: u64) -> Message {
 
 /// A node that was told of these seeds, of which the first answers and names the others.
 fn joining(seeds: &[Member]) -> (Node, Vec<Action>) {
+    joining_after(Duration::ZERO, seeds)
+}
+
+/// The same, where it took so long to look up the seeds.
+fn joining_after(lookup: Duration, seeds: &[Member]) -> (Node, Vec<Action>) {
     let mut node = Node::new();
+    node.pass(lookup);
     let first = &seeds[0];
     node.gossip.handle(node.now, Input::Seeds(vec![first.addr]));
     let said = sent(&node.actions(), first.addr);
@@ -200,8 +206,15 @@ fn wanted(actions: &[Action]) -> Wanted {
 
 #[test]
 fn those_who_start_together_do_not_wait_for_each_other() {
-    let seeds = [named(2), named(3)];
-    let (mut node, mut actions) = joining(&seeds);
+    is_soon_ready_among_joining(joining(&[named(2), named(3)]));
+}
+
+#[test]
+fn those_who_start_together_are_as_soon_ready_when_seeds_are_slow_to_look_up() {
+    is_soon_ready_among_joining(joining_after(SECOND, &[named(2), named(3)]));
+}
+
+fn is_soon_ready_among_joining((mut node, mut actions): (Node, Vec<Action>)) {
     let begun = node.now;
     for _ in 0..1_000 {
         // Both say that they have just started.
