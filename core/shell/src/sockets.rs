@@ -3,6 +3,8 @@
 
 mod accepting;
 mod read_write;
+#[cfg(all(test, target_os = "linux"))]
+mod tests;
 
 use crate::acceptor::Acceptor;
 use crate::clock::Clock;

@@ -1,0 +1,268 @@
+//! Workers that share their ports, over real sockets, with turns that a test takes for them.
+
+mod polling;
+
+use super::*;
+use crate::listen;
+use crate::tls::TlsPort;
+use pico_core::id::WorkerId;
+use pico_core::{Machine, Outbox, settle};
+use polling::Polling;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
+use std::io::Write as _;
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::fd::AsRawFd as _;
+use std::task::Waker;
+use std::{fs, thread};
+
+#[test]
+fn one_worker_accepts_until_it_is_full() {
+    let mut node = Node::new(2, &Wires::plain());
+    let _first = [PROXY, UPSTREAM, PROXY].map(|port| node.connect(port));
+    assert_eq!(node.accepted(), [3, 0]);
+    node.fill(0);
+    let _later = [PROXY, UPSTREAM].map(|port| node.connect(port));
+    assert_eq!(node.accepted(), [3, 2]);
+}
+
+#[test]
+fn a_worker_that_finds_at_one_port_that_it_is_to_accept_does_so_at_all() {
+    let mut node = Node::new(2, &Wires::plain());
+    node.fill(0);
+    // By that it listens, for all that others know, and none of them will wake it.
+    node.workers[1].sockets.todo.push_back(Token::Accept(PROXY));
+    node.workers[1].turn();
+    let _agent = node.connect(UPSTREAM);
+    assert_eq!(node.accepted(), [0, 1]);
+}
+
+#[test]
+fn a_worker_that_rests_keeps_the_descriptor_by_which_it_will_listen() {
+    let mut node = Node::new(2, &Wires::plain());
+    let socket =
+        fs::read_link(format!("/proc/self/fd/{}", node.ports[PROXY].1.as_raw_fd())).unwrap();
+    let descriptors = || {
+        let all = fs::read_dir("/proc/self/fd").unwrap().flatten();
+        all.filter(|one| fs::read_link(one.path()).is_ok_and(|to| to == socket)).count()
+    };
+    // The test's own, and two for each worker.
+    assert_eq!((node.workers[1].sockets.listens, descriptors()), (false, 5));
+    node.fill(0);
+    let _client = node.connect(PROXY);
+    assert_eq!((node.workers[1].sockets.listens, descriptors()), (true, 5));
+}
+
+#[test]
+fn a_port_is_said_to_be_closed_behind_the_last_who_was_in_a_handshake_there() {
+    let (server, client) = tls();
+    let wires = Wires::plain().secured(vec![TlsPort::ready(Port::Proxy, server)], LIMIT);
+    let mut node = Node::new(1, &wires);
+    let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
+    node.until(|node| node.workers[0].sockets.handshakes.count(Port::Proxy) == 1);
+    node.workers[0].sockets.unlisten(Port::Proxy);
+    node.until(|node| node.workers[0].sockets.acceptors[PROXY].is_none());
+    assert_eq!(node.workers[0].host.heard, []);
+
+    let mut session = ClientConnection::new(client, NAME.try_into().unwrap()).unwrap();
+    let shaken = thread::spawn(move || session.complete_io(&mut stream).map(|_| stream));
+    node.until(|node| node.workers[0].host.heard.len() == 2);
+    assert_eq!(node.workers[0].host.heard, [Heard::Accepted, Heard::Unlistened]);
+    shaken.join().unwrap().unwrap();
+}
+
+#[test]
+fn clients_that_were_served_of_late_are_shed_and_agents_where_there_are_none() {
+    let mut node = Node::new(2, &Wires::plain());
+    // Agents may come by the port for clients too.
+    let mut agents = [UPSTREAM, PROXY].map(|port| node.connect(port));
+    node.workers[0].host.tunnels = 2;
+    let _quiet = [PROXY; 4].map(|port| node.connect(port));
+    let mut operator = node.connect(ADMIN);
+    let mut busy = [PROXY; 8].map(|port| node.connect(port));
+
+    let clients = node.shed_after(agents.iter_mut().chain([&mut operator]).chain(&mut busy));
+    assert!(clients.len() == 2 && clients.iter().all(|nth| *nth >= 7), "{clients:?}");
+    let moved = node.shed_after(agents.iter_mut().chain([&mut operator]));
+    assert!(matches!(moved[..], [0 | 1]), "{moved:?}");
+}
+
+/// The workers of a node, of which the first has the port for operators.
+struct Node {
+    ports: [(Port, TcpListener); 3],
+    workers: Vec<Worker>,
+}
+
+impl Node {
+    fn new(workers: u16, wires: &Wires) -> Self {
+        let bind = |port| (port, listen::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap());
+        let ports = [Port::Proxy, Port::Upstream, Port::Admin].map(bind);
+        let post = Post::new(workers).balanced(LIMIT);
+        let worker = |number| {
+            let me = Address::Worker(WorkerId(number));
+            let ready = Arc::clone(&post.letterbox(me).unwrap().ready);
+            let own = ports.iter().enumerate().filter(|(place, _)| number == 0 || *place != ADMIN);
+            let acceptors = own.map(|(place, (port, bound))| {
+                Acceptor::open(place, *port, bound.try_clone().unwrap(), &ready).unwrap()
+            });
+            let (acceptors, notes) = (acceptors.collect(), Arc::new(drop));
+            let sockets =
+                Sockets::new(ready, post.clone(), me, acceptors, None, wires.clone(), notes);
+            Worker { sockets, host: Witness::default() }
+        };
+        let mut workers: Vec<_> = (0..workers).map(worker).collect();
+        workers.iter_mut().for_each(Worker::turn);
+        Self { ports, workers }
+    }
+
+    /// A connection to the port in this place, once a worker has accepted it.
+    fn connect(&mut self, place: usize) -> TcpStream {
+        let all = |node: &Self| node.accepted().iter().sum::<usize>();
+        let before = all(self);
+        let stream = TcpStream::connect(self.ports[place].1.local_addr().unwrap()).unwrap();
+        self.until(|node| all(node) > before);
+        stream
+    }
+
+    fn accepted(&self) -> Vec<usize> {
+        self.workers.iter().map(|worker| worker.host.accepted.len()).collect()
+    }
+
+    /// Has a worker hold all the connections that it may.
+    fn fill(&mut self, worker: usize) {
+        let sockets = &mut self.workers[worker].sockets;
+        let mut ids = ConnIds::new(Side::Dialed);
+        for _ in 0..LIMIT {
+            let dial = Socket::Dialing(Box::pin(std::future::pending()));
+            let to = self.ports[PROXY].1.local_addr().unwrap();
+            sockets.open(ids.issue(), dial, Origin::Dialled(to), Wire::Plain);
+        }
+        sockets.balancer.as_ref().unwrap().holds(sockets.connections.len());
+    }
+
+    /// Whom the first worker asks to go when these have spoken, by the order in which they connected.
+    fn shed_after<'a>(&mut self, speakers: impl Iterator<Item = &'a mut TcpStream>) -> Vec<usize> {
+        self.workers[0].host.received.clear();
+        let (since, mut count) = (self.workers[0].sockets.turn + 1, 0);
+        for speaker in speakers {
+            count += speaker.write(b"?").unwrap();
+        }
+        self.until(|node| node.workers[0].host.received.len() == count);
+        let worker = &mut self.workers[0];
+        worker.sockets.shed(since, &worker.host);
+        worker.turn();
+        mem::take(&mut worker.host.expiring)
+    }
+
+    fn until(&mut self, is_so: impl Fn(&Self) -> bool) {
+        let clock = Clock::start();
+        while !is_so(self) {
+            assert!(clock.now() < Instant::ZERO + PATIENCE, "it does not come about");
+            self.workers.iter_mut().for_each(Worker::turn);
+        }
+    }
+}
+
+struct Worker {
+    sockets: Sockets<Polling, ()>,
+    host: Witness,
+}
+
+impl Worker {
+    /// One as its driver takes it. No time passes, so no load is measured.
+    fn turn(&mut self) {
+        let mut sources = Vec::new();
+        polling::wake_ready();
+        self.sockets.ready.take(Waker::noop(), &mut sources);
+        self.sockets.todo.extend(sources.iter().map(|source| source.take()));
+        self.sockets.begin(Instant::ZERO, &self.host);
+        settle(&mut self.host, Instant::ZERO, &mut self.sockets);
+        self.sockets.postpone();
+    }
+}
+
+/// A machine that notes what it hears, and asks for nothing.
+#[derive(Default)]
+struct Witness {
+    heard: Vec<Heard>,
+    accepted: Vec<ConnId>,
+    received: Vec<ConnId>,
+    /// Places in `accepted`.
+    expiring: Vec<usize>,
+    /// So many of the first that were accepted are tunnels.
+    tunnels: usize,
+}
+
+#[derive(PartialEq, Debug)]
+enum Heard {
+    Accepted,
+    Unlistened,
+}
+
+impl Machine for Witness {
+    type Input = Input<()>;
+    type Action = Action<()>;
+
+    fn handle(&mut self, _: Instant, input: Input<()>) {
+        if let Input::Accepted { conn, .. } = input {
+            self.heard.push(Heard::Accepted);
+            self.accepted.push(conn);
+        } else if let Input::Unlistened(_) = input {
+            self.heard.push(Heard::Unlistened);
+        } else if let Input::Received { conn, .. } = input {
+            self.received.push(conn);
+        } else if let Input::Expiring { conn } = input {
+            self.expiring.extend(self.accepted.iter().position(|one| *one == conn));
+        }
+    }
+
+    fn tick(&mut self, _: Instant) {}
+
+    fn poll(&mut self) -> Option<Action<()>> {
+        None
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        None
+    }
+}
+
+impl Host for Witness {
+    type Letter = ();
+
+    fn outbox(&self, _: ConnId) -> Option<&Outbox> {
+        None
+    }
+
+    fn room(&self, _: ConnId) -> usize {
+        1
+    }
+
+    fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
+        self.accepted[..self.tunnels].contains(&conn).then_some(Duration::ZERO)
+    }
+}
+
+/// A server with a certificate of its own making, and a client that trusts it.
+fn tls() -> (Arc<ServerConfig>, Arc<ClientConfig>) {
+    let made = rcgen::generate_simple_self_signed([NAME.into()]).unwrap();
+    let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots.add(made.cert.der().clone()).unwrap();
+    let server = ServerConfig::builder_with_provider(default_provider().into());
+    let server = server.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let server = server.with_single_cert(vec![made.cert.der().clone()], key).unwrap();
+    let client = ClientConfig::builder_with_provider(default_provider().into());
+    let client = client.with_safe_default_protocol_versions().unwrap();
+    (server.into(), client.with_root_certificates(roots).with_no_client_auth().into())
+}
+
+/// The places of the ports.
+const PROXY: usize = 0;
+const UPSTREAM: usize = 1;
+const ADMIN: usize = 2;
+/// Connections of a worker.
+const LIMIT: usize = 256;
+const NAME: &str = "node.example";
+const PATIENCE: Duration = Duration::from_mins(1);

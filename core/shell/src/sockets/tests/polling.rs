@@ -1,0 +1,144 @@
+//! A platform that never waits: it wakes those who can go on when a test asks it to. It has TCP and
+//! nothing else.
+
+use crate::platform::{self, Platform, SockRef};
+use bytes::BytesMut;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::cell::RefCell;
+use std::future::{Future, pending};
+use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::os::fd::AsFd;
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll, Waker};
+
+pub(super) struct Polling;
+
+/// What it does not have.
+pub(super) struct Never;
+
+impl Platform for Polling {
+    const NAME: &'static str = "polling";
+    type Stream = Rc<TcpStream>;
+    type Listener = Rc<TcpListener>;
+    type Datagrams = Never;
+    type Timer = Never;
+    type Signals = Never;
+
+    fn block_on<F: Future>(_: F) -> io::Result<F::Output> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
+    fn listener(bound: TcpListener) -> io::Result<Self::Listener> {
+        bound.set_nonblocking(true).map(|()| bound.into())
+    }
+
+    fn stream(accepted: TcpStream) -> io::Result<Self::Stream> {
+        accepted.set_nonblocking(true).map(|()| accepted.into())
+    }
+
+    fn datagrams(_: UdpSocket) -> io::Result<Never> {
+        Ok(Never)
+    }
+
+    fn connect(_: SocketAddr) -> impl Future<Output = io::Result<Self::Stream>> + 'static {
+        pending()
+    }
+
+    fn resolve(_: String, _: u16) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + 'static {
+        pending()
+    }
+
+    fn timer() -> Never {
+        Never
+    }
+
+    fn signals() -> io::Result<Never> {
+        Ok(Never)
+    }
+}
+
+/// Wakes those whose sockets have something to be read or accepted. Tests write too little to wait.
+pub(super) fn wake_ready() {
+    WAITING.with_borrow_mut(|waiting| {
+        waiting.retain(|(socket, waker)| {
+            let Some(socket) = socket.upgrade() else { return false };
+            let asked = PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN);
+            let is_ready = poll(&mut [asked], Some(&Timespec::default())) == Ok(1);
+            if is_ready {
+                waker.wake_by_ref();
+            }
+            !is_ready
+        });
+    });
+}
+
+/// What a socket has said, unless that is to wait.
+fn or_wait<T>(
+    socket: &Rc<impl AsFd + 'static>,
+    cx: &Context<'_>,
+    said: io::Result<T>,
+) -> Poll<io::Result<T>> {
+    if !said.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+        return Poll::Ready(said);
+    }
+    let socket = Rc::downgrade(socket);
+    WAITING.with_borrow_mut(|waiting| waiting.push((socket, cx.waker().clone())));
+    Poll::Pending
+}
+
+thread_local! {
+    static WAITING: RefCell<Vec<(Weak<dyn AsFd>, Waker)>> = const { RefCell::new(Vec::new()) };
+}
+
+impl platform::Stream for Rc<TcpStream> {
+    fn socket(&self) -> SockRef<'_> {
+        SockRef::from(self)
+    }
+
+    fn poll_read(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
+        let mut bytes = [0; 4096];
+        let read = (&**self).read(&mut bytes);
+        or_wait(self, cx, read.inspect(|count| into.extend_from_slice(&bytes[..*count])))
+    }
+
+    fn poll_write(&mut self, _: &mut Context<'_>, from: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        Poll::Ready((&**self).write_vectored(from))
+    }
+}
+
+impl platform::Listener for Rc<TcpListener> {
+    type Stream = Rc<TcpStream>;
+
+    fn poll_accept(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<(Self::Stream, SocketAddr)>> {
+        let accepted = self.accept().and_then(|(one, peer)| Ok((Polling::stream(one)?, peer)));
+        or_wait(self, cx, accepted)
+    }
+}
+
+impl platform::Datagrams for Never {
+    fn poll_receive(
+        &mut self,
+        _: &mut Context<'_>,
+        _: &mut [u8],
+    ) -> Poll<io::Result<(usize, SocketAddr)>> {
+        Poll::Pending
+    }
+}
+
+impl platform::Timer for Never {
+    fn set(&mut self, _: std::time::Instant) {}
+
+    fn poll(&mut self, _: &mut Context<'_>) -> Poll<()> {
+        Poll::Pending
+    }
+}
+
+impl platform::Signals for Never {
+    fn poll(&mut self, _: &mut Context<'_>) -> Poll<()> {
+        Poll::Pending
+    }
+}
