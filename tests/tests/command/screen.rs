@@ -22,6 +22,7 @@ pico_sim::on_each_runtime!(
     a_terminal_that_moves_no_cursor_gets_plain_lines,
     as_json_each_thing_that_happens_is_an_object,
     a_quiet_agent_prints_nothing_but_its_log,
+    a_quiet_agent_logs_requests_if_it_is_told_to,
     a_table_is_as_wide_as_the_terminal_is_at_the_moment,
     an_agent_of_several_workers_says_once_that_it_stops_and_of_whom_a_request_is,
 );
@@ -126,6 +127,16 @@ fn a_quiet_agent_prints_nothing_but_its_log(on: &'static Runtime) {
     agent.terminate();
     let ended = agent.wait();
     assert_eq!((ended.stdout, ended.status.code()), (Vec::new(), Some(0)));
+}
+
+fn a_quiet_agent_logs_requests_if_it_is_told_to(on: &'static Runtime) {
+    let (server, service) = (Server::start(on, &[]), Service::start("one"));
+    let (target, url) = (service.target(), format!("http://{}", server.upstream));
+    let quiet = ["--connect.url", &url, "--quiet", "--log.level", "info"];
+    let mut agent = on.run(&[&["agent", "http", "shop", &target], &quiet[..]].concat());
+    agent.wait_for("word that it is online", |line| line.contains("online").then_some(()));
+    assert_eq!(server.client().call("GET", "/a", "shop", "").status, 404);
+    agent.wait_for("the request", |line| line.contains(r#""path":"/a""#).then_some(()));
 }
 
 fn a_table_is_as_wide_as_the_terminal_is_at_the_moment(on: &'static Runtime) {

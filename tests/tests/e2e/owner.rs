@@ -181,7 +181,7 @@ fn requests_stand_in_a_file_without_their_query_unless_it_is_asked_for(on: &Runt
         let (target, url) = (service.target(), format!("http://{}", server.upstream));
         let file = folder.write("requests.log", "");
         let args = ["agent", "http", "shop", &target, "--connect.url", &url, "--quiet"];
-        let to_file = ["--access-log.file", &file, "--log.level", "info"];
+        let to_file = ["--access-log.file", &file, "--log.level", "warn,tunnel=info"];
         let mut agent = on.run(&[&args[..], &to_file, more].concat());
         agent.wait_for("word that it is online", |line| line.contains("online").then_some(()));
         assert_eq!(server.client().call("GET", "/?secret=1", "shop", "").text(), "one");

@@ -4,7 +4,7 @@ use super::merged_notes::merged_notes;
 use super::pause::Pause;
 use super::{Failure, token_file, users_file};
 use crate::clock::Clock;
-use crate::config::{Agent, ProxyChoice, Refusal, Server};
+use crate::config::{Agent, Level, Part, ProxyChoice, Refusal, Server};
 use crate::driver::{Driver, Notes, Wiring};
 use crate::log::{self, AccessFile};
 use crate::mail::Post;
@@ -31,6 +31,8 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
         let wrong = |why| format!("access-log.file: {}: {why}", file.display());
         AccessFile::start(file.clone()).map_err(|why| Refusal(wrong(why)))?;
     }
+    let logged = access_log.file.is_some() || agent.logs.levels.of(Part::Request) >= Level::Info;
+    agent.settings.log_requests &= logged || show != Show::Nothing;
     let (first, file) = (agent.settings.token.clone(), agent.token_file.clone());
     ShownToken { first, file }.explain();
     let screen = Arc::new(Screen::open(show, &agent.settings, clients(&agent)));

@@ -20,6 +20,8 @@ pub(super) struct Pending {
     fill: Condvar,
     /// All is written.
     empty: Condvar,
+    /// How long the writer rests when lines come faster than people read.
+    long_rest: Duration,
 }
 
 struct State {
@@ -27,6 +29,8 @@ struct State {
     /// Times that there was no room.
     dropped: u64,
     writing: bool,
+    /// Whether somebody waits for the last lines.
+    ending: bool,
     /// Whether a write has found the pipe closed.
     gone: bool,
     /// Who wants to know of that.
@@ -35,8 +39,14 @@ struct State {
 
 impl Pending {
     pub(super) const fn new() -> Self {
-        let state =
-            State { text: Vec::new(), dropped: 0, writing: false, gone: false, watch: None };
+        let state = State {
+            text: Vec::new(),
+            dropped: 0,
+            writing: false,
+            ending: false,
+            gone: false,
+            watch: None,
+        };
         Self {
             state: Mutex::new(state),
             any: AtomicBool::new(false),
@@ -44,6 +54,7 @@ impl Pending {
             started: Once::new(),
             fill: Condvar::new(),
             empty: Condvar::new(),
+            long_rest: LONG_REST,
         }
     }
 
@@ -57,8 +68,15 @@ impl Pending {
     }
 
     fn add_all(&self, parts: &[&[u8]]) {
-        self.lock().add(parts);
+        let mut state = self.lock();
+        let before = state.text.len();
+        state.add(parts);
+        let is_much = before < MUCH && MUCH <= state.text.len();
+        drop(state);
         self.any.store(true, Ordering::Release);
+        if is_much {
+            self.fill.notify_one();
+        }
     }
 
     /// Tells somebody, once, when a write finds the pipe closed; at once if one has.
@@ -101,6 +119,7 @@ impl Pending {
             // What cannot be written is no reason to stop, unless somebody wants to know of it.
             let written = to.write_all(&text).and_then(|()| to.flush());
             let gone = written.is_err_and(|error| is_gone(&error));
+            let rest = if text.len() < SCREENFUL { REST } else { self.long_rest };
             text.clear();
             text.shrink_to(KEPT);
             if dropped > 0 {
@@ -121,8 +140,10 @@ impl Pending {
                 self.empty.notify_all();
             }
             // To be woken for each line costs more than the line: what comes now is written together.
-            let rested = self.fill.wait_timeout(state, REST);
-            state = rested.unwrap_or_else(PoisonError::into_inner).0;
+            if state.text.len() < MUCH && !state.ending {
+                let rested = self.fill.wait_timeout(state, rest);
+                state = rested.unwrap_or_else(PoisonError::into_inner).0;
+            }
         }
     }
 
@@ -132,12 +153,13 @@ impl Pending {
             self.any.store(true, Ordering::Relaxed);
         }
         self.flush(to);
-        let state = self.lock();
+        let mut state = self.lock();
         let busy = |state: &mut State| state.writing || !state.text.is_empty();
         if self.started.is_completed() {
+            state.ending = true;
             self.fill.notify_one();
             let waited = self.empty.wait_timeout_while(state, LAST, busy);
-            drop(waited);
+            waited.unwrap_or_else(PoisonError::into_inner).0.ending = false;
         }
     }
 }
@@ -169,7 +191,46 @@ impl Write for &Pending {
 const MOST: usize = 4 * 1024 * 1024;
 /// Bytes of buffer that are kept when nothing waits.
 const KEPT: usize = 128 * 1024;
-/// How long the writer rests when it has written.
+/// How long the writer rests when it has written: less than a screenful, or more.
 const REST: Duration = Duration::from_millis(50);
+const LONG_REST: Duration = Duration::from_millis(250);
+const SCREENFUL: usize = 2 * 1024;
+/// Bytes for which it gives up its rest.
+const MUCH: usize = KEPT / 2;
 /// How long the end of the process waits for the last lines.
 const LAST: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::{Sender, channel};
+
+    /// Tells how many bytes each write has.
+    struct Counted(Sender<usize>);
+
+    impl Write for Counted {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.send(bytes.len()).map(|()| bytes.len()).map_err(io::Error::other)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn many_lines_are_written_together_and_none_waits_for_long_when_there_are_very_many() {
+        let pending = Pending { long_rest: Duration::from_hours(1), ..Pending::new() };
+        let pending: &Pending = Box::leak(Box::new(pending));
+        let add = |bytes| (0..bytes / 64).for_each(|_| pending.add(&"x".repeat(63)));
+        let (sender, writes) = channel();
+        add(SCREENFUL);
+        std::thread::spawn(|| pending.write_on(&mut Counted(sender)));
+        let written = || writes.recv_timeout(Duration::from_mins(1)).unwrap();
+        assert_eq!(written(), SCREENFUL);
+        for _ in 0..100 {
+            add(MUCH);
+            assert_eq!(written(), MUCH);
+        }
+    }
+}
