@@ -3,7 +3,8 @@
 
 mod accepting;
 mod read_write;
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
 
 use crate::acceptor::Acceptor;

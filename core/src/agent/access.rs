@@ -3,6 +3,7 @@
 use super::Agent;
 use super::call::CallId;
 use super::service::rest_unwanted;
+use crate::call::text;
 use crate::endpoints::{Access, EndpointRule, Refused, Users, shown, wants_password};
 use crate::head::{Fields, RequestHead};
 use crate::http1::rules;
@@ -55,12 +56,13 @@ impl Agent {
     /// Answers a call in the service's stead.
     pub(super) fn deny(&mut self, id: CallId, (reason, hint): Refused) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        let request_id = call.record.as_ref().map_or("", |record| &record.id);
-        let (mut head, bytes) = answer::refusal(reason, request_id);
+        let request = call.replay.as_ref().map(|replay| &replay.head);
+        let request_id = request.and_then(|head| head.fields.get("x-request-id")).map(text);
+        let (mut head, bytes) = answer::refusal(reason, &request_id.unwrap_or_default());
         if let Some((name, value)) = hint {
             head.fields.set(name.as_bytes(), value.as_bytes());
         }
-        let end = call.replay.as_ref().is_some_and(|replay| replay.head.method == Method::HEAD);
+        let end = request.is_some_and(|head| head.method == Method::HEAD);
         if let Some(record) = &mut call.record {
             record.status = head.status.as_u16();
             record.bytes_out = if end { 0 } else { wide(bytes.len()) };

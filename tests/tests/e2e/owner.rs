@@ -18,6 +18,7 @@ pico_sim::on_each_pair!(
 pico_sim::on_each_runtime!(
     requests_stand_in_a_file_without_their_query_unless_it_is_asked_for,
     a_log_that_was_renamed_goes_on_in_a_new_file,
+    an_agent_that_logs_no_requests_tells_whom_it_refuses_the_id_all_the_same,
 );
 
 fn a_paused_endpoint_says_so_to_clients_and_keeps_its_tunnel(on: Pair) {
@@ -194,6 +195,20 @@ fn requests_stand_in_a_file_without_their_query_unless_it_is_asked_for(on: &Runt
     assert!(line(&["--access-log.query", "true"]).contains("  /?secret=1  "));
     let json: Value = serde_json::from_str(&line(&["--access-log.format", "json"])).expect("JSON");
     assert_eq!((&json["path"], &json["status"]), (&"/".into(), &200.into()));
+}
+
+fn an_agent_that_logs_no_requests_tells_whom_it_refuses_the_id_all_the_same(on: &Runtime) {
+    let (server, folder) = (Server::start(on, &[]), Folder::new());
+    let url = format!("connect: {{url: \"http://{}\"}}\n", server.upstream);
+    let listeners = "listeners: [{endpoint: shop, addr: 1, access: {methods: [POST]}}]\n";
+    let file =
+        folder.write("agent.yaml", &(url + listeners + "log: {level: \"warn,tunnel=info\"}"));
+    let mut agent = on.run(&["agent", "start", "--config", &file, "--quiet"]);
+    agent.wait_for("word that it is online", |line| line.contains("online").then_some(()));
+    let mut client = server.client();
+    client.head("GET", "/", "shop", "X-Request-Id: mine\r\n");
+    let refusal: Value = serde_json::from_str(&client.response("GET").text()).expect("JSON");
+    assert_eq!(refusal["request_id"], "mine", "{refusal}");
 }
 
 fn a_log_that_was_renamed_goes_on_in_a_new_file(on: &Runtime) {

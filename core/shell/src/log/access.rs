@@ -1,6 +1,6 @@
 //! A log of requests, in a file of its own.
 
-use super::pending::Pending;
+use super::pending::{LONG_REST, Pending};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -70,4 +70,4 @@ pub(super) fn finish() {
 }
 
 static PATH: OnceLock<PathBuf> = OnceLock::new();
-static LINES: Pending = Pending::new();
+static LINES: Pending = Pending::new(LONG_REST);

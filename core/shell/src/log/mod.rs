@@ -286,10 +286,10 @@ pub(crate) fn finish() {
     LINES.finish(io::stdout);
 }
 
-/// What waits to be written to standard error.
-static ERRORS: Pending = Pending::new();
+/// What waits to be written to standard error. A live screen takes only so many lines at once.
+static ERRORS: Pending = Pending::new(pending::REST);
 /// What waits to be written to standard output.
-static LINES: Pending = Pending::new();
+static LINES: Pending = Pending::new(pending::LONG_REST);
 
 /// Standard error; or the screen, if both are a terminal, so that a line does not tear it.
 fn errors() -> Errors {

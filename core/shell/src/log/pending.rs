@@ -38,7 +38,7 @@ struct State {
 }
 
 impl Pending {
-    pub(super) const fn new() -> Self {
+    pub(super) const fn new(long_rest: Duration) -> Self {
         let state = State {
             text: Vec::new(),
             dropped: 0,
@@ -54,7 +54,7 @@ impl Pending {
             started: Once::new(),
             fill: Condvar::new(),
             empty: Condvar::new(),
-            long_rest: LONG_REST,
+            long_rest,
         }
     }
 
@@ -71,12 +71,10 @@ impl Pending {
         let mut state = self.lock();
         let before = state.text.len();
         state.add(parts);
-        let is_much = before < MUCH && MUCH <= state.text.len();
-        drop(state);
-        self.any.store(true, Ordering::Release);
-        if is_much {
+        if before < MUCH && MUCH <= state.text.len() {
             self.fill.notify_one();
         }
+        self.any.store(true, Ordering::Release);
     }
 
     /// Tells somebody, once, when a write finds the pipe closed; at once if one has.
@@ -192,8 +190,8 @@ const MOST: usize = 4 * 1024 * 1024;
 /// Bytes of buffer that are kept when nothing waits.
 const KEPT: usize = 128 * 1024;
 /// How long the writer rests when it has written: less than a screenful, or more.
-const REST: Duration = Duration::from_millis(50);
-const LONG_REST: Duration = Duration::from_millis(250);
+pub(super) const REST: Duration = Duration::from_millis(50);
+pub(super) const LONG_REST: Duration = Duration::from_millis(250);
 const SCREENFUL: usize = 2 * 1024;
 /// Bytes for which it gives up its rest.
 const MUCH: usize = KEPT / 2;
@@ -204,6 +202,7 @@ const LAST: Duration = Duration::from_secs(2);
 mod tests {
     use super::*;
     use std::sync::mpsc::{Sender, channel};
+    use std::thread;
 
     /// Tells how many bytes each write has.
     struct Counted(Sender<usize>);
@@ -219,17 +218,20 @@ mod tests {
     }
 
     #[test]
-    fn many_lines_are_written_together_and_none_waits_for_long_when_there_are_very_many() {
-        let pending = Pending { long_rest: Duration::from_hours(1), ..Pending::new() };
-        let pending: &Pending = Box::leak(Box::new(pending));
-        let add = |bytes| (0..bytes / 64).for_each(|_| pending.add(&"x".repeat(63)));
+    fn the_writer_rests_long_only_after_a_screenful_and_not_when_much_waits() {
+        let pending: &Pending = Box::leak(Box::new(Pending::new(Duration::from_hours(1))));
         let (sender, writes) = channel();
-        add(SCREENFUL);
-        std::thread::spawn(|| pending.write_on(&mut Counted(sender)));
+        pending
+            .started
+            .call_once(|| drop(thread::spawn(|| pending.write_on(&mut Counted(sender)))));
         let written = || writes.recv_timeout(Duration::from_mins(1)).unwrap();
-        assert_eq!(written(), SCREENFUL);
+        for bytes in [1, SCREENFUL - 1, SCREENFUL] {
+            pending.add(&"x".repeat(bytes - 1));
+            pending.flush(io::sink);
+            assert_eq!(written(), bytes);
+        }
         for _ in 0..100 {
-            add(MUCH);
+            pending.add(&"x".repeat(MUCH - 1));
             assert_eq!(written(), MUCH);
         }
     }
