@@ -1,13 +1,13 @@
 //! Workers that share their ports, over real sockets, with turns that a test takes for them.
 
-mod polling;
+mod mock_platform;
 
 use super::*;
 use crate::listen;
 use crate::tls::TlsPort;
+use mock_platform::MockPlatform;
 use pico_core::id::WorkerId;
 use pico_core::{Machine, Outbox, settle};
-use polling::Polling;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
@@ -63,12 +63,12 @@ fn a_port_is_said_to_be_closed_behind_the_last_who_was_in_a_handshake_there() {
     node.until(|node| node.workers[0].sockets.handshakes.count(Port::Proxy) == 1);
     node.workers[0].sockets.unlisten(Port::Proxy);
     node.until(|node| node.workers[0].sockets.acceptors[PROXY].is_none());
-    assert_eq!(node.workers[0].host.heard, []);
+    assert_eq!(node.workers[0].host.port_events, []);
 
     let mut session = ClientConnection::new(client, NAME.try_into().unwrap()).unwrap();
     let shaken = thread::spawn(move || session.complete_io(&mut stream).map(|_| stream));
-    node.until(|node| node.workers[0].host.heard.len() == 2);
-    assert_eq!(node.workers[0].host.heard, [Heard::Accepted, Heard::Unlistened]);
+    node.until(|node| node.workers[0].host.port_events.len() == 2);
+    assert_eq!(node.workers[0].host.port_events, [PortEvent::Accepted, PortEvent::Unlistened]);
     shaken.join().unwrap().unwrap();
 }
 
@@ -109,7 +109,7 @@ impl Node {
             let (acceptors, notes) = (acceptors.collect(), Arc::new(drop));
             let sockets =
                 Sockets::new(ready, post.clone(), me, acceptors, None, wires.clone(), notes);
-            Worker { sockets, host: Witness::default() }
+            Worker { sockets, host: RecordingHost::default() }
         };
         let mut workers: Vec<_> = (0..workers).map(worker).collect();
         workers.iter_mut().for_each(Worker::turn);
@@ -165,15 +165,15 @@ impl Node {
 }
 
 struct Worker {
-    sockets: Sockets<Polling, ()>,
-    host: Witness,
+    sockets: Sockets<MockPlatform, ()>,
+    host: RecordingHost,
 }
 
 impl Worker {
     /// One as its driver takes it. No time passes, so no load is measured.
     fn turn(&mut self) {
         let mut sources = Vec::new();
-        polling::wake_ready();
+        mock_platform::wake_ready();
         self.sockets.ready.take(Waker::noop(), &mut sources);
         self.sockets.todo.extend(sources.iter().map(|source| source.take()));
         self.sockets.begin(Instant::ZERO, &self.host);
@@ -184,8 +184,8 @@ impl Worker {
 
 /// A machine that notes what it hears, and asks for nothing.
 #[derive(Default)]
-struct Witness {
-    heard: Vec<Heard>,
+struct RecordingHost {
+    port_events: Vec<PortEvent>,
     accepted: Vec<ConnId>,
     received: Vec<ConnId>,
     /// Places in `accepted`.
@@ -195,21 +195,21 @@ struct Witness {
 }
 
 #[derive(PartialEq, Debug)]
-enum Heard {
+enum PortEvent {
     Accepted,
     Unlistened,
 }
 
-impl Machine for Witness {
+impl Machine for RecordingHost {
     type Input = Input<()>;
     type Action = Action<()>;
 
     fn handle(&mut self, _: Instant, input: Input<()>) {
         if let Input::Accepted { conn, .. } = input {
-            self.heard.push(Heard::Accepted);
+            self.port_events.push(PortEvent::Accepted);
             self.accepted.push(conn);
         } else if let Input::Unlistened(_) = input {
-            self.heard.push(Heard::Unlistened);
+            self.port_events.push(PortEvent::Unlistened);
         } else if let Input::Received { conn, .. } = input {
             self.received.push(conn);
         } else if let Input::Expiring { conn } = input {
@@ -228,7 +228,7 @@ impl Machine for Witness {
     }
 }
 
-impl Host for Witness {
+impl Host for RecordingHost {
     type Letter = ();
 
     fn outbox(&self, _: ConnId) -> Option<&Outbox> {

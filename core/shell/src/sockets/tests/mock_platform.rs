@@ -12,18 +12,18 @@ use std::os::fd::AsFd;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 
-pub(super) struct Polling;
+pub(super) struct MockPlatform;
 
 /// What it does not have.
-pub(super) struct Never;
+pub(super) struct Unsupported;
 
-impl Platform for Polling {
-    const NAME: &'static str = "polling";
+impl Platform for MockPlatform {
+    const NAME: &'static str = "mock";
     type Stream = Rc<TcpStream>;
     type Listener = Rc<TcpListener>;
-    type Datagrams = Never;
-    type Timer = Never;
-    type Signals = Never;
+    type Datagrams = Unsupported;
+    type Timer = Unsupported;
+    type Signals = Unsupported;
 
     fn block_on<F: Future>(_: F) -> io::Result<F::Output> {
         Err(ErrorKind::Unsupported.into())
@@ -37,8 +37,8 @@ impl Platform for Polling {
         accepted.set_nonblocking(true).map(|()| accepted.into())
     }
 
-    fn datagrams(_: UdpSocket) -> io::Result<Never> {
-        Ok(Never)
+    fn datagrams(_: UdpSocket) -> io::Result<Unsupported> {
+        Ok(Unsupported)
     }
 
     fn connect(_: SocketAddr) -> impl Future<Output = io::Result<Self::Stream>> + 'static {
@@ -49,12 +49,12 @@ impl Platform for Polling {
         pending()
     }
 
-    fn timer() -> Never {
-        Never
+    fn timer() -> Unsupported {
+        Unsupported
     }
 
-    fn signals() -> io::Result<Never> {
-        Ok(Never)
+    fn signals() -> io::Result<Unsupported> {
+        Ok(Unsupported)
     }
 }
 
@@ -114,12 +114,12 @@ impl platform::Listener for Rc<TcpListener> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<(Self::Stream, SocketAddr)>> {
-        let accepted = self.accept().and_then(|(one, peer)| Ok((Polling::stream(one)?, peer)));
+        let accepted = self.accept().and_then(|(one, peer)| Ok((MockPlatform::stream(one)?, peer)));
         or_wait(self, cx, accepted)
     }
 }
 
-impl platform::Datagrams for Never {
+impl platform::Datagrams for Unsupported {
     fn poll_receive(
         &mut self,
         _: &mut Context<'_>,
@@ -129,7 +129,7 @@ impl platform::Datagrams for Never {
     }
 }
 
-impl platform::Timer for Never {
+impl platform::Timer for Unsupported {
     fn set(&mut self, _: std::time::Instant) {}
 
     fn poll(&mut self, _: &mut Context<'_>) -> Poll<()> {
@@ -137,7 +137,7 @@ impl platform::Timer for Never {
     }
 }
 
-impl platform::Signals for Never {
+impl platform::Signals for Unsupported {
     fn poll(&mut self, _: &mut Context<'_>) -> Poll<()> {
         Poll::Pending
     }
