@@ -2,6 +2,7 @@
 
 use crate::head::{Absolute, Fields, Line, RequestHead, ResponseHead, elements, valid_authority};
 use crate::http1::rules;
+use crate::seed::splitmix64;
 use crate::server::settings::Settings;
 use alloc::format;
 use alloc::string::String;
@@ -200,13 +201,9 @@ pub(super) fn request_id(fields: &Fields, salt: u64) -> String {
     }
 }
 
-/// An ID that no other request is likely to have, if no other salt is near this one
-/// (splitmix64: Steele, Lea, Flood, 2014).
+/// An ID that no other request is likely to have, if no other salt is near this one.
 pub(super) fn new_id(salt: u64) -> String {
-    let mixed = salt.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    HEXLOWER.encode(&(mixed ^ (mixed >> 31)).to_be_bytes())
+    HEXLOWER.encode_mut_str(&splitmix64(salt).to_be_bytes(), &mut [0; 16]).into()
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use super::streams::{Streams, decline, patience};
 use crate::head::{Fields, ResponseHead};
 use crate::host::{Event, Fault};
 use crate::id::Boot;
-use crate::machine::Machine as _;
+use crate::machine::{Machine as _, next_action};
 use crate::note::Why;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
@@ -298,7 +298,11 @@ impl Connection for OutboundLink {
 
     fn poll(&mut self) -> Option<Action> {
         while self.actions.is_empty() && self.pump() {}
-        self.actions.pop_front()
+        let idle = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_idle());
+        if idle {
+            self.streams.shrink_open();
+        }
+        next_action(&mut self.actions, idle)
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -4,18 +4,20 @@ use crate::http1::{framing, rules};
 use crate::id::StreamId;
 use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
+use crate::seed::splitmix64;
 use crate::server::letter::CallId;
 use crate::time::Instant;
 use crate::tunnel;
 use crate::varint::wide;
-use alloc::collections::btree_map::Entry;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
+use hashbrown::HashTable;
 
 /// The calls that go out by one tunnel, until each has ended.
 #[derive(Default, Debug)]
 pub(super) struct Streams {
-    open: BTreeMap<CallId, Open>,
+    /// Only ever looked up, so its order decides nothing.
+    open: HashTable<Open>,
     /// Calls that the tunnel has yet to take, the oldest first.
     waiting: VecDeque<Waiting>,
 }
@@ -33,6 +35,7 @@ struct Waiting {
 /// A call under way.
 #[derive(Clone, Copy, Debug)]
 struct Open {
+    call: CallId,
     stream: StreamId,
     /// Whether the caller has said all.
     asked: bool,
@@ -53,7 +56,7 @@ impl Streams {
         until: Instant,
         most: usize,
     ) -> Option<Word> {
-        if self.open.contains_key(&call) {
+        if self.find(call).is_some() {
             return Some(word);
         }
         match word {
@@ -133,7 +136,7 @@ impl Streams {
         tunnel: &tunnel::Machine<CallId>,
     ) -> Option<rpc::Input<CallId>> {
         if let Word::Data { bytes, end } = &mut word
-            && let Some(Open { left: Some(left), .. }) = self.open.get_mut(&call)
+            && let Some(Open { left: Some(left), .. }) = self.find(call)
         {
             if *left == 0 {
                 return None;
@@ -150,7 +153,8 @@ impl Streams {
                 if left.is_some() {
                     head.fields.retain(|name, _| !rules::is(name, b"upgrade"));
                 }
-                self.open.insert(call, Open { stream: next, asked: end, said: false, left });
+                let open = Open { call, stream: next, asked: end, said: false, left };
+                self.open.entry(hash(call), is(call), |open| hash(open.call)).insert(open);
                 Some(rpc::Input::Open { stream: next, tag: call, head, end })
             }
             Word::Response { .. }
@@ -158,7 +162,7 @@ impl Streams {
             | Word::Trailers(_)
             | Word::Reset(_)
             | Word::Credit(_) => {
-                let stream = self.open.get(&call)?.stream;
+                let stream = self.find(call)?.stream;
                 if ends(&word) {
                     self.ended(call, |open| open.asked = true, matches!(word, Word::Reset(_)));
                 }
@@ -176,7 +180,7 @@ impl Streams {
 
     /// One direction of a call has ended, or all of it: forgets it when nothing is left.
     fn ended(&mut self, call: CallId, mark: impl Fn(&mut Open), all: bool) {
-        let Entry::Occupied(mut entry) = self.open.entry(call) else { return };
+        let Ok(mut entry) = self.open.find_entry(hash(call), is(call)) else { return };
         let open = entry.get_mut();
         mark(open);
         if all || (open.asked && open.said) {
@@ -193,8 +197,23 @@ impl Streams {
 
     /// All that were made are over.
     pub(super) fn clear(&mut self) {
-        self.open.clear();
+        self.open = HashTable::new();
     }
+
+    fn find(&mut self, call: CallId) -> Option<&mut Open> {
+        self.open.find_mut(hash(call), is(call))
+    }
+}
+
+fn is(call: CallId) -> impl Fn(&Open) -> bool {
+    move |open| open.call == call
+}
+
+/// The same in every run. Who makes calls collide has them searched one by one, and a tunnel has no more
+/// than its limit.
+fn hash(CallId { worker, conn, serial }: CallId) -> u64 {
+    let numbers = [worker.0.into(), conn.number(), serial];
+    numbers.into_iter().fold(0, |hash, number| splitmix64(hash ^ number))
 }
 
 /// What to tell a tunnel whose peer calls although it is there to be called.
