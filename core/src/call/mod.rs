@@ -106,6 +106,14 @@ pub(crate) enum Action {
     Over(bool),
 }
 
+/// Where a call goes, and its request as it goes there, which is kept for a second try.
+#[derive(Debug)]
+pub(crate) struct Placement {
+    pub(crate) place: Place,
+    pub(crate) endpoint: EndpointId,
+    pub(crate) head: RequestHead,
+}
+
 /// Where a call stands at its callee.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
@@ -174,7 +182,6 @@ impl Call {
         if self.upgrade {
             self.lacking = framing::offered_body(&head.fields).saturating_sub(self.record.bytes_in);
         }
-        self.again = Some((endpoint.clone(), head.clone()));
         self.stage = Stage::Seeking(None);
         self.await_response(now);
         out.push_back(Action::Seek { endpoint, tried: None, head, end });
@@ -185,12 +192,14 @@ impl Call {
     pub(crate) fn placed(
         &mut self,
         now: Instant,
-        found: Result<Place, Reason>,
+        found: Result<Placement, Reason>,
         out: &mut VecDeque<Action>,
     ) -> bool {
         let Stage::Seeking(failed) = self.stage else { return false };
+        let goes = found.is_ok();
         match found {
-            Ok(place) => {
+            Ok(Placement { place, endpoint, head }) => {
+                self.again = Some((endpoint, head));
                 self.stage = Stage::Live(place);
                 self.record.place = Some(place);
                 self.send(now, place, out);
@@ -208,7 +217,7 @@ impl Call {
                 }
             }
         }
-        found.is_ok()
+        goes
     }
 
     /// The caller says a word.
@@ -364,7 +373,7 @@ impl Call {
     fn failed(&mut self, now: Instant, place: Place, reset: Reset, out: &mut VecDeque<Action>) {
         self.started |= reset.started;
         let failed = Failed { place, reset };
-        let again = if self.may_retry(failed) { self.again.clone() } else { None };
+        let again = if self.may_retry(failed) { self.again.take() } else { None };
         let tried = failed.tried(self.caller, self.started);
         let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
         out.extend(avoided.then_some(Action::Avoid(place)));

@@ -10,7 +10,7 @@ use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
 use crate::auth::{Revocation, RevokedName, Token};
-use crate::call::Outcome;
+use crate::call::{Outcome, Placement};
 use crate::endpoints::EndpointRules;
 use crate::head::ResponseHead;
 use crate::host::{self, Event, Interest, Port};
@@ -92,7 +92,7 @@ pub(super) trait Connection {
 
     /// Where the call of this number goes, if anywhere: the answer to [`Action::Begin`]. Returns whether
     /// it is to go there; if not, nobody waits for it any more.
-    fn placed(&mut self, _now: Instant, _serial: u64, _place: Option<Place>) -> bool {
+    fn placed(&mut self, _now: Instant, _serial: u64, _place: Option<Placement>) -> bool {
         false
     }
 

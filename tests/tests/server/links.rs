@@ -355,6 +355,22 @@ fn a_request_that_was_refused_by_the_agents_of_all_nodes_goes_to_none_of_them_ag
 }
 
 #[test]
+fn every_try_of_a_request_has_the_same_head_by_whichever_node_it_goes() {
+    let mut c = Cluster::new(&[1, 1, 1]);
+    let remote = [c.agent(1, 0, "a"), c.agent(2, 0, "a")];
+    c.ask(0, 0, GET);
+    let unreachable = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+    let [first, second] = if c.idle(remote[0]) { [remote[1], remote[0]] } else { remote };
+    let (stream, head) = c.called(first);
+    c.say(first, stream, unreachable.clone());
+    let (stream, again) = c.called(second);
+    assert_eq!(again, head);
+    let local = c.agent(0, 0, "a");
+    c.say(second, stream, unreachable);
+    assert_eq!(c.called(local).1, head);
+}
+
+#[test]
 fn a_request_with_a_body_finds_the_one_of_two_agents_at_a_node_that_is_well() {
     let mut c = Cluster::new(&[1, 1]);
     let agents = [c.agent(1, 0, "a"), c.agent(1, 0, "a")];

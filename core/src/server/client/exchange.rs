@@ -5,7 +5,7 @@ mod tokens;
 use super::forward::{self, About};
 use super::{Client, max_forwards, redirect};
 use crate::auth::Token;
-use crate::call::{self, Call, Caller, Record, Response};
+use crate::call::{self, Call, Caller, Placement, Record, Response};
 use crate::head::{Fields, RequestHead};
 use crate::host::Port;
 use crate::http1::{rules, server::Request};
@@ -14,7 +14,7 @@ use crate::machine::next_action;
 use crate::note::Note;
 use crate::quotas::Quota;
 use crate::reason::Reason;
-use crate::routing::{EndpointId, Place, Tried};
+use crate::routing::{EndpointId, Tried};
 use crate::rpc::{Reset, Word};
 use crate::server::admit::{Asked, Credentials, Refusal};
 use crate::server::answer::{self, Reply};
@@ -310,7 +310,7 @@ impl Exchange {
         &mut self,
         client: &mut Client,
         serial: u64,
-        place: Option<Place>,
+        place: Option<Placement>,
     ) -> bool {
         let found = place.ok_or(client.admission.nobody());
         let call = self.call.as_mut().filter(|_| serial == self.serial);

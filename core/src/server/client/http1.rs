@@ -5,6 +5,7 @@ use super::chunked_offer::ChunkedOffer;
 use super::exchange::{Exchange, Reuse};
 use super::http2::Http2Connection;
 use crate::auth::{Revocation, Token};
+use crate::call::Placement;
 use crate::endpoints::EndpointRules;
 use crate::host::{Event, Port};
 use crate::http1::server as http1;
@@ -13,7 +14,7 @@ use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
 use crate::reason::Reason;
-use crate::routing::{Place, Tried};
+use crate::routing::Tried;
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::server::access::Access;
@@ -290,7 +291,7 @@ impl Connection for Http1Connection {
         self.tell(http1::Input::Wall(wall));
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, place: Option<Place>) -> bool {
+    fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
         self.client.clock.advance(now);
         let goes = !self.closed && self.exchange.placed(&mut self.client, serial, place);
         self.pump();

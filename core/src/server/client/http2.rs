@@ -3,6 +3,7 @@
 use super::Client;
 use super::exchange::{Exchange, Reuse, Shown};
 use crate::auth::{Revocation, Token};
+use crate::call::Placement;
 use crate::endpoints::EndpointRules;
 use crate::host::{Event, Port};
 use crate::http1::server::Request;
@@ -11,7 +12,7 @@ use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
 use crate::reason::Reason;
-use crate::routing::{Place, Tried};
+use crate::routing::Tried;
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::server::access::Access;
@@ -306,7 +307,7 @@ impl Connection for Http2Connection {
         self.tell(http2::Input::Wall(wall));
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, place: Option<Place>) -> bool {
+    fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
         self.client.clock.advance(now);
         let mut goes = false;
         self.with(stream_of(serial), |one, client| goes = one.placed(client, serial, place));

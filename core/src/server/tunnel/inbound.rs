@@ -1,17 +1,17 @@
 //! Another node's link to us: its calls go to our tunnels, and no further.
 
 use super::handshake::{self, ServerHandshake};
-use crate::call::{self, Call, Caller, Record};
+use crate::call::{self, Call, Caller, Placement, Record};
 use crate::head::{RequestHead, ResponseHead};
 use crate::host::{Event, Port};
 use crate::http1::rules;
 use crate::http1::server::Request;
 use crate::id::{ConnId, StreamId, WorkerId};
-use crate::machine::Machine as _;
+use crate::machine::{Machine as _, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
-use crate::routing::{Place, Tried};
+use crate::routing::Tried;
 use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
 use crate::server::admit::{Admission, Question};
@@ -222,7 +222,7 @@ impl InboundLink {
     /// Does what the call of this number asks for.
     fn carry_out(&mut self, stream: StreamId) {
         let call = CallId { worker: self.me.0, conn: self.me.1, serial: stream.0 };
-        while let Some(action) = self.asked.pop_front() {
+        while let Some(action) = next_action(&mut self.asked, false) {
             match action {
                 call::Action::Seek { endpoint, tried, head, end } => {
                     let sought = PendingCall { call, endpoint, tried, head, end };
@@ -280,7 +280,7 @@ impl Connection for InboundLink {
 
     fn poll(&mut self) -> Option<Action> {
         self.pump();
-        self.actions.pop_front()
+        next_action(&mut self.actions, false)
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -326,7 +326,7 @@ impl Connection for InboundLink {
         self.stage.is_closed()
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, place: Option<Place>) -> bool {
+    fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
         let (now, found) = (self.clock.advance(now), place.ok_or(Reason::NotMine));
         let mut goes = false;
         self.tell(StreamId(serial), |call, asked| goes = call.placed(now, found, asked));

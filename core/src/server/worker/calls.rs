@@ -2,6 +2,7 @@
 
 use super::Worker;
 use crate::auth::RevokedName;
+use crate::call::Placement;
 use crate::host::{Action, Address};
 use crate::http1::rules;
 use crate::id::ConnId;
@@ -67,20 +68,26 @@ impl Worker {
             return self.write_node(Letter::Seek(sought));
         }
         let PendingCall { call, mut head, end, endpoint, .. } = *sought;
-        let place = found.map(|upstream| upstream.place);
-        let goes = self.placed(call, place);
-        if let Some(place) = place.filter(|_| goes) {
+        let Some(Upstream { place, .. }) = found else {
+            self.placed(call, None);
+            return;
+        };
+        // Only another node is told the endpoint, and the last try may have gone to one.
+        if tried.is_some() {
+            head.fields.retain_of_hop(|name| name != routing::HEADER.as_bytes());
+        }
+        if place.is_remote() {
+            head.fields.push(routing::HEADER.as_bytes(), endpoint.as_str().as_bytes());
+        }
+        if self.placed(call, Some(Placement { place, endpoint, head: head.clone() })) {
             self.loads.begin(place);
             self.tally.sent_to(place);
-            if place.is_remote() {
-                head.fields.push(routing::HEADER.as_bytes(), endpoint.as_str().as_bytes());
-            }
             self.ask(place, call, Word::Request { head, end });
         }
     }
 
     /// Tells a caller of this worker where its call goes, if anywhere. Returns whether it still is to.
-    pub(super) fn placed(&mut self, call: CallId, place: Option<Place>) -> bool {
+    fn placed(&mut self, call: CallId, place: Option<Placement>) -> bool {
         let now = self.clock.now();
         let Some(entry) = self.conns.get_mut(call.conn) else { return false };
         let goes = entry.dated(now, self.wall).placed(now, call.serial, place);
