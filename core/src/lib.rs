@@ -191,6 +191,7 @@ pub mod routing;
 pub mod rpc;
 pub mod seed;
 pub mod server;
+mod short_bytes;
 mod stream_map;
 pub mod throttle;
 pub mod time;

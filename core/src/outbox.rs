@@ -1,5 +1,6 @@
 //! Bytes on their way out of a machine.
 
+use crate::short_bytes::ExtendShort as _;
 use alloc::collections::VecDeque;
 use bytes::{Buf, BytesMut};
 use core::cell::Cell;
@@ -42,6 +43,17 @@ pub(crate) fn split_front(bytes: &mut BytesMut, most: usize) -> BytesMut {
     if most < bytes.len() { bytes.split_to(most) } else { core::mem::take(bytes) }
 }
 
+/// Takes `count` bytes off the front: few as a copy, so that they do not pin a whole read.
+pub(crate) fn cut_off(input: &mut BytesMut, count: usize) -> BytesMut {
+    if count > COPY_MAX {
+        return split_front(input, count);
+    }
+    let mut copy = BytesMut::with_capacity(count);
+    copy.extend_short(input.get(..count).unwrap_or_default());
+    input.advance(count);
+    copy
+}
+
 /// Puts a piece of a body behind others. Where many wait, their reader may have stalled, and each might
 /// hold a whole buffer of its own: a short one is copied then.
 pub(crate) fn enqueue(queue: &mut VecDeque<BytesMut>, piece: BytesMut) {
@@ -77,7 +89,7 @@ impl Outbox {
 
     /// Appends a copy of `bytes`.
     pub fn put(&mut self, bytes: &[u8]) {
-        self.write(bytes.len(), |tail| tail.extend_from_slice(bytes));
+        self.write(bytes.len(), |tail| tail.extend_short(bytes));
     }
 
     /// Appends copies of several parts, which costs less than one after the other.
@@ -85,7 +97,7 @@ impl Outbox {
         let count = parts.iter().fold(0, |sum: usize, part| sum.saturating_add(part.len()));
         self.write(count, |tail| {
             for part in parts {
-                tail.extend_from_slice(part);
+                tail.extend_short(part);
             }
         });
     }

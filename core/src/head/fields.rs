@@ -1,6 +1,7 @@
 //! The fields of a head or a trailer section.
 
 use super::{KnownName, elements};
+use crate::short_bytes::ExtendShort as _;
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -18,21 +19,10 @@ pub struct Fields {
     filter: u64,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Shared {
     text: Vec<u8>,
     lines: Vec<Line>,
-}
-
-/// A copy is made to be changed, so it has room for one more field.
-impl Clone for Shared {
-    fn clone(&self) -> Self {
-        let mut text = Vec::with_capacity(self.text.len() + FIELD_BYTES);
-        let mut lines = Vec::with_capacity(self.lines.len() + 1);
-        text.extend_from_slice(&self.text);
-        lines.extend_from_slice(&self.lines);
-        Self { text, lines }
-    }
 }
 
 /// Where in the text one field's name and value lie.
@@ -87,7 +77,7 @@ impl Fields {
         let name = if known.code().is_some() { Span::default() } else { Span::append(text, name) };
         let start = offset(text.len());
         for part in value {
-            text.extend_from_slice(part);
+            text.extend_short(part);
         }
         let line = Line { known, name, value: Span { start, end: offset(text.len()) } };
         self.filter |= line.bit();
@@ -216,8 +206,9 @@ impl Fields {
         let Shared { text, lines } = &*self.shared;
         if let Some(first) = lines.iter().position(|line| !keep(line, text)) {
             let Shared { text, lines } = self.own();
-            lines.remove(first);
-            lines.extract_if(first.., |line| !keep(line, text)).for_each(drop);
+            let mut is_first = true;
+            let goes = |line: &mut Line| core::mem::take(&mut is_first) || !keep(line, text);
+            lines.extract_if(first.., goes).for_each(drop);
         }
     }
 
@@ -328,7 +319,7 @@ impl Span {
     /// Puts `part` behind `text`, and says where that is.
     pub(crate) fn append(text: &mut Vec<u8>, part: &[u8]) -> Self {
         let start = offset(text.len());
-        text.extend_from_slice(part);
+        text.extend_short(part);
         Self { start, end: offset(text.len()) }
     }
 
@@ -390,8 +381,6 @@ fn bit(index: u8, len: usize) -> u64 {
 
 /// Bytes of a usual name.
 const NAME_BYTES: usize = 12;
-/// And of a usual field.
-const FIELD_BYTES: usize = 64;
 
 fn offset(at: usize) -> u32 {
     u32::try_from(at).expect("a head is shorter than 4 GiB")

@@ -4,6 +4,7 @@
 //! it, pass it on or write it into a header block.
 
 use super::same_name;
+use crate::short_bytes::equal;
 
 /// What the table knows of a name: by default, nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -26,7 +27,7 @@ impl KnownName {
         let code =
             if name.first().is_some_and(u8::is_ascii_uppercase) { index | USUAL } else { index };
         match spelling(code) {
-            Some(known) if known == name => Self { index, code },
+            Some(known) if equal(known, name) => Self { index, code },
             Some(known) if same_name(known, name) => Self { index, code: 0 },
             Some(_) | None => Self::default(),
         }

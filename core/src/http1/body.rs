@@ -5,7 +5,7 @@ use super::head::{self, Flaw, Search, Syntax};
 use super::rules::{self, Named};
 use crate::head::Fields;
 use crate::limits::Limits;
-use crate::outbox::{COPY_MAX, Outbox};
+use crate::outbox::{COPY_MAX, Outbox, cut_off};
 use alloc::boxed::Box;
 use bytes::{Buf as _, BytesMut};
 
@@ -219,17 +219,7 @@ fn payload(input: &mut BytesMut, left: &mut u64, credit: usize) -> Found {
         return Found::Nothing;
     }
     *left -= u64::try_from(count).expect("a count of at most `left` fits 64 bits");
-    Found::Data(take(input, count))
-}
-
-/// Takes `count` bytes off `input`: few as a copy, so that they do not pin a whole read.
-pub(crate) fn take(input: &mut BytesMut, count: usize) -> BytesMut {
-    if count > COPY_MAX {
-        return input.split_to(count);
-    }
-    let bytes = BytesMut::from(input.get(..count).unwrap_or(&[]));
-    input.advance(count);
-    bytes
+    Found::Data(cut_off(input, count))
 }
 
 /// The size in a chunk-size line that has lost its LF (RFC 9112, section 7.1). Extensions may be

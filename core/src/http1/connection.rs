@@ -4,14 +4,14 @@
 //! [`client`](super::client) and [`server`](super::server) keep a [`Connection`] and decide what
 //! depends on heads.
 
-use super::body::{Decoder, Encoder, Found, Mismatch, take};
+use super::body::{Decoder, Encoder, Found, Mismatch};
 use super::framing::Body;
 use super::head::{Flaw, Start, Syntax};
 use crate::head::Fields;
 use crate::host::Event;
 use crate::limits::Limits;
 use crate::machine::next_action;
-use crate::outbox::{COPY_MAX, Outbox};
+use crate::outbox::{COPY_MAX, Outbox, cut_off};
 use crate::reason::Reason;
 use crate::time::{Instant, Monotonic};
 use crate::timers::Timers;
@@ -248,7 +248,7 @@ impl<A: Common> Connection<A> {
         let count = self.input.len().min(self.credit);
         if count > 0 {
             self.credit -= count;
-            let bytes = take(&mut self.input, count);
+            let bytes = cut_off(&mut self.input, count);
             self.deliver(bytes, false);
             return true;
         }

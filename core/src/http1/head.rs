@@ -1,9 +1,10 @@
-//! Heads as bytes: finding their end, parsing them once, writing them (RFC 9112, sections 2 to 5).
+//! Heads as bytes: finding their end, parsing them, writing them (RFC 9112, sections 2 to 5).
 
 use crate::head::{Fields, Line, RequestHead, ResponseHead, Span};
 use crate::limits::Limits;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
+use crate::short_bytes::ExtendShort as _;
 use alloc::vec::Vec;
 use bytes::{Buf as _, BytesMut};
 use core::mem::MaybeUninit;
@@ -61,6 +62,11 @@ impl Search {
         }
         self.seen = within.len();
         if text.len() > bytes_max { Err(Flaw::TooLarge) } else { Ok(None) }
+    }
+
+    /// Whether nothing was looked at yet. Most heads come whole, and the parser finds their end itself.
+    pub(crate) fn is_new(self) -> bool {
+        self.seen == 0
     }
 
     /// Whether a line that was found goes on with the next (RFC 9112, section 5.2).
@@ -125,31 +131,33 @@ impl Start {
     }
 }
 
-/// Cuts a request head of `len` bytes off `input` and parses it.
+/// Cuts a request head of at most `bytes_max` off `input` and parses it. One that is refused stays.
 pub(crate) fn parse_request(
     input: &mut BytesMut,
-    len: usize,
+    bytes_max: usize,
     limits: &Limits,
 ) -> Result<(RequestHead, Version), Flaw> {
-    let text = input.get(..len).ok_or(Flaw::Malformed)?;
-    let (method, target, version, lines) = with_headers(limits, |headers| {
+    let text = head_within(input, bytes_max)?;
+    let (len, method, target, version, lines) = with_headers(limits, |headers| {
         let mut request = httparse::Request::new(&mut []);
         let status = request.parse_with_uninit_headers(text, headers)?;
-        let (true, Some(method), Some(target), Some(minor)) = (
-            status == httparse::Status::Complete(len),
-            request.method,
-            request.path,
-            request.version,
-        ) else {
+        let (httparse::Status::Complete(len), Some(method), Some(target), Some(minor)) =
+            (status, request.method, request.path, request.version)
+        else {
             return Err(Flaw::Malformed);
         };
+        // The parser takes a CR only before an LF, but an LF without one too.
+        let returns = memchr::memchr_iter(b'\r', text.get(..len).unwrap_or_default()).count();
+        if returns != request.headers.len() + 2 {
+            return Err(Flaw::Malformed);
+        }
         // Some send what is not ASCII as it is. It is UTF-8, or was refused before.
         if !target.bytes().all(|b| b.is_ascii_graphic() || !b.is_ascii()) {
             return Err(Flaw::Malformed);
         }
         let method = Method::from_bytes(method.as_bytes()).map_err(|_| Flaw::Malformed)?;
         let target = Span::of(text, target.as_bytes());
-        Ok((method, target, version(minor), lines_of(text, request.headers)))
+        Ok((len, method, target, version(minor), lines_of(text, request.headers)))
     })?;
     let fields = Fields::from_text(cut(input, len), lines);
     let mut head = RequestHead::from_text(method, target, fields);
@@ -173,36 +181,45 @@ pub(crate) fn escape(target: &[u8]) -> Vec<u8> {
     escaped
 }
 
-/// Cuts a response head of `len` bytes off `input` and parses it, as browsers read it: blanks
-/// before a colon are dropped, and lines that are `folded` are one. One that is refused stays.
+/// Cuts a response head of at most `bytes_max` off `input` and parses it, as browsers read it: blanks
+/// before a colon are dropped. If it is `folded` it has just so many, and such lines are one. One that
+/// is refused stays.
 pub(crate) fn parse_response(
     input: &mut BytesMut,
-    len: usize,
+    bytes_max: usize,
     folded: bool,
     limits: &Limits,
 ) -> Result<(ResponseHead, Version), Flaw> {
-    let text = input.get(..len).ok_or(Flaw::Malformed)?;
+    let text = head_within(input, bytes_max)?;
     if folded {
         let mut whole = unfold(text);
         let whole_len = whole.len();
         let parsed = parse_response(&mut whole, whole_len, false, limits)?;
-        input.advance(len);
+        input.advance(bytes_max);
         return Ok(parsed);
     }
-    let (status, phrase, version, lines) = with_headers(limits, |headers| {
+    let (len, status, phrase, version, lines) = with_headers(limits, |headers| {
         let mut response = httparse::Response::new(&mut []);
         let parsed = generous().parse_response_with_uninit_headers(&mut response, text, headers)?;
-        let (true, Some(code), Some(minor)) =
-            (parsed == httparse::Status::Complete(len), response.code, response.version)
+        let (httparse::Status::Complete(len), Some(code), Some(minor)) =
+            (parsed, response.code, response.version)
         else {
             return Err(Flaw::Malformed);
         };
         let status = StatusCode::from_u16(code).map_err(|_| Flaw::Malformed)?;
         let phrase = Span::of(text, response.reason.unwrap_or_default().as_bytes());
-        Ok((status, phrase, version(minor), lines_of(text, response.headers)))
+        Ok((len, status, phrase, version(minor), lines_of(text, response.headers)))
     })?;
     let fields = Fields::from_text(cut(input, len), lines);
     Ok((ResponseHead::from_text(status, phrase, fields), version))
+}
+
+/// Where a head has to lie. The parser would pass over any number of empty lines in front of it.
+fn head_within(input: &[u8], bytes_max: usize) -> Result<&[u8], Flaw> {
+    match input.get(..bytes_max).unwrap_or(input) {
+        [b'\r' | b'\n', ..] => Err(Flaw::Malformed),
+        text => Ok(text),
+    }
 }
 
 /// What is taken in a response beyond its grammar.
@@ -283,12 +300,12 @@ pub(crate) fn put_section(
     let size = fields.text_len() + b": \r\n".len() * fields.len() + SPARE_BYTES;
     out.write(size, |text| {
         for part in first {
-            text.extend_from_slice(part);
+            text.extend_short(part);
         }
         for (name, line) in fields.lines().filter(|(name, line)| keep(name, line)) {
-            text.extend_from_slice(name);
+            text.extend_short(name);
             text.extend_from_slice(b": ");
-            text.extend_from_slice(fields.at(line.value));
+            text.extend_short(fields.at(line.value));
             text.extend_from_slice(b"\r\n");
         }
         for line in extra.iter().filter(|line| !line.is_empty()) {

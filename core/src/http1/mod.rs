@@ -14,5 +14,4 @@ pub mod server;
 
 pub use defect::{Cause, Defect, WORD_BYTES};
 
-pub(crate) use body::take;
 pub(crate) use head::escape;

@@ -9,8 +9,7 @@ use super::frame::{
     PRIORITY,
 };
 use super::section::Section;
-use crate::http1::take;
-use crate::outbox::unpin;
+use crate::outbox::{cut_off, unpin};
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 
@@ -249,7 +248,7 @@ impl<A: Common> Connection<A> {
             }
             data.left -= count;
             self.reading = Reading::Data(data);
-            let bytes = take(&mut self.input, count);
+            let bytes = cut_off(&mut self.input, count);
             let stream = data.stream.and_then(|id| self.streams.get_mut(&id));
             if let Some(stream) = stream.filter(|stream| stream.incoming.is_open()) {
                 stream.waits_in = self.clock.now();

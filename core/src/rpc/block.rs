@@ -2,6 +2,7 @@
 
 use crate::head::{self, Fields, KnownName, Line, RequestHead, ResponseHead, Span};
 use crate::reason::Reason;
+use crate::short_bytes::ExtendShort as _;
 use crate::varint::{self, Cursor};
 use alloc::vec::Vec;
 use http::{Method, StatusCode};
@@ -87,7 +88,7 @@ pub(super) fn trailers(block: &[u8], fields_max: usize) -> Result<Fields, Reason
 
 fn put_text(out: &mut Vec<u8>, text: &[u8]) {
     varint::put(out, varint::wide(text.len()));
-    out.extend_from_slice(text);
+    out.extend_short(text);
 }
 
 /// The fields that make up the rest of a block, in a copy of it: it may lie in a large buffer.

@@ -2,7 +2,7 @@
 
 use crate::auth::TOKEN_MAX;
 use crate::id::StreamId;
-use crate::outbox::COPY_MAX;
+use crate::outbox::cut_off;
 use crate::reason::Reason;
 use crate::varint;
 use bytes::{Buf as _, BufMut as _, BytesMut};
@@ -385,20 +385,6 @@ impl Reader {
         }
         self.state = State::Header;
         Some(Event::Piece { stream, bytes, end })
-    }
-}
-
-/// The first `count` bytes of `input`; as a copy if they are few, so that whoever holds them does
-/// not hold all that was read with them.
-fn cut_off(input: &mut BytesMut, count: usize) -> BytesMut {
-    if count <= COPY_MAX {
-        let copy = BytesMut::from(input.get(..count).unwrap_or_default());
-        input.advance(count);
-        copy
-    } else if count == input.len() {
-        core::mem::take(input)
-    } else {
-        input.split_to(count)
     }
 }
 

@@ -8,6 +8,7 @@ mod early_response;
 mod framing;
 mod kit;
 mod laws;
+mod line_ends;
 mod rules;
 mod server;
 mod server_end;

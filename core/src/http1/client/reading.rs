@@ -60,6 +60,13 @@ impl Machine {
     fn read_head(&mut self) -> bool {
         let Connection { reading, input, limits, eof, .. } = &mut self.conn;
         let Reading::Head(start) = reading else { return false };
+        if start.search.is_new()
+            && let Ok((head, version)) =
+                head::parse_response(input, limits.head_bytes, false, limits)
+        {
+            self.respond(head, version);
+            return true;
+        }
         let end = match start.search.find(input, limits.head_bytes, Syntax::Lenient) {
             Ok(Some(end)) => end,
             Ok(None) => {

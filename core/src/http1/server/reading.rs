@@ -1,13 +1,14 @@
 //! What comes from the client.
 
 use super::{Action, Exchange, Life, Machine, Request};
-use crate::head::valid_name;
+use crate::head::{RequestHead, valid_name};
 use crate::http1::connection::{Broken, Reading, Timer, Writing};
 use crate::http1::framing;
 use crate::http1::head::{self, Flaw, Start, Syntax};
 use crate::reason::Reason;
 use bytes::BytesMut;
 use core::time::Duration;
+use http::Version;
 
 impl Machine {
     /// Takes as much of the input as can be taken now.
@@ -62,8 +63,11 @@ impl Machine {
             self.refuse(Reason::BadRequest);
             return true;
         }
+        if start.search.is_new() && self.parse(bytes_max).is_ok() {
+            return true;
+        }
         match start.search.find(&self.conn.input, bytes_max, Syntax::Strict) {
-            Ok(Some(end)) => self.begin(end),
+            Ok(Some(end)) => self.parse(end).unwrap_or_else(|flaw| self.refuse(flaw.reason())),
             Ok(None) => {
                 self.conn.reading = Reading::Head(start);
                 if self.conn.eof {
@@ -81,13 +85,14 @@ impl Machine {
         true
     }
 
-    /// A head of `len` bytes is complete.
-    fn begin(&mut self, len: usize) {
-        let parsed = head::parse_request(&mut self.conn.input, len, &self.conn.limits);
-        let (head, version) = match parsed {
-            Ok(parsed) => parsed,
-            Err(flaw) => return self.refuse(flaw.reason()),
-        };
+    /// Takes a head that ends within so many bytes.
+    fn parse(&mut self, bytes_max: usize) -> Result<(), Flaw> {
+        let parsed = head::parse_request(&mut self.conn.input, bytes_max, &self.conn.limits);
+        parsed.map(|(head, version)| self.begin(head, version))
+    }
+
+    /// A head is complete.
+    fn begin(&mut self, head: RequestHead, version: Version) {
         self.exchange = Exchange {
             version,
             method: head.method.clone(),

@@ -1,0 +1,66 @@
+//! Of a head that comes whole the parser finds the end, and of one in pieces a search. They agree.
+
+use crate::kit::{Rig, lawful};
+use pico_core::Limits;
+use pico_core::http1::{client, server};
+
+const ENDS: [&str; 6] = ["\r\n", "\n", "\r", "\r\r\n", "\r\n ", ""];
+
+/// These three lines and an empty one, ended in all ways.
+fn heads([first, second, third]: [&str; 3]) -> Vec<String> {
+    let starts = ["", "\n", "\r\n", "\r\n\r\n"].map(String::from).to_vec();
+    [first, second, third, ""].iter().fold(starts, |heads, line| {
+        heads.iter().flat_map(|head| ENDS.map(|end| format!("{head}{line}{end}"))).collect()
+    })
+}
+
+fn is_request(text: &str, limits: &Limits) -> bool {
+    let first = lawful(text.as_bytes(), |pieces| {
+        let mut rig = Rig::server_with(limits.clone());
+        for piece in pieces {
+            rig.feed(piece);
+        }
+        rig.actions().into_iter().next()
+    });
+    matches!(first, Some(server::Action::Request(_)))
+}
+
+fn is_response(text: &str, limits: &Limits) -> bool {
+    let first = lawful(text.as_bytes(), |pieces| {
+        let mut rig = Rig::client_with(limits.clone());
+        rig.ask("GET", &[("Host", "a")], true);
+        rig.out();
+        for piece in pieces {
+            rig.feed(piece);
+        }
+        rig.actions().into_iter().next()
+    });
+    matches!(first, Some(client::Action::Response { .. }))
+}
+
+#[test]
+fn a_request_is_taken_only_with_cr_and_lf_together_however_it_is_cut() {
+    let mut taken = heads(["GET / HTTP/1.0", "a:", "b:c"]);
+    taken.retain(|head| is_request(head, &Limits::default()));
+    assert!(!taken.is_empty());
+    for head in taken {
+        assert!(!head.replace("\r\n", "").contains(['\r', '\n']), "{head:?}");
+        assert!(!head.starts_with("\r\n\r\n"), "{head:?}");
+    }
+}
+
+#[test]
+fn a_response_is_the_same_however_it_is_cut() {
+    let mut taken = heads(["HTTP/1.1 204 x", "a:", "b:c"]);
+    taken.retain(|head| is_response(head, &Limits::default()));
+    assert!(taken.iter().any(|head| head == "HTTP/1.1 204 x\na:\r\n b:c\n\n"));
+}
+
+#[test]
+fn a_head_may_be_as_long_as_its_limit_and_no_longer() {
+    for (head_bytes, taken) in [(17, false), (18, true)] {
+        let limits = Limits { head_bytes, ..Limits::default() };
+        assert_eq!(is_request("GET / HTTP/1.0\r\n\r\nmore", &limits), taken);
+        assert_eq!(is_response("HTTP/1.1 200 x\r\n\r\nmore", &limits), taken);
+    }
+}
