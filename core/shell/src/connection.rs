@@ -26,6 +26,8 @@ pub(crate) struct Connection<P: Platform> {
     writer: Waker,
     /// Whether it is on the list of those to be written.
     pub(crate) queued: bool,
+    /// Whether it was read in the present batch.
+    pub(crate) in_batch: bool,
     spent: Spent,
     lowat: NotSentLowat,
 }
@@ -67,6 +69,7 @@ impl<P: Platform> Connection<P> {
             reader: ready.waker(Token::Read(conn)),
             writer: ready.waker(Token::Write(conn)),
             queued: false,
+            in_batch: false,
             spent: Spent::default(),
             lowat: NotSentLowat::default(),
         }

@@ -4,7 +4,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::{Listed, Shared, clean, millis, of_a_node, plain, refusal, size, told, url};
+use super::{Listed, Shared, clean, millis, of_a_node, plain, refusal, told, url, with_size};
 use crate::table::wrapped;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::Instant;
@@ -194,7 +194,9 @@ impl Block {
         let of = if self.rows.len() > 1 { format!("{endpoint}  ") } else { String::new() };
         let most = shape.width.saturating_sub(PATH_ROOM - END_ROOM + PATH_LEAST + of.len());
         // On a narrow screen, its path says more of a request than its size.
-        let size = || if shape.width < ROOMY { String::new() } else { size(*bytes_out) };
+        let size = || {
+            if shape.width < ROOMY { String::new() } else { with_size(String::new(), *bytes_out) }
+        };
         let end = reason.map_or_else(size, |reason| why(reason, most));
         let colour = match status {
             200..=399 => Style::new().green(),

@@ -261,9 +261,9 @@ fn clean(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
-/// Bytes for people, to a tenth of the largest unit that fits.
-fn size(bytes: u64) -> String {
-    let (text, mut digits) = (String::with_capacity(16), itoa::Buffer::new());
+/// Puts bytes behind a `text` for people, to a tenth of the largest unit that fits.
+fn with_size(text: String, bytes: u64) -> String {
+    let mut digits = itoa::Buffer::new();
     let (unit, name) = match bytes {
         0..=1023 => return text + digits.format(bytes) + " B",
         1024..=1_048_575 => (1 << 10, " KiB"),

@@ -1,6 +1,6 @@
 //! Plain lines, one for each thing that happens.
 
-use super::{Listed, Shared, by_tls, clean, millis, of_a_node, refusal, size, told, url};
+use super::{Listed, Shared, by_tls, clean, millis, of_a_node, refusal, told, url, with_size};
 use pico_core::note::{Note, Request};
 
 /// The line of a listener.
@@ -79,7 +79,10 @@ pub(super) fn request(mut line: String, request: &Request, many: bool) -> String
     line += "  ";
     line += digits.format(millis(*took));
     line += " ms  ";
-    line += &reason.map_or_else(|| size(*bytes_out), super::failed);
+    line = match reason {
+        Some(reason) => line + &super::failed(*reason),
+        None => with_size(line, *bytes_out),
+    };
     if *http2 {
         line += "  HTTP/2";
     }

@@ -19,7 +19,7 @@ impl<P: Platform, L> Sockets<P, L> {
         while bytes < READ_MAX
             && self.batch.len() < BATCH
             && let Some(&Token::Read(conn)) = self.todo.front()
-            && !self.batch.contains(&conn)
+            && self.connections.get(conn).is_none_or(|connection| !connection.in_batch)
         {
             self.todo.pop_front();
             // In front of what follows from it.
@@ -46,7 +46,10 @@ impl<P: Platform, L> Sockets<P, L> {
             }
         }
         while let Some(conn) = self.batch.pop() {
-            self.todo.push_front(Token::Read(conn));
+            if let Some(connection) = self.connections.get_mut(conn) {
+                connection.in_batch = false;
+                self.todo.push_front(Token::Read(conn));
+            }
         }
     }
 
@@ -61,6 +64,7 @@ impl<P: Platform, L> Sockets<P, L> {
         }
         let before = connection.read_in(self.turn);
         let found = connection.read(self.turn, room, &mut self.buffer);
+        connection.in_batch = found.is_ok();
         if shakes && connection.read_in(self.turn) > before {
             self.handshake_steps += 1;
         }
