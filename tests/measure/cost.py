@@ -2,13 +2,14 @@
 """What a request costs: processor time of nodes and agents for each request, in one run.
 
 Run it by hand, on Linux, with `wrk`, `h2load` and `nginx` installed: ./cost.py PICO [--seconds S]
-[--rounds R] [--connections C] [--endpoints N | --tls | --nginx | --workers | --idle N]. The cases take
-turns, so that what else the machine does meets them alike, and their ratios are what counts:
+[--rounds R] [--connections C] [--against OTHER | --endpoints N | --tls | --nginx | --workers |
+--idle N]. The cases take turns of a twentieth of a second, so that what else the machine does meets
+them alike, and their ratios are what counts:
 
   local    the client's node holds the upstream
   remote   another node does, and the request crosses a link
-  relayed  as local, with the tunnel through a `haproxy`, if there is one, that passes its bytes on unread:
-           what any further process costs
+  relayed  as local, with the tunnel through a `haproxy`, if there is one, that passes its bytes on unread
+  other    as local, by the binary OTHER: what a change has gained
   peers    as local, at a node of a cluster that is as large as the next one (without N left out)
   crowded  as local, at a node of a cluster in which N endpoints are served besides
 
@@ -29,7 +30,7 @@ equally many, so that none is asked to move. Heartbeats are rare, lest those of 
 processor. What the processes take without requests is measured too, each time, and is not in what
 a request costs. A ratio is the median of those of the rounds.
 """
-import argparse, http.client, operator, os, resource, shutil, statistics, subprocess, sys
+import argparse, http.client, operator, os, resource, shutil, signal, statistics, subprocess, sys
 import tempfile, time
 
 ARGS = argparse.ArgumentParser(description=__doc__.splitlines()[0])
@@ -37,6 +38,7 @@ ARGS.add_argument("pico")
 ARGS.add_argument("--seconds", type=int, default=5)
 ARGS.add_argument("--rounds", type=int, default=5)
 ARGS.add_argument("--connections", type=int, default=64)
+ARGS.add_argument("--against")
 ARGS.add_argument("--endpoints", type=int, default=0)
 ARGS.add_argument("--tls", action="store_true")
 ARGS.add_argument("--nginx", action="store_true")
@@ -46,6 +48,8 @@ ARGS = ARGS.parse_args()
 PATIENCE = 600
 BODY = 1024
 IDLE = 2
+# Seconds of one turn, and those in which the last requests of it are answered.
+TURN, SETTLE = 0.05, ARGS.connections / 10_000
 HEARTBEAT = "10s" if ARGS.idle else "10m"
 # Connections to one address for which Linux finds a port quickly, as it is usually set up.
 PORTS = 14_000
@@ -101,10 +105,11 @@ def wait(what, holds):
 class Node:
     """A node of the cluster."""
 
-    def __init__(self, number, join=None, more=(), workers=1):
+    def __init__(self, number, join=None, more=(), workers=1, pico=ARGS.pico):
+        self.pico = pico
         base = PORT + 10 + 10 * number
         self.proxy, self.upstream, self.admin, self.gossip = range(base, base + 4)
-        command = [ARGS.pico, "server", "--workers", str(workers), "--log.level", "error"]
+        command = [pico, "server", "--workers", str(workers), "--log.level", "error"]
         for name in ("proxy", "upstream", "admin"):
             command += [f"--{name}.bind-addr", f"127.0.0.1:{getattr(self, name)}"]
         command += ["--gossip.bind-addr", f"127.0.0.1:{self.gossip}"]
@@ -123,7 +128,7 @@ class Node:
                 file.write(f"  - {{endpoint: {endpoint}, addr: '127.0.0.1:{PORT}'}}\n")
         url = f"http://127.0.0.1:{port or self.upstream}"
         rest = ["--connect.url", url, "--connect.heartbeat", HEARTBEAT, "--log.level", "error"]
-        return start(ARGS.pico, "agent", "start", "--config", name, *rest)
+        return start(self.pico, "agent", "start", "--config", name, *rest)
 
     def endpoints(self):
         for line in answers(self.admin, "/metrics")[1].decode().splitlines():
@@ -158,14 +163,41 @@ def load(url, pids, connections=ARGS.connections, fields=(), script=None):
     before, begun = cpu(pids), time.monotonic()
     out = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     spent, took = cpu(pids) - before, time.monotonic() - begun
-    count = next(int(line.split()[0]) for line in out.splitlines() if " requests in " in line)
+    return spent, requests(out), took
+
+
+def requests(out):
+    """How many `wrk` says that it has made."""
     if "Non-2xx" in out or "Socket errors" in out:
         sys.exit(f"cost.py: some failed:\n{out}")
-    return spent, count, took
+    return next(int(line.split()[0]) for line in out.splitlines() if " requests in " in line)
+
+
+def load_in_turns(cases):
+    """What `load` says, for each case. Each has a `wrk` that is stopped while it is another's turn: a
+    shared machine changes its speed from one second to the next."""
+    command = ["wrk", "-t1", f"-c{ARGS.connections}", "-d1h", "-H", "x-pico-endpoint: web"]
+    loaders, spent, took = {}, dict.fromkeys(cases, 0), dict.fromkeys(cases, 0)
+    for left in reversed(range(round(ARGS.seconds / TURN))):
+        for name, (node, pids) in cases.items():
+            before, begun = cpu(pids), time.monotonic()
+            if name not in loaders:
+                url = f"http://127.0.0.1:{node.proxy}/"
+                loaders[name] = subprocess.Popen([*command, url], stdout=subprocess.PIPE, text=True)
+                PROCESSES.append(loaders[name])
+            loaders[name].send_signal(signal.SIGCONT)
+            time.sleep(TURN)
+            loaders[name].send_signal(signal.SIGSTOP if left else signal.SIGINT)
+            if not left:
+                loaders[name].wait()
+            time.sleep(SETTLE)
+            spent[name] += cpu(pids) - before
+            took[name] += time.monotonic() - begun
+    return {name: (spent[name], requests(loaders[name].stdout.read()), took[name]) for name in cases}
 
 
 def load_by_http2(url, pids, connections, streams):
-    """The same, with so many requests at once on each connection."""
+    """What `load` says, with so many requests at once on each connection."""
     command = ["h2load", f"-c{connections}", f"-m{streams}", f"-D{ARGS.seconds}", url]
     before, begun = cpu(pids), time.monotonic()
     out = subprocess.check_output([*command, "-H", "x-pico-endpoint: web"], text=True)
@@ -213,7 +245,10 @@ def cases():
     made["remote"] = (other, [holder.pid, other.pid, agent])
     if shutil.which("haproxy"):
         made["relayed"] = relayed()
-    if ARGS.endpoints:
+    if ARGS.against:
+        node = Node(3, pico=ARGS.against)
+        made["other"] = (node, [node.pid, node.agent("web")])
+    elif ARGS.endpoints:
         room = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 200, PORTS)
         nodes = -(-ARGS.endpoints // room)
         made["peers"] = crowd(3, nodes, nodes)
@@ -350,9 +385,9 @@ def main():
     idle, costs, rates = ({name: [] for name in made} for _ in range(3))
     for at in range(ARGS.rounds):
         # There and back: none is always the one behind another.
-        for name, (node, pids) in list(made.items())[:: -1 if at % 2 else 1]:
-            idle[name].append(quiet(pids))
-            spent, count, took = load(f"http://127.0.0.1:{node.proxy}/", pids)
+        order = dict(list(made.items())[:: -1 if at % 2 else 1])
+        for name, (spent, count, took) in load_in_turns(order).items():
+            idle[name].append(quiet(made[name][1]))
             costs[name].append((spent - idle[name][-1] * took) / count / 1000)
             rates[name].append(count / took)
     for name in made:
