@@ -16,7 +16,7 @@ pub(crate) use record::{Outcome, Record, path, text};
 use crate::head::RequestHead;
 use crate::http1::framing;
 use crate::reason::Reason;
-use crate::routing::{EndpointId, Failure, Place, Tried};
+use crate::routing::{EndpointId, Failure, HEADER, Place, Tried};
 use crate::rpc::{Reset, Word};
 use crate::time::Instant;
 use crate::varint::wide;
@@ -379,7 +379,9 @@ impl Call {
         out.extend(avoided.then_some(Action::Avoid(place)));
         self.refused_at.extend((avoided || tried.failure == Failure::Stale).then_some(tried));
         self.leave(out);
-        if let Some((endpoint, head)) = again {
+        if let Some((endpoint, mut head)) = again {
+            // Another node was told the endpoint, and the next place may be none.
+            head.fields.retain_of_hop(|name| name != HEADER.as_bytes());
             self.refusals += u8::from(failed.is_refusal());
             self.was_lost |= !failed.is_refusal();
             let end = self.upload.restart();

@@ -72,10 +72,6 @@ impl Worker {
             self.placed(call, None);
             return;
         };
-        // Only another node is told the endpoint, and the last try may have gone to one.
-        if tried.is_some() {
-            head.fields.retain_of_hop(|name| name != routing::HEADER.as_bytes());
-        }
         if place.is_remote() {
             head.fields.push(routing::HEADER.as_bytes(), endpoint.as_str().as_bytes());
         }
