@@ -232,16 +232,29 @@ impl World {
     }
 
     fn check(&self, at: usize) {
-        let mut granted = 0;
         for ends in self.calls.values() {
             let (speaker, hearer) = (&ends[1 - at], &ends[at]);
             let cut = hearer.was_cut() || speaker.was_cut();
             assert!(cut || begins(&speaker.said, &hearer.heard), "{speaker:?} {hearer:?}");
-            if !cut && !over(&hearer.heard) {
-                granted += speaker.granted - hearer.taken;
-            }
         }
+        // Each side by the calls that are open for it. The end of one may be on its way in front of the
+        // next, and for nobody both are.
+        let for_hearer = self.granted(at, |_, hearer| hearer.headed || !hearer.heard.is_empty());
+        let for_speaker = self.granted(at, |speaker, _| !over(&speaker.said));
+        let granted = for_hearer.max(for_speaker);
         assert!(granted <= self.limits.tunnel_bytes, "{granted} bytes are granted");
+    }
+
+    /// What may be sent to one end, or was and is not taken, of the calls whose speaker and hearer `count`.
+    fn granted(&self, at: usize, count: impl Fn(&End, &End) -> bool) -> usize {
+        let calls = self.calls.values().map(|ends| (&ends[1 - at], &ends[at]));
+        let open = calls.filter(|(speaker, hearer)| {
+            !speaker.was_cut()
+                && !hearer.was_cut()
+                && !over(&hearer.heard)
+                && count(speaker, hearer)
+        });
+        open.map(|(speaker, hearer)| speaker.granted - hearer.taken).sum()
     }
 
     /// Lets everything that was said arrive.
@@ -413,6 +426,31 @@ proptest! {
             prop_assert_eq!(messages(&mut one), messages(&mut two));
         }
     }
+}
+
+#[test]
+fn a_call_may_follow_one_whose_end_is_on_its_way_when_all_is_granted() {
+    let mut world = World::new();
+    let open = |at| (0, at, 0, 1);
+    for at in [false, true].repeat(world.limits.streams) {
+        world.step(open(at));
+    }
+    // Responses begin, and whole windows are sent, and taken at once, until none can grow.
+    for which in 0..64 {
+        world.finish();
+        world.speak(1, which, 2005);
+        (0..10).for_each(|_| world.step((11, true, 0, 0)));
+    }
+    // The second call is answered, and its request ends.
+    world.speak(0, 1, 4);
+    world.finish();
+    world.speak(1, 1, 13);
+    world.step(open(true));
+    assert_eq!(
+        world.granted(0, |_, _| true),
+        world.limits.tunnel_bytes + world.limits.window_bytes
+    );
+    world.finish();
 }
 
 #[test]
