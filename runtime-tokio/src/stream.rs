@@ -50,11 +50,16 @@ impl platform::Stream for Stream {
         cx: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let stream = Pin::new(&mut self.0);
         // The system has less to do for one piece, if it is told so.
-        if let [piece] = pieces {
-            return stream.poll_write(cx, piece);
+        let [piece] = pieces else { return Pin::new(&mut self.0).poll_write_vectored(cx, pieces) };
+        // There is nearly always room for a short one, and to ask tokio first is a miss in the cache.
+        #[cfg(target_os = "linux")]
+        if piece.len() <= 16 * 1024 {
+            match rustix::net::send(&self.0, piece, rustix::net::SendFlags::NOSIGNAL) {
+                Err(rustix::io::Errno::AGAIN) => {}
+                sent => return Poll::Ready(Ok(sent?)),
+            }
         }
-        stream.poll_write_vectored(cx, pieces)
+        Pin::new(&mut self.0).poll_write(cx, piece)
     }
 }
