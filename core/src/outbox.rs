@@ -102,6 +102,14 @@ impl Outbox {
         });
     }
 
+    /// About so many bytes will be put here, and no more for now: many small buffers cost less than as
+    /// many of the usual size.
+    pub(crate) fn reserve(&mut self, count: usize) {
+        if self.tail.capacity() == 0 {
+            self.tail = BytesMut::with_capacity(count);
+        }
+    }
+
     /// Lets `write` append something of about `count` bytes.
     #[inline]
     pub(crate) fn write(&mut self, count: usize, write: impl FnOnce(&mut BytesMut)) {

@@ -1,10 +1,12 @@
 //! Heads as bytes: finding their end, parsing them, writing them (RFC 9112, sections 2 to 5).
 
+use super::framing::Body;
 use crate::head::{Fields, Line, RequestHead, ResponseHead, Span};
 use crate::limits::Limits;
-use crate::outbox::Outbox;
+use crate::outbox::{COPY_MAX, Outbox};
 use crate::reason::Reason;
 use crate::short_bytes::ExtendShort as _;
+use crate::varint::narrow;
 use alloc::vec::Vec;
 use bytes::{Buf as _, BytesMut};
 use core::mem::MaybeUninit;
@@ -297,8 +299,7 @@ pub(crate) fn put_section(
     keep: impl Fn(&[u8], &Line) -> bool,
     extra: &[&[u8]],
 ) {
-    let size = fields.text_len() + b": \r\n".len() * fields.len() + SPARE_BYTES;
-    out.write(size, |text| {
+    out.write(size(fields), |text| {
         for part in first {
             text.extend_short(part);
         }
@@ -313,6 +314,21 @@ pub(crate) fn put_section(
         }
         text.extend_from_slice(b"\r\n");
     });
+}
+
+/// Makes room for a head with these fields, and for what is copied behind it of this body.
+pub(super) fn reserve(out: &mut Outbox, fields: &Fields, body: Body) {
+    let copied = match body {
+        Body::None => 0,
+        Body::Length(length) => narrow(length).min(COPY_MAX),
+        Body::Chunked | Body::UntilClose => COPY_MAX,
+    };
+    out.reserve(size(fields) + copied);
+}
+
+/// Bytes of a section with these fields, or a few more.
+fn size(fields: &Fields) -> usize {
+    fields.text_len() + b": \r\n".len() * fields.len() + EXTRA_BYTES
 }
 
 /// Lends room for as many fields as the limits allow: on the stack, if it is the usual number.
@@ -354,6 +370,9 @@ fn version(minor: u8) -> Version {
 /// `-Host`, and a request's ID.
 const SPARE_BYTES: usize = 192;
 const SPARE_FIELDS: usize = 6;
+
+/// What each hop writes itself: the version, a date, how a body is framed.
+const EXTRA_BYTES: usize = 64;
 
 /// More than most heads have.
 const STACK_FIELDS: usize = 100;

@@ -52,6 +52,7 @@ impl Machine {
             let other = name.eq_ignore_ascii_case(b"upgrade") && !upgrade;
             !other && !rules::is_hop_by_hop(name)
         };
+        head::reserve(&mut self.conn.outbox, &head.fields, body);
         head::put_request(&mut self.conn.outbox, head, keep, &[host, framing, connection, close]);
         self.conn.writing = match (upgrade, end) {
             (true, _) if body.is_empty() => Writing::Awaiting,

@@ -112,6 +112,7 @@ impl Machine {
         let dated = head.fields.get("date").is_some();
         let date = self.wall.filter(|_| !dated).map(|wall| format!("Date: {wall}\r\n"));
         let date = date.as_deref().unwrap_or_default().as_bytes();
+        head::reserve(&mut self.conn.outbox, &head.fields, body);
         head::put_response(
             &mut self.conn.outbox,
             head,
