@@ -219,8 +219,9 @@ impl Header {
 /// What was found in the stream.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A whole frame of any kind but `Data` and `Skippable`.
-    Frame(Header, BytesMut),
+    /// A whole frame of any kind but `Data` and `Skippable`. Its payload is the front of the input, to be
+    /// read there and then taken off, unless it came in pieces and is here.
+    Frame(Header, Option<BytesMut>),
     /// The header of a frame whose payload is passed over or follows as `Piece`s.
     Begin(Header),
     /// Some payload of a data frame; `end` with the last of a frame that has the flag.
@@ -283,10 +284,7 @@ impl Reader {
                     }
                     return Ok(Some(Event::Begin(header)));
                 }
-                State::Payload(header) => {
-                    let payload = self.payload(input, header.length);
-                    return Ok(payload.map(|payload| Event::Frame(header, payload)));
-                }
+                State::Payload(header) => return Ok(self.payload(input, header)),
                 State::Data { stream, left, end } => {
                     return Ok(self.piece(input, stream, left, end));
                 }
@@ -354,17 +352,17 @@ impl Reader {
         input.advance(count);
     }
 
-    fn payload(&mut self, input: &mut BytesMut, length: usize) -> Option<BytesMut> {
-        if self.held.is_empty() && input.len() >= length {
+    fn payload(&mut self, input: &mut BytesMut, header: Header) -> Option<Event> {
+        if self.held.is_empty() && input.len() >= header.length {
             self.state = State::Header;
-            return Some(input.split_to(length));
+            return Some(Event::Frame(header, None));
         }
-        self.hold(input, length - self.held.len());
-        if self.held.len() < length {
+        self.hold(input, header.length - self.held.len());
+        if self.held.len() < header.length {
             return None;
         }
         self.state = State::Header;
-        Some(core::mem::take(&mut self.held))
+        Some(Event::Frame(header, Some(core::mem::take(&mut self.held))))
     }
 
     fn piece(

@@ -12,7 +12,7 @@ use crate::reason::Reason;
 use crate::varint::{self, Cursor};
 use alloc::string::String;
 use alloc::vec::Vec;
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 
 impl<T: Copy> Machine<T> {
     pub(super) fn receive(&mut self, mut bytes: BytesMut) {
@@ -21,7 +21,7 @@ impl<T: Copy> Machine<T> {
         }
         loop {
             let done = match self.reader.next(&mut bytes) {
-                Ok(Some(event)) => self.event(event),
+                Ok(Some(event)) => self.event(event, &mut bytes),
                 Ok(None) => return,
                 Err(reason) => Err(reason),
             };
@@ -37,7 +37,7 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    fn event(&mut self, event: Event) -> Result<(), Reason> {
+    fn event(&mut self, event: Event, input: &mut BytesMut) -> Result<(), Reason> {
         match event {
             Event::Piece { stream, bytes, end } => {
                 self.data(stream, bytes, end);
@@ -49,7 +49,12 @@ impl<T: Copy> Machine<T> {
                 }
                 if header.kind == Kind::Data { self.begin_data(header) } else { Ok(()) }
             }
-            Event::Frame(header, payload) => self.frame(header, &payload),
+            Event::Frame(header, Some(payload)) => self.frame(header, &payload),
+            Event::Frame(header, None) => {
+                let done = self.frame(header, input.get(..header.length).unwrap_or_default());
+                input.advance(header.length);
+                done
+            }
         }
     }
 
