@@ -47,6 +47,10 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     fn min_rtt(&self, _conn: ConnId) -> Option<Duration> {
         None
     }
+
+    /// The connection will be served soon: a hint for [`prefetch::ahead`](crate::prefetch::ahead). Has the
+    /// cache fetch its entry at a `depth` of 0, and else what lies so many pointers behind that.
+    fn prefetch(&self, _conn: ConnId, _depth: usize) {}
 }
 
 /// What happened to a host.

@@ -1,5 +1,7 @@
 //! Identities: counted up by whoever creates them, never reused.
 
+use crate::prefetch::{self, Prefetch};
+
 /// A connection of one host: a worker's or an agent's.
 ///
 /// Holds a serial number, which is never reused, and the slot in which both the driver and the
@@ -110,7 +112,7 @@ impl<T> ConnMap<T> {
 
     /// What belongs to `id`, if it is still there.
     pub fn get(&self, id: ConnId) -> Option<&T> {
-        match self.sides.get(usize::from(id.side == Side::Dialed))?.get(index(id.slot)) {
+        match self.slot(id) {
             Some(Some((held, value))) if held.serial == id.serial => Some(value),
             Some(_) | None => None,
         }
@@ -124,6 +126,24 @@ impl<T> ConnMap<T> {
         }
     }
 
+    /// Has the processor's cache fetch the slot of `id`.
+    #[inline]
+    pub fn prefetch_slot(&self, id: ConnId) {
+        self.slot(id).into_iter().for_each(prefetch::value);
+    }
+
+    /// The same at a `depth` of 0, and else what lies so many pointers behind it.
+    #[inline]
+    pub(crate) fn prefetch(&self, id: ConnId, depth: usize)
+    where
+        T: Prefetch,
+    {
+        match depth.checked_sub(1) {
+            None => self.prefetch_slot(id),
+            Some(depth) => self.get(id).into_iter().for_each(|value| value.prefetch(depth)),
+        }
+    }
+
     /// Every connection.
     pub fn ids(&self) -> impl Iterator<Item = ConnId> {
         self.iter().map(|(id, _)| id)
@@ -132,6 +152,10 @@ impl<T> ConnMap<T> {
     /// Every connection with what belongs to it.
     pub fn iter(&self) -> impl Iterator<Item = (ConnId, &T)> {
         self.sides.iter().flatten().flatten().map(|(id, value)| (*id, value))
+    }
+
+    fn slot(&self, id: ConnId) -> Option<&Option<(ConnId, T)>> {
+        self.sides.get(usize::from(id.side == Side::Dialed))?.get(index(id.slot))
     }
 
     fn list_mut(&mut self, side: Side) -> &mut alloc::vec::Vec<Option<(ConnId, T)>> {
@@ -146,8 +170,8 @@ impl<T> Default for ConnMap<T> {
 }
 
 /// One call on one tunnel, as both ends number it on the wire: odd ones were opened by the side
-/// that dialled, even ones by the side that accepted.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+/// that dialled, even ones by the side that accepted. 0 is none.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct StreamId(pub u64);
 
 /// A question that a machine asked of its driver and still wants an answer to.

@@ -185,6 +185,7 @@ pub mod limits;
 pub mod machine;
 pub mod note;
 pub mod outbox;
+pub mod prefetch;
 pub mod quotas;
 pub mod reason;
 pub mod routing;

@@ -1,7 +1,9 @@
 //! What belongs to each stream of a tunnel.
 
 use crate::id::StreamId;
+use crate::prefetch;
 use crate::varint::narrow;
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 /// A map in the order of stream IDs. Each side counts its own up by two, so that a stream lies as far from
@@ -58,7 +60,18 @@ impl<T> StreamMap<T> {
 
     /// Every stream, the lowest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (StreamId, &T)> {
-        self.places.iter().filter_map(|(id, value)| Some((*id, value.as_ref()?)))
+        self.behind(StreamId::default())
+    }
+
+    /// Every stream that is higher than `id`, the lowest first.
+    pub(crate) fn behind(&self, id: StreamId) -> impl Iterator<Item = (StreamId, &T)> {
+        let lower = self.places.partition_point(|(other, _)| *other <= id);
+        self.places.iter().skip(lower).filter_map(|(id, value)| Some((*id, value.as_ref()?)))
+    }
+
+    /// An ID than which no stream is higher.
+    pub(crate) fn last(&self) -> StreamId {
+        self.places.last().map(|(id, _)| *id).unwrap_or_default()
     }
 
     /// Takes them all out, and gives their memory back.
@@ -74,6 +87,21 @@ impl<T> StreamMap<T> {
             return Some(at);
         }
         self.places.binary_search_by_key(&id, |(id, _)| *id).ok()
+    }
+}
+
+impl<T> Default for StreamMap<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<T> StreamMap<Box<T>> {
+    /// Has the cache fetch the second stream behind this one: most are answered in their order.
+    pub(crate) fn prefetch_behind(&self, id: StreamId) {
+        if let Some((_, Some(later))) = self.place(id).and_then(|at| self.places.get(at + 2)) {
+            prefetch::value(&**later);
+        }
     }
 }
 
@@ -97,6 +125,8 @@ mod tests {
                     model.insert(StreamId(*next), step);
                 } else {
                     assert_eq!(map.get(id), model.get(&id));
+                    let higher = model.range(StreamId(id.0 + 1)..).map(|(id, value)| (*id, value));
+                    assert!(map.behind(id).eq(higher));
                     assert_eq!(map.remove(id), model.remove(&id));
                 }
                 assert!(map.len() == model.len() && map.places.len() <= 4 * map.len());

@@ -24,9 +24,7 @@ pub(crate) struct Connection<P: Platform> {
     pub(crate) channel: Channel,
     reader: Waker,
     writer: Waker,
-    /// Whether it is on the list of those to be written.
-    pub(crate) queued: bool,
-    /// Whether it was read in the present batch.
+    /// Whether it was read or written in the present batch.
     pub(crate) in_batch: bool,
     spent: Spent,
     lowat: NotSentLowat,
@@ -68,7 +66,6 @@ impl<P: Platform> Connection<P> {
             channel: Channel::new(origin, wire),
             reader: ready.waker(Token::Read(conn)),
             writer: ready.waker(Token::Write(conn)),
-            queued: false,
             in_batch: false,
             spent: Spent::default(),
             lowat: NotSentLowat::default(),

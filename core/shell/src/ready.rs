@@ -27,6 +27,13 @@ pub(crate) enum Token {
     Mail,
 }
 
+impl Token {
+    /// The connection that is to be read, if it is that.
+    pub(crate) const fn read(&self) -> Option<ConnId> {
+        if let Self::Read(conn) = self { Some(*conn) } else { None }
+    }
+}
+
 /// The sources that have something new, and the task that looks at them.
 #[derive(Debug, Default)]
 pub(crate) struct Ready(Mutex<State>);

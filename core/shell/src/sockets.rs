@@ -63,7 +63,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     closed: Vec<Port>,
     /// Steps of handshakes by TLS in this turn.
     handshake_steps: usize,
-    /// Connections that may have something to write.
+    /// Connections that may have something to write. One may stand here twice.
     unwritten: VecDeque<ConnId>,
     /// Those that were read or written, of which the machine is yet to hear.
     batch: Vec<ConnId>,
@@ -206,14 +206,6 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    fn queue_write(&mut self, conn: ConnId) {
-        if let Some(connection) = self.connections.get_mut(conn)
-            && !mem::replace(&mut connection.queued, true)
-        {
-            self.unwritten.push_back(conn);
-        }
-    }
-
     /// What the first of `todo` has. It is taken off when it has no more.
     fn poll_source(&mut self, token: Token, host: &impl Host<Letter = L>) -> Option<Input<L>> {
         let found = match token {
@@ -233,7 +225,7 @@ impl<P: Platform, L> Sockets<P, L> {
             Token::Datagram => self.datagram(),
             Token::Mail => return self.letter(),
             Token::Write(conn) => {
-                self.queue_write(conn);
+                self.unwritten.push_back(conn);
                 Err(Stop::Pending)
             }
             // The machine had its tick at the beginning of the turn.
@@ -331,7 +323,7 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
                     None => self.todo.push_back(Token::Ask(ask)),
                 }
             }
-            Action::Write(conn) => self.queue_write(conn),
+            Action::Write(conn) => self.unwritten.push_back(conn),
             Action::Read(conn) => self.read_on(conn),
             Action::Finish(conn) => self.finish(conn, host.outbox(conn)),
             Action::Close(conn) => {

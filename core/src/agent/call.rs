@@ -13,6 +13,7 @@ use crate::http2;
 use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::machine::Machine as _;
 use crate::note::Note;
+use crate::prefetch::{self, Prefetch};
 use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
 use crate::varint::{narrow, wide};
@@ -148,6 +149,11 @@ impl Calls {
         Some(call)
     }
 
+    /// Has the cache fetch what lies so many pointers behind the entry of one.
+    pub(super) fn prefetch(&self, id: CallId, depth: usize) {
+        self.calls.prefetch(id.0, depth);
+    }
+
     /// One of them, if it is still under way.
     pub(super) fn get_mut(&mut self, id: CallId) -> Option<&mut Call> {
         self.calls.get_mut(id.0).map(|call| &mut **call)
@@ -166,6 +172,16 @@ impl Call {
     /// Whether nothing more will be said.
     pub(super) fn is_over(&self) -> bool {
         self.response == Response::Ended && self.asked
+    }
+}
+
+impl Prefetch for Call {
+    #[inline]
+    fn prefetch(&self, depth: usize) {
+        if let Some(replay) = &self.replay {
+            replay.head.fields.prefetch(depth);
+        }
+        self.record.as_deref().filter(|_| depth == 0).into_iter().for_each(prefetch::value);
     }
 }
 

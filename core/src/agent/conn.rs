@@ -8,6 +8,7 @@ use crate::host::{Action, Event, Fault, Interest, Wire};
 use crate::id::ConnId;
 use crate::machine::Machine as _;
 use crate::outbox::Outbox;
+use crate::prefetch::Prefetch;
 use crate::rpc::Word;
 use crate::time::Instant;
 use crate::{http1, http2, tunnel};
@@ -204,6 +205,11 @@ impl Conn {
         }
     }
 
+    /// The call on it, if it is to a service by HTTP/1.
+    pub(super) fn call(&self) -> Option<CallId> {
+        if let Kind::Service(service) = &self.kind { service.call } else { None }
+    }
+
     /// The connection to a service by HTTP/1 that this is, if so.
     pub(super) fn service_mut(&mut self) -> Option<&mut ServiceConnection> {
         if let Kind::Service(service) = &mut self.kind { Some(service) } else { None }
@@ -222,6 +228,16 @@ impl Conn {
     /// The tunnel that this is, if so.
     pub(super) fn tunnel_mut(&mut self) -> Option<&mut tunnel::Machine<CallId>> {
         self.uplink_mut().and_then(Uplink::tunnel_mut)
+    }
+}
+
+impl Prefetch for Conn {
+    #[inline]
+    fn prefetch(&self, depth: usize) {
+        // Others carry many calls each, and stay in the cache.
+        if let Kind::Service(service) = &self.kind {
+            service.prefetch(depth);
+        }
     }
 }
 

@@ -6,7 +6,7 @@
 //! call lives in a table of its own, because it outlives the connections that are tried for it.
 //!
 //! Children are only fed while inputs are handled; what they ask for is taken when the agent is
-//! polled, so that all that one turn brought shares its frames and writes.
+//! polled, or when [many](crate::prefetch::CACHED) were fed, so that they share frames and writes.
 
 mod access;
 mod backlog;
@@ -45,6 +45,7 @@ use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::limits::Limits;
 use crate::machine::{Machine, next_action};
 use crate::outbox::Outbox;
+use crate::prefetch;
 use crate::rpc::Identity;
 use crate::seed::{Dice, Seed};
 use crate::time::{Instant, Monotonic};
@@ -432,6 +433,9 @@ impl Machine for Agent {
             Input::Letter(Letter::Token(token)) => self.take_token(token),
             Input::Letter(Letter::Users([old, new])) => self.replace_users(old, new),
         }
+        if self.dirty.len() >= prefetch::CACHED {
+            self.run();
+        }
     }
 
     fn tick(&mut self, now: Instant) {
@@ -476,5 +480,16 @@ impl Host for Agent {
 
     fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
         self.conns.get(conn)?.uplink()?.stage.min_rtt()
+    }
+
+    #[inline]
+    fn prefetch(&self, conn: ConnId, depth: usize) {
+        self.conns.prefetch(conn, depth);
+        // The connection itself is there by now, and names its call.
+        if depth > 1
+            && let Some(call) = self.conns.get(conn).and_then(Conn::call)
+        {
+            self.calls.prefetch(call, depth - 1);
+        }
     }
 }

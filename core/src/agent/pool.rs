@@ -16,6 +16,7 @@ use crate::head::{Fields, elements};
 use crate::http1::client;
 use crate::id::ConnId;
 use crate::limits::Limits;
+use crate::prefetch;
 use crate::time::Instant;
 use alloc::collections::VecDeque;
 use core::time::Duration;
@@ -111,6 +112,9 @@ impl Agent {
 
     /// Puts a call on an idle connection. Says whether there was one.
     pub(super) fn reuse(&mut self, service: NameId, id: CallId) -> bool {
+        if let Some(pool) = self.pools.get(&service) {
+            prefetch::ahead(self, pool.idle.iter().rev().map(|idle| idle.conn));
+        }
         let Some(call) = self.calls.get_mut(id) else { return false };
         let Some(pool) = self.pools.get_mut(&service) else { return false };
         let Some(listener) = self.listeners.get_mut(call.listener) else { return false };

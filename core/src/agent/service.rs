@@ -12,6 +12,7 @@ use crate::http1::{Defect, client, rules};
 use crate::id::ConnId;
 use crate::machine::Machine as _;
 use crate::note::Note;
+use crate::prefetch::Prefetch;
 use crate::reason::Reason;
 use crate::rpc::{Reset, Word};
 use crate::time::Instant;
@@ -88,6 +89,13 @@ impl ServiceConnection {
             Word::Request { .. } | Word::Response { .. } => return,
         };
         http.handle(now, input);
+    }
+}
+
+impl Prefetch for ServiceConnection {
+    #[inline]
+    fn prefetch(&self, depth: usize) {
+        self.http.prefetch(depth);
     }
 }
 

@@ -15,6 +15,7 @@ pub(crate) use record::{Outcome, Record, path, text};
 
 use crate::head::RequestHead;
 use crate::http1::framing;
+use crate::prefetch::Prefetch;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Failure, HEADER, Place, Tried};
 use crate::rpc::{Reset, Word};
@@ -455,6 +456,15 @@ impl Call {
     /// Whether it was upgraded: each direction ends for itself.
     fn is_raw(&self) -> bool {
         self.upgrade && self.record.status == 101
+    }
+}
+
+impl Prefetch for Call {
+    #[inline]
+    fn prefetch(&self, depth: usize) {
+        if let Some((_, head)) = &self.again {
+            head.fields.prefetch(depth);
+        }
     }
 }
 

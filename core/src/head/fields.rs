@@ -1,6 +1,7 @@
 //! The fields of a head or a trailer section.
 
 use super::{KnownName, elements};
+use crate::prefetch::{self, Prefetch};
 use crate::short_bytes::ExtendShort as _;
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
@@ -243,6 +244,15 @@ impl Fields {
     /// What lies there in the text.
     pub(crate) fn at(&self, span: Span) -> &[u8] {
         slice(&self.shared.text, span)
+    }
+}
+
+impl Prefetch for Fields {
+    #[inline]
+    fn prefetch(&self, depth: usize) {
+        if depth == 0 {
+            prefetch::value(&*self.shared);
+        }
     }
 }
 

@@ -184,6 +184,11 @@ impl<T: Copy> Machine<T> {
         !self.actions.is_empty()
     }
 
+    /// Of which call a word waits to be polled after so many other actions.
+    pub(crate) fn upcoming(&self, others: usize) -> Option<T> {
+        if let Action::Said { tag, .. } = self.actions.get(others)? { *tag } else { None }
+    }
+
     /// Takes [`Action::Closed`] ahead of the actions before it, if it waits.
     pub(crate) fn take_closed(&mut self) -> Option<Reason> {
         let Some(&Action::Closed(reason)) = self.actions.back() else { return None };

@@ -46,6 +46,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn say_response(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
+        self.streams.prefetch_behind(id);
         let Some(stream) = self.streams.get_mut(id) else { return };
         assert!(stream.outbound == Stage::Head, "one final response answers a call from the peer");
         let stage = stage_after(head, end).expect("an interim response does not end a call");

@@ -17,6 +17,7 @@ use crate::host::{self, Event, Interest, Port};
 use crate::id::{Boot, ConnId};
 use crate::note::{Note, Why};
 use crate::outbox::Outbox;
+use crate::prefetch::Prefetch;
 use crate::quotas::{Claim, Quota};
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Place, Tried};
@@ -66,6 +67,11 @@ pub(super) trait Connection {
 
     /// The shortest round trip, if it is a tunnel and has measured one.
     fn min_rtt(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Whose word it will pass on after so many others, if it is a tunnel that has heard as many.
+    fn upcoming(&self, _others: usize) -> Option<CallId> {
         None
     }
 
@@ -387,5 +393,15 @@ impl Entry {
         let connection = self.connection();
         told.tell(conn, connection.outbox(), self.room(), actions);
         self.told = told;
+    }
+}
+
+impl Prefetch for Entry {
+    #[inline]
+    fn prefetch(&self, depth: usize) {
+        // Others carry many calls each, and stay in the cache.
+        if let Kind::Http1(client) = &self.kind {
+            client.prefetch(depth);
+        }
     }
 }

@@ -112,6 +112,11 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         if let Self::Open(tunnel) = self { tunnel.rpc.min_rtt() } else { None }
     }
 
+    /// Of which call an open tunnel has a word to be polled after so many other actions.
+    pub(crate) fn upcoming(&self, others: usize) -> Option<T> {
+        if let Self::Open(tunnel) = self { tunnel.rpc.upcoming(others) } else { None }
+    }
+
     /// Whether calls can be made by it, as far as the tunnel goes.
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self, Self::Open(_))

@@ -8,6 +8,7 @@ use pico_core::host::Port;
 use pico_core::http2::PREFACE;
 use pico_core::id::StreamId;
 use pico_core::note::Note;
+use pico_core::prefetch::CACHED;
 use pico_core::rpc::{Reset, Word};
 use pico_core::{Limits, Reason};
 use std::time::Duration;
@@ -342,6 +343,19 @@ fn a_call_that_crosses_the_end_of_its_tunnel_goes_elsewhere() {
     agents[busy].respond(&mut rig, stream, &[], true);
     assert_eq!(status(&mut rig, late), 200);
     assert_eq!(rig.calls(), 1);
+}
+
+#[test]
+fn however_many_calls_come_in_the_turn_in_which_a_tunnel_ends_none_has_started_there() {
+    let mut rig = Rig::new(1);
+    let [lost, mut other] = [(); 2].map(|()| Agent::online(&mut rig, 0, "a"));
+    let clients = [(); 3 * CACHED].map(|()| rig.accept(0, Port::Proxy));
+    rig.lose_behind(&clients, POST.as_bytes(), lost.at);
+    for _ in clients {
+        let (stream, _) = other.called(&mut rig);
+        other.respond(&mut rig, stream, &[], true);
+    }
+    assert!(clients.into_iter().all(|client| status(&mut rig, client) == 200));
 }
 
 #[test]

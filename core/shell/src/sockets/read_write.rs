@@ -7,10 +7,10 @@ use super::Sockets;
 use crate::platform::{Platform, READ_MAX};
 use crate::ready::Token;
 use crate::wire::{Event, Stop};
-use pico_core::Outbox;
 use pico_core::host::{Fault, Host, Input};
 use pico_core::id::ConnId;
-use std::mem;
+use pico_core::{Outbox, prefetch};
+use std::{iter, mem};
 
 impl<P: Platform, L> Sockets<P, L> {
     /// Reads once from each of the first of `todo`. Those that had something stay there.
@@ -21,6 +21,7 @@ impl<P: Platform, L> Sockets<P, L> {
             && let Some(&Token::Read(conn)) = self.todo.front()
             && self.connections.get(conn).is_none_or(|connection| !connection.in_batch)
         {
+            self.prefetch(host, self.todo.iter().map_while(Token::read));
             self.todo.pop_front();
             // In front of what follows from it.
             let place = self.known.len();
@@ -53,6 +54,12 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
+    /// While the system serves the first of these, the cache fetches what the next ones need.
+    fn prefetch(&self, host: &impl Host, upcoming: impl Iterator<Item = ConnId> + Clone) {
+        upcoming.clone().nth(1).into_iter().for_each(|next| self.connections.prefetch_slot(next));
+        prefetch::ahead(host, upcoming);
+    }
+
     fn read(&mut self, conn: ConnId, room: usize) -> Result<Input<L>, Stop> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
         let open = connection.channel.is_open();
@@ -77,7 +84,7 @@ impl<P: Platform, L> Sockets<P, L> {
         let origin = connection.channel.origin();
         let input = found.map(|event| connection.channel.input(conn, event));
         if write {
-            self.queue_write(conn);
+            self.unwritten.push_back(conn);
         }
         if opened {
             self.end_handshake(conn, origin);
@@ -109,27 +116,33 @@ impl<P: Platform, L> Sockets<P, L> {
         while self.batch.len() < BATCH
             && let Some(conn) = self.unwritten.pop_front()
         {
+            self.prefetch(host, iter::once(conn).chain(self.unwritten.iter().copied()));
             if let Some(count) = self.write(conn, host) {
                 self.known.push_back(Input::Sent { conn, count });
                 self.batch.push(conn);
             }
         }
         while let Some(conn) = self.batch.pop() {
-            self.unwritten.push_front(conn);
+            if let Some(connection) = self.connections.get_mut(conn) {
+                connection.in_batch = false;
+                self.unwritten.push_front(conn);
+            }
         }
     }
 
     /// Offers an outbox to its socket, and returns how much that took, if anything.
     fn write(&mut self, conn: ConnId, host: &impl Host) -> Option<usize> {
-        let (connection, outbox) = (self.connections.get_mut(conn)?, host.outbox(conn));
+        // The machine has yet to hear what it took: its outbox would go out twice.
+        let connection = self.connections.get_mut(conn).filter(|one| !one.in_batch)?;
+        let outbox = host.outbox(conn);
         let written = connection.write(self.turn, outbox, &mut self.buffer);
         if let Ok(count) = written {
+            connection.in_batch = true;
             connection.took(self.now, count, || host.min_rtt(conn));
             // The machine hears of others first.
             outbox.inspect(|outbox| outbox.commit(count));
             return Some(count);
         }
-        connection.queued = false;
         match written {
             Ok(_) | Err(Stop::Pending) => None,
             Err(Stop::Later) => {
@@ -163,12 +176,12 @@ impl<P: Platform, L> Sockets<P, L> {
         } else {
             connection.cork();
         }
-        self.queue_write(conn);
+        self.unwritten.push_back(conn);
     }
 }
 
 /// Sockets of one batch.
-const BATCH: usize = 64;
+const BATCH: usize = prefetch::CACHED;
 /// Steps of handshakes by TLS in one turn: one takes up to a millisecond, in which nobody else is
 /// served.
 const HANDSHAKE_STEPS: usize = 8;

@@ -5,13 +5,14 @@ mod mock_platform;
 use super::*;
 use crate::listen;
 use crate::tls::TlsPort;
+use bytes::Buf as _;
 use mock_platform::MockPlatform;
 use pico_core::id::WorkerId;
 use pico_core::{Machine, Outbox, settle};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::fd::AsRawFd as _;
 use std::task::Waker;
@@ -86,6 +87,22 @@ fn clients_that_were_served_of_late_are_shed_and_agents_where_there_are_none() {
     assert!(clients.len() == 2 && clients.iter().all(|nth| *nth >= 7), "{clients:?}");
     let moved = node.shed_after(agents.iter_mut().chain([&mut operator]));
     assert!(matches!(moved[..], [0 | 1]), "{moved:?}");
+}
+
+#[test]
+fn an_outbox_goes_out_once_however_often_it_is_said_to_wait() {
+    let mut node = Node::new(1, &Wires::plain());
+    let mut client = node.connect(PROXY);
+    let Worker { sockets, host } = &mut node.workers[0];
+    host.outbox.put(b"once");
+    let conn = host.accepted[0];
+    for action in [Action::Write(conn), Action::Write(conn), Action::Finish(conn)] {
+        sockets.act(host, action);
+    }
+    node.workers[0].turn();
+    let mut text = String::new();
+    client.read_to_string(&mut text).unwrap();
+    assert_eq!(text, "once");
 }
 
 /// The workers of a node, of which the first has the port for operators.
@@ -192,6 +209,8 @@ struct RecordingHost {
     expiring: Vec<usize>,
     /// So many of the first that were accepted are tunnels.
     tunnels: usize,
+    /// That of whichever connection is written.
+    outbox: Outbox,
 }
 
 #[derive(PartialEq, Debug)]
@@ -212,6 +231,8 @@ impl Machine for RecordingHost {
             self.port_events.push(PortEvent::Unlistened);
         } else if let Input::Received { conn, .. } = input {
             self.received.push(conn);
+        } else if let Input::Sent { count, .. } = input {
+            self.outbox.advance(count);
         } else if let Input::Expiring { conn } = input {
             self.expiring.extend(self.accepted.iter().position(|one| *one == conn));
         }
@@ -232,7 +253,7 @@ impl Host for RecordingHost {
     type Letter = ();
 
     fn outbox(&self, _: ConnId) -> Option<&Outbox> {
-        None
+        Some(&self.outbox)
     }
 
     fn room(&self, _: ConnId) -> usize {

@@ -13,6 +13,7 @@ use super::head::Start;
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::limits::Limits;
 use crate::outbox::{Outbox, unpin};
+use crate::prefetch::Prefetch;
 use crate::reason::Reason;
 use crate::time::Instant;
 use crate::wall::Wall;
@@ -322,6 +323,13 @@ impl crate::Machine for Machine {
 
     fn deadline(&self) -> Option<Instant> {
         self.conn.timers.deadline()
+    }
+}
+
+impl Prefetch for Machine {
+    #[inline]
+    fn prefetch(&self, depth: usize) {
+        self.conn.actions.prefetch(depth);
     }
 }
 

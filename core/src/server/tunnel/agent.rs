@@ -254,11 +254,12 @@ impl AgentConnection {
         self.actions.push_back(Action::note(note));
     }
 
-    /// Carries out what the tunnel asks for.
+    /// Carries out what the tunnel asks for, until the worker has something to do.
     fn pump(&mut self) {
         let now = self.clock.now();
         loop {
-            while let Stage::Open(tunnel) = &mut self.stage
+            while self.actions.is_empty()
+                && let Stage::Open(tunnel) = &mut self.stage
                 && let Some(action) = tunnel.poll()
             {
                 match action {
@@ -267,7 +268,7 @@ impl AgentConnection {
                     tunnel::Action::Closed(reason) => self.close(reason),
                 }
             }
-            if !self.admit(now) {
+            if !self.actions.is_empty() || !self.admit(now) {
                 return;
             }
         }
@@ -300,8 +301,8 @@ impl AgentConnection {
             rpc::Action::PeerDrains => self.leave(),
             // Agents are called; they do not call.
             rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
-            rpc::Action::Said { tag: Some(call), word, .. } => {
-                self.streams.said(call, &word);
+            rpc::Action::Said { stream, tag: Some(call), word } => {
+                self.streams.said(stream, &word);
                 self.actions.push_back(Action::Answer(call, word));
             }
             rpc::Action::Said { tag: None, .. }
@@ -396,6 +397,10 @@ impl Connection for AgentConnection {
 
     fn min_rtt(&self) -> Option<Duration> {
         self.stage.min_rtt()
+    }
+
+    fn upcoming(&self, others: usize) -> Option<CallId> {
+        self.stage.upcoming(others)
     }
 
     fn role(&self) -> Role {

@@ -339,6 +339,9 @@ impl Connection for InboundLink {
 
     fn answered(&mut self, now: Instant, serial: u64, word: Word) {
         let now = self.clock.advance(now);
+        if matches!(word, Word::Response { .. }) {
+            self.calls.prefetch_behind(StreamId(serial));
+        }
         let full = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_full());
         self.tell(StreamId(serial), |call, asked| call.answered(now, word, full, asked));
     }

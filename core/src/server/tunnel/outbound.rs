@@ -202,8 +202,8 @@ impl OutboundLink {
             }
             // We call by this link; the node calls by its own.
             rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
-            rpc::Action::Said { tag: Some(call), word, .. } => {
-                self.streams.said(call, &word);
+            rpc::Action::Said { stream, tag: Some(call), word } => {
+                self.streams.said(stream, &word);
                 self.actions.push_back(Action::Answer(call, word));
             }
             rpc::Action::Said { tag: None, .. }
@@ -320,6 +320,10 @@ impl Connection for OutboundLink {
 
     fn min_rtt(&self) -> Option<Duration> {
         self.stage.min_rtt()
+    }
+
+    fn upcoming(&self, others: usize) -> Option<CallId> {
+        self.stage.upcoming(others)
     }
 
     fn role(&self) -> Role {

@@ -6,6 +6,7 @@ use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
 use crate::seed::splitmix64;
 use crate::server::letter::CallId;
+use crate::stream_map::StreamMap;
 use crate::time::Instant;
 use crate::tunnel;
 use crate::varint::wide;
@@ -16,8 +17,13 @@ use hashbrown::HashTable;
 /// The calls that go out by one tunnel, until each has ended.
 #[derive(Default, Debug)]
 pub(super) struct Streams {
-    /// Only ever looked up, so its order decides nothing.
-    open: HashTable<Open>,
+    /// Those under way, which mostly end in this order too.
+    open: StreamMap<Open>,
+    /// Their streams, by a hash of the call. Only ever looked up, so its order decides nothing.
+    by_call: HashTable<StreamId>,
+    /// The last stream that was put there. Those behind it follow when a call is next looked for: most
+    /// callers say nothing but their request.
+    indexed: StreamId,
     /// Calls that the tunnel has yet to take, the oldest first.
     waiting: VecDeque<Waiting>,
 }
@@ -36,7 +42,6 @@ struct Waiting {
 #[derive(Clone, Copy, Debug)]
 struct Open {
     call: CallId,
-    stream: StreamId,
     /// Whether the caller has said all.
     asked: bool,
     /// Whether the callee has.
@@ -135,8 +140,23 @@ impl Streams {
         mut word: Word,
         tunnel: &tunnel::Machine<CallId>,
     ) -> Option<rpc::Input<CallId>> {
-        if let Word::Data { bytes, end } = &mut word
-            && let Some(Open { left: Some(left), .. }) = self.find(call)
+        if let Word::Request { mut head, end } = word {
+            let stream = tunnel.next_stream();
+            let offers = !end && head.fields.get("upgrade").is_some();
+            let plain = offers && !tunnel.takes_upgrade_body();
+            let left = plain.then(|| framing::offered_body(&head.fields)).filter(|n| *n > 0);
+            if left.is_some() {
+                head.fields.retain(|name, _| !rules::is(name, b"upgrade"));
+            }
+            // One that is being closed refuses all calls, by the same number.
+            if tunnel.is_open() {
+                self.open.insert(stream, Open { call, asked: end, said: false, left });
+            }
+            return Some(rpc::Input::Open { stream, tag: call, head, end });
+        }
+        let stream = self.find(call)?;
+        if let Some(Open { left: Some(left), .. }) = self.open.get_mut(stream)
+            && let Word::Data { bytes, end } = &mut word
         {
             if *left == 0 {
                 return None;
@@ -144,47 +164,30 @@ impl Streams {
             *left = left.saturating_sub(wide(bytes.len()));
             *end = *left == 0;
         }
-        match word {
-            Word::Request { mut head, end } => {
-                let next = tunnel.next_stream();
-                let offers = !end && head.fields.get("upgrade").is_some();
-                let plain = offers && !tunnel.takes_upgrade_body();
-                let left = plain.then(|| framing::offered_body(&head.fields)).filter(|n| *n > 0);
-                if left.is_some() {
-                    head.fields.retain(|name, _| !rules::is(name, b"upgrade"));
-                }
-                let open = Open { call, stream: next, asked: end, said: false, left };
-                self.open.entry(hash(call), is(call), |open| hash(open.call)).insert(open);
-                Some(rpc::Input::Open { stream: next, tag: call, head, end })
-            }
-            Word::Response { .. }
-            | Word::Data { .. }
-            | Word::Trailers(_)
-            | Word::Reset(_)
-            | Word::Credit(_) => {
-                let stream = self.find(call)?.stream;
-                if ends(&word) {
-                    self.ended(call, |open| open.asked = true, matches!(word, Word::Reset(_)));
-                }
-                Some(rpc::Input::Say { stream, word })
-            }
-        }
+        self.ended(stream, &word, |open| open.asked = true);
+        Some(rpc::Input::Say { stream, word })
     }
 
     /// A callee has said this.
-    pub(super) fn said(&mut self, call: CallId, word: &Word) {
-        if ends(word) {
-            self.ended(call, |open| open.said = true, matches!(word, Word::Reset(_)));
-        }
+    pub(super) fn said(&mut self, stream: StreamId, word: &Word) {
+        self.ended(stream, word, |open| open.said = true);
     }
 
-    /// One direction of a call has ended, or all of it: forgets it when nothing is left.
-    fn ended(&mut self, call: CallId, mark: impl Fn(&mut Open), all: bool) {
-        let Ok(mut entry) = self.open.find_entry(hash(call), is(call)) else { return };
-        let open = entry.get_mut();
-        mark(open);
-        if all || (open.asked && open.said) {
-            entry.remove();
+    /// Notes if a word ends one direction of a call, or all of it, and forgets it when nothing is left.
+    fn ended(&mut self, stream: StreamId, word: &Word, mark: impl Fn(&mut Open)) {
+        if ends(word)
+            && let Some(open) = self.open.get_mut(stream)
+        {
+            mark(open);
+            if matches!(word, Word::Reset(_)) || (open.asked && open.said) {
+                if stream <= self.indexed
+                    && let Ok(entry) =
+                        self.by_call.find_entry(hash(open.call), |one| *one == stream)
+                {
+                    entry.remove();
+                }
+                self.open.remove(stream);
+            }
         }
     }
 
@@ -197,16 +200,20 @@ impl Streams {
 
     /// All that were made are over.
     pub(super) fn clear(&mut self) {
-        self.open = HashTable::new();
+        self.open = StreamMap::new();
+        self.by_call = HashTable::new();
     }
 
-    fn find(&mut self, call: CallId) -> Option<&mut Open> {
-        self.open.find_mut(hash(call), is(call))
+    /// The stream of a call, if it is under way.
+    fn find(&mut self, call: CallId) -> Option<StreamId> {
+        let rehash = |stream: &StreamId| self.open.get(*stream).map_or(0, |open| hash(open.call));
+        for (stream, open) in self.open.behind(self.indexed) {
+            self.by_call.insert_unique(hash(open.call), stream, rehash);
+        }
+        self.indexed = self.indexed.max(self.open.last());
+        let is = |stream: &StreamId| self.open.get(*stream).is_some_and(|open| open.call == call);
+        self.by_call.find(hash(call), is).copied()
     }
-}
-
-fn is(call: CallId) -> impl Fn(&Open) -> bool {
-    move |open| open.call == call
 }
 
 /// The same in every run. Who makes calls collide has them searched one by one, and a tunnel has no more

@@ -6,6 +6,7 @@ use crate::call::Placement;
 use crate::host::{Action, Address};
 use crate::http1::rules;
 use crate::id::ConnId;
+use crate::prefetch;
 use crate::reason::Reason;
 use crate::routing::{self, Failure, Place, Tried, Upstream, choose, choose_for};
 use crate::rpc::{Reset, Word};
@@ -124,6 +125,15 @@ impl Worker {
         } else if matches!(word, Word::Request { .. }) {
             let reset = Reset { reason: Reason::UpstreamLost, started: false };
             self.answer(call, Word::Reset(reset));
+        }
+    }
+
+    /// A tunnel passes on a word. If that begins a response, those come next who get the following ones,
+    /// most of which are a head and a body.
+    pub(super) fn prefetch_callers(&self, tunnel: ConnId, word: &Word) {
+        if let (Word::Response { .. }, Some(tunnel)) = (word, self.conns.get(tunnel)) {
+            let calls = (1..).step_by(2).map_while(|others| tunnel.connection().upcoming(others));
+            prefetch::ahead(self, calls.map(|call| call.conn));
         }
     }
 

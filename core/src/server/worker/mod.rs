@@ -28,6 +28,7 @@ use crate::id::{ConnId, ConnMap, WorkerId};
 use crate::machine::{Machine, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
+use crate::prefetch;
 use crate::quotas::Rates;
 use crate::routing::{EndpointId, Loads, Place, Routes};
 use crate::seed::{Dice, Seed};
@@ -243,7 +244,10 @@ impl Worker {
             connection::Action::Charge(serial, address) => self.charge(conn, serial, address),
             connection::Action::Claim(endpoint, claims) => self.claim(conn, endpoint, claims),
             connection::Action::Ask(place, call, word) => self.ask(place, call, word),
-            connection::Action::Answer(call, word) => self.answer(call, word),
+            connection::Action::Answer(call, word) => {
+                self.prefetch_callers(conn, &word);
+                self.answer(call, word);
+            }
             connection::Action::Leave(place) => self.loads.end(place),
             connection::Action::Avoid(place) => self.loads.avoid(self.clock.now(), place),
             connection::Action::Busy(place) => {
@@ -395,6 +399,10 @@ impl Machine for Worker {
             // A worker asks for no names and has no UDP socket.
             Input::Resolved { .. } | Input::Datagram { .. } => {}
         }
+        // Tunnels wait: a call that was handed to one counts as started, and a later input may be its end.
+        if self.touched.len() >= prefetch::CACHED {
+            while !self.touched.is_empty() && self.step() {}
+        }
     }
 
     fn tick(&mut self, now: Instant) {
@@ -439,5 +447,10 @@ impl Host for Worker {
 
     fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
         self.conns.get(conn)?.connection().min_rtt()
+    }
+
+    #[inline]
+    fn prefetch(&self, conn: ConnId, depth: usize) {
+        self.conns.prefetch(conn, depth);
     }
 }

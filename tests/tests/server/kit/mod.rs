@@ -161,6 +161,14 @@ impl Rig {
         self.receive(at, bytes);
     }
 
+    /// Bytes arrive on each of these, and in the same turn a connection breaks.
+    pub fn lose_behind(&mut self, all: &[At], bytes: &[u8], lost: At) {
+        for &(worker, conn) in all {
+            self.workers[worker].handle(self.now, Input::Received { conn, bytes: bytes.into() });
+        }
+        self.lose(lost);
+    }
+
     /// The shell tells the node to stop.
     pub fn drain(&mut self) {
         self.letters.push_back((Address::Node, Letter::Drain));
