@@ -76,7 +76,7 @@ impl<T> StreamMap<T> {
 
     /// Takes them all out, and gives their memory back.
     pub(crate) fn take(&mut self) -> impl Iterator<Item = (StreamId, T)> + use<T> {
-        let Self { places, .. } = core::mem::replace(self, Self::new());
+        let Self { places, .. } = core::mem::take(self);
         places.into_iter().filter_map(|(id, value)| Some((id, value?)))
     }
 
