@@ -11,6 +11,7 @@ use crate::id::{AskId, ConnId};
 use crate::machine::Machine;
 use crate::note::{Note, ProxyError, TlsError};
 use crate::outbox::Outbox;
+use crate::prefetch::CACHED;
 use crate::wall::Wall;
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -272,6 +273,24 @@ pub(crate) fn close<L>(conn: ConnId, cut: bool, actions: &mut VecDeque<Action<L>
         actions.retain(|action| !matches!(action, Action::Finish(finished) if *finished == conn));
     }
     actions.push_back(Action::Close(conn));
+}
+
+/// Takes a FIN back likewise if it is the next action, and its connection `was_cut` by an input that came
+/// since: that it is closed is asked for only later.
+pub(crate) fn retract_finish<L>(
+    actions: &mut VecDeque<Action<L>>,
+    was_cut: impl Fn(ConnId) -> bool,
+) {
+    while actions
+        .pop_front_if(|next| matches!(next, Action::Finish(conn) if was_cut(*conn)))
+        .is_some()
+    {}
+}
+
+/// Whether a host goes on with the connections that are `fed` before it is polled: they are as many as
+/// the cache holds, and not so many `actions` wait that it would take long to [`close`] one.
+pub(crate) const fn goes_on_early(fed: usize, actions: usize) -> bool {
+    fed >= CACHED && actions < 32 * CACHED
 }
 
 /// Which listener a connection came in by.

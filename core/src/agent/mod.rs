@@ -45,7 +45,6 @@ use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::limits::Limits;
 use crate::machine::{Machine, next_action};
 use crate::outbox::Outbox;
-use crate::prefetch;
 use crate::rpc::Identity;
 use crate::seed::{Dice, Seed};
 use crate::time::{Instant, Monotonic};
@@ -433,7 +432,7 @@ impl Machine for Agent {
             Input::Letter(Letter::Token(token)) => self.take_token(token),
             Input::Letter(Letter::Users([old, new])) => self.replace_users(old, new),
         }
-        if self.dirty.len() >= prefetch::CACHED {
+        if host::goes_on_early(self.dirty.len(), self.actions.len()) {
             self.run();
         }
     }
@@ -449,6 +448,8 @@ impl Machine for Agent {
     }
 
     fn poll(&mut self) -> Option<Self::Action> {
+        let was_cut = |conn| self.conns.get(conn).is_some_and(Conn::was_cut);
+        host::retract_finish(&mut self.actions, was_cut);
         if self.actions.is_empty() && self.phase != Phase::Done {
             self.run();
         }

@@ -4,13 +4,13 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::{Agent, At, Rig, data};
-use pico_core::host::Port;
+use pico_core::host::{Input, Port};
 use pico_core::http2::PREFACE;
 use pico_core::id::StreamId;
 use pico_core::note::Note;
 use pico_core::prefetch::CACHED;
 use pico_core::rpc::{Reset, Word};
-use pico_core::{Limits, Reason};
+use pico_core::{Limits, Machine as _, Reason};
 use std::time::Duration;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
@@ -356,6 +356,28 @@ fn however_many_calls_come_in_the_turn_in_which_a_tunnel_ends_none_has_started_t
         other.respond(&mut rig, stream, &[], true);
     }
     assert!(clients.into_iter().all(|client| status(&mut rig, client) == 200));
+}
+
+#[test]
+fn raw_bytes_that_are_cut_in_the_turn_of_their_end_get_no_fin_however_many_others_ask_between() {
+    let mut rig = Rig::new(2);
+    let mut agent = Agent::online(&mut rig, 1, "a");
+    let client = rig.ask(0, &GET.replace("Host", "Connection: upgrade\r\nUpgrade: x\r\nHost"));
+    let (stream, _) = agent.called(&mut rig);
+    agent.interim(&mut rig, stream, 101, &[("Upgrade", "x")]);
+    assert_eq!(status(&mut rig, client), 101);
+    let others = [(); CACHED].map(|()| rig.accept(0, Port::Proxy));
+
+    rig.deaf.insert(0);
+    agent.say(&mut rig, stream, data(b"last", true));
+    agent.reset(&mut rig, stream, true);
+    let [end, reset] = std::mem::take(&mut rig.unheard).try_into().unwrap();
+    rig.workers[0].handle(rig.now, Input::Letter(end));
+    for (_, conn) in others {
+        rig.workers[0].handle(rig.now, Input::Received { conn, bytes: "GET".into() });
+    }
+    rig.input(0, Input::Letter(reset));
+    assert!(rig.closed.contains(&client) && !rig.finished.contains(&client));
 }
 
 #[test]

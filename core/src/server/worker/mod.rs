@@ -28,7 +28,6 @@ use crate::id::{ConnId, ConnMap, WorkerId};
 use crate::machine::{Machine, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
-use crate::prefetch;
 use crate::quotas::Rates;
 use crate::routing::{EndpointId, Loads, Place, Routes};
 use crate::seed::{Dice, Seed};
@@ -400,7 +399,7 @@ impl Machine for Worker {
             Input::Resolved { .. } | Input::Datagram { .. } => {}
         }
         // Tunnels wait: a call that was handed to one counts as started, and a later input may be its end.
-        if self.touched.len() >= prefetch::CACHED {
+        if host::goes_on_early(self.touched.len(), self.actions.len()) {
             while !self.touched.is_empty() && self.step() {}
         }
     }
@@ -419,6 +418,8 @@ impl Machine for Worker {
     }
 
     fn poll(&mut self) -> Option<Action<Letter>> {
+        let was_cut = |conn| self.conns.get(conn).is_some_and(|one| one.connection().was_cut());
+        host::retract_finish(&mut self.actions, was_cut);
         while self.actions.is_empty() && self.step() {}
         if self.actions.is_empty() {
             self.tell_usage();

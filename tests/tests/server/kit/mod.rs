@@ -58,6 +58,8 @@ pub struct Rig {
     pub grant: Option<Grant>,
     /// Workers, and behind them the node, that hear no letters.
     pub deaf: BTreeSet<usize>,
+    /// What those have not heard.
+    pub unheard: Vec<Letter>,
     letters: VecDeque<(Address, Letter)>,
     /// Which workers, and behind them the node, have said that they are done.
     pub done: Vec<bool>,
@@ -114,6 +116,7 @@ impl Rig {
             lost: Vec::new(),
             grant: None,
             deaf: BTreeSet::new(),
+            unheard: Vec::new(),
             letters: VecDeque::new(),
             done: vec![false; count + 1],
         };
@@ -298,6 +301,7 @@ impl Rig {
                 }
             };
             if self.deaf.contains(&place) {
+                self.unheard.push(letter);
                 continue;
             }
             match self.workers.get_mut(place) {
