@@ -977,7 +977,7 @@
   file: core/src/rpc/machine.rs
   find: if self.our_drain == Drain::Acknowledged && self.remote.open == 0 {
   replace: if matches!(self.our_drain, Drain::Asked | Drain::Acknowledged) && self.remote.open == 0 {
-  killed-by: { tests: [rpc::life, rpc::tables, rpc::laws] }
+  killed-by: { tests: [rpc::life, rpc::tables, rpc::drain] }
 - name: credit-that-comes-while-data-waits-is-lost
   file: core/src/rpc/receive.rs
   find: if stream.outbound == Stage::Ended {

@@ -1,6 +1,7 @@
 //! The protocol of tunnels.
 
 mod calls;
+mod drain;
 mod kit;
 mod laws;
 mod life;
