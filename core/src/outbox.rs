@@ -54,10 +54,10 @@ pub(crate) fn cut_off(input: &mut BytesMut, count: usize) -> BytesMut {
     copy
 }
 
-/// Puts a piece of a body behind others. Where many wait, their reader may have stalled, and each might
-/// hold a whole buffer of its own: a short one is copied then.
+/// Puts a piece of a body behind others: a few bytes as a copy, lest they pin a whole read. Where many wait,
+/// their reader may have stalled, and each might hold a buffer of its own: longer ones are copied too.
 pub(crate) fn enqueue(queue: &mut VecDeque<BytesMut>, piece: BytesMut) {
-    let copied = queue.len() >= SLICES_MAX && piece.len() < SLICE_MIN;
+    let copied = piece.len() <= COPY_MAX || queue.len() >= SLICES_MAX && piece.len() < SLICE_MIN;
     queue.push_back(if copied { BytesMut::from(&piece[..]) } else { piece });
 }
 
@@ -113,7 +113,9 @@ impl Outbox {
     /// Lets `write` append something of about `count` bytes.
     #[inline]
     pub(crate) fn write(&mut self, count: usize, write: impl FnOnce(&mut BytesMut)) {
-        self.grow(count);
+        if self.tail.len().saturating_add(count) > self.tail.capacity().min(TAIL_MAX) {
+            self.grow(count);
+        }
         let before = self.tail.len();
         write(&mut self.tail);
         self.len = self.len.saturating_add(self.tail.len().saturating_sub(before));
@@ -208,14 +210,15 @@ impl Outbox {
     }
 
     fn grow(&mut self, more: usize) {
-        if self.tail.len().saturating_add(more) > TAIL_MAX {
-            self.close_tail();
-        }
-        if self.tail.capacity() == 0 {
+        let len = self.tail.len();
+        if len > 0 && len.saturating_add(more) > TAIL_MAX {
+            let next = BytesMut::with_capacity(more.max(TAIL_MAX));
+            self.segments.push_back(core::mem::replace(&mut self.tail, next));
+        } else if self.tail.capacity() == 0 {
             self.tail = BytesMut::with_capacity(more.max(TAIL_MIN));
-        } else if self.tail.len() >= TAIL_MIN && self.tail.capacity() - self.tail.len() < more {
+        } else if len >= TAIL_MIN {
             // Many write here: to grow step by step would copy it several times.
-            self.tail.reserve(TAIL_MAX - self.tail.len());
+            self.tail.reserve(TAIL_MAX - len);
         }
     }
 

@@ -19,6 +19,16 @@ pub(crate) fn put(out: &mut impl BufMut, value: u64) {
     }
 }
 
+/// Bytes that `value` takes.
+pub(crate) const fn size(value: u64) -> usize {
+    match value {
+        0..0x40 => 1,
+        0x40..0x4000 => 2,
+        0x4000..0x4000_0000 => 4,
+        _ => SIZE_MAX,
+    }
+}
+
 fn put_long(out: &mut impl BufMut, value: u64) {
     if let Ok(short) = u16::try_from(value)
         && short < 0x4000
@@ -61,6 +71,10 @@ impl<'a> Cursor<'a> {
         Self(bytes)
     }
 
+    pub(crate) const fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -72,6 +86,10 @@ impl<'a> Cursor<'a> {
     }
 
     pub(crate) fn number(&mut self) -> Result<u64, Reason> {
+        if let [short @ ..0x40, rest @ ..] = self.0 {
+            self.0 = rest;
+            return Ok(u64::from(*short));
+        }
         let (value, size) = read(self.0)?.ok_or(Reason::BadFrame)?;
         self.0 = self.0.get(size..).ok_or(Reason::BadFrame)?;
         Ok(value)
@@ -113,6 +131,7 @@ mod tests {
                 let mut out = BytesMut::new();
                 put(&mut out, value);
                 assert_eq!(read(&out), Ok(Some((value, out.len()))), "{value}");
+                assert_eq!(size(value), out.len(), "{value}");
                 for cut in 0..out.len() {
                     assert_eq!(read(&out[..cut]), Ok(None), "{value} cut at {cut}");
                 }

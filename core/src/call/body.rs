@@ -87,6 +87,22 @@ impl Body {
         }
     }
 
+    /// Does what [`push`](Self::push) and then [`next`](Self::next) do. Most pieces need not wait.
+    #[inline]
+    pub(crate) fn pass(&mut self, bytes: BytesMut, end: bool) -> Option<Word> {
+        if self.queue.is_empty()
+            && self.replay.is_none()
+            && (1..=self.allowed).contains(&bytes.len())
+        {
+            if end {
+                self.end = End::Plain;
+            }
+            return Some(self.spend(bytes));
+        }
+        self.push(bytes, end);
+        self.next()
+    }
+
     /// The sender's side read the trailer section.
     pub(crate) fn trailers(&mut self, fields: Fields) {
         self.end = End::Trailers(Box::new(fields));
@@ -143,14 +159,10 @@ impl Body {
                 return None;
             }
             let bytes = split_front(piece, fits);
-            self.allowed -= fits;
             if piece.is_empty() {
                 self.queue.pop_front();
             }
-            let end = self.queue.is_empty() && matches!(self.end, End::Plain);
-            self.said_end = end;
-            self.stalls += u64::from(self.allowed == 0 && !end);
-            return Some(Word::Data { bytes, end });
+            return Some(self.spend(bytes));
         }
         if self.said_end {
             return None;
@@ -162,6 +174,15 @@ impl Body {
         };
         self.said_end = true;
         Some(word)
+    }
+
+    /// Spends credit on the next bytes.
+    fn spend(&mut self, bytes: BytesMut) -> Word {
+        self.allowed -= bytes.len();
+        let end = self.queue.is_empty() && matches!(self.end, End::Plain);
+        self.said_end = end;
+        self.stalls += u64::from(self.allowed == 0 && !end);
+        Word::Data { bytes, end }
     }
 }
 
@@ -187,6 +208,33 @@ mod tests {
         let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("all at once") };
         assert_eq!(bytes.len(), 1 << 16);
         assert!(body.next().is_none() && body.is_over());
+    }
+
+    #[test]
+    fn a_short_piece_that_waits_does_not_hold_what_was_read_with_it() {
+        for credit in 0..=3 {
+            let (mut body, mut read) = (Body::new(false, None), BytesMut::with_capacity(1 << 16));
+            read.extend_from_slice(b"abc");
+            body.credit(credit);
+            body.pass(read.split(), false);
+            assert!(read.try_reclaim(1 << 16), "with a credit of {credit}");
+        }
+    }
+
+    #[test]
+    fn a_piece_passes_as_if_it_had_waited() {
+        for seed in 0..200 {
+            let mut dice = crate::Seed::from_u64(seed).roll();
+            let mut few = || crate::varint::narrow(dice.below(4));
+            let [mut one, mut other] = [(); 2].map(|()| Body::new(false, (seed < 50).then_some(4)));
+            for byte in 0..=5 {
+                let (credit, piece) = (few(), BytesMut::from(&[byte; 3][..few()]));
+                assert_eq!(one.credit(credit), other.credit(credit));
+                other.push(piece.clone(), byte == 5);
+                assert_eq!(one.pass(piece, byte == 5), other.next());
+                assert_eq!(alloc::format!("{one:?}"), alloc::format!("{other:?}"));
+            }
+        }
     }
 
     #[test]

@@ -38,7 +38,9 @@ impl Call {
             }
             Word::Response { head, end } => self.respond(now, head, end, full, out),
             Word::Data { bytes, end } if self.caller == Caller::Node => {
-                self.download.push(bytes, end);
+                if let Some(word) = self.download.pass(bytes, end) {
+                    self.relay(word, out);
+                }
                 self.deliver(out);
             }
             Word::Data { bytes, end } => {
@@ -64,17 +66,23 @@ impl Call {
     /// Sends on what another node would take of the response's body.
     pub(super) fn deliver(&mut self, out: &mut VecDeque<Action>) {
         while let Some(word) = self.download.next() {
-            let taken = length(&word);
-            out.push_back(Action::Tell(word));
-            if let Stage::Live(place) = self.stage
-                && taken > 0
-                && !self.download.has_ended()
-            {
-                out.push_back(Action::Say(place, Word::Credit(taken)));
-            }
+            self.relay(word, out);
         }
         if self.download.is_over() {
             self.response_ended(out);
+        }
+    }
+
+    /// Tells another node some of the body, and lets the callee send as much more.
+    #[inline]
+    fn relay(&self, word: Word, out: &mut VecDeque<Action>) {
+        let taken = length(&word);
+        out.push_back(Action::Tell(word));
+        if let Stage::Live(place) = self.stage
+            && taken > 0
+            && !self.download.has_ended()
+        {
+            out.push_back(Action::Say(place, Word::Credit(taken)));
         }
     }
 

@@ -24,6 +24,8 @@ pub struct Fields {
 struct Shared {
     text: Vec<u8>,
     lines: Vec<Line>,
+    /// From where on the text has the lines as a header block does, while they are as they came in one.
+    block: Option<u32>,
 }
 
 /// Where in the text one field's name and value lie.
@@ -56,8 +58,14 @@ impl Fields {
 
     /// The fields that lie at `lines` of `text`.
     pub(crate) fn from_text(text: Vec<u8>, lines: Vec<Line>) -> Self {
+        Self::from_block(text, lines, None)
+    }
+
+    /// The same of a text that is a header block, in which they stand from `start` on.
+    #[inline]
+    pub(crate) fn from_block(text: Vec<u8>, lines: Vec<Line>, start: Option<usize>) -> Self {
         let filter = lines.iter().fold(0, |all, line| all | line.bit());
-        Self { shared: Arc::new(Shared { text, lines }), filter }
+        Self { shared: Arc::new(Shared { text, lines, block: start.map(offset) }), filter }
     }
 
     /// Appends a field. The caller vouches that `name` is a token and `value` holds no line end
@@ -74,7 +82,8 @@ impl Fields {
     }
 
     fn push_known(&mut self, known: KnownName, name: &[u8], value: &[&[u8]]) {
-        let Shared { text, lines } = Arc::make_mut(&mut self.shared);
+        let Shared { text, lines, block } = Arc::make_mut(&mut self.shared);
+        *block = None;
         let name = if known.code().is_some() { Span::default() } else { Span::append(text, name) };
         let start = offset(text.len());
         for part in value {
@@ -106,7 +115,7 @@ impl Fields {
 
     /// Puts what `change` makes of a name and its value in the value's place.
     pub(crate) fn rewrite(&mut self, change: impl Fn(&[u8], &[u8]) -> Option<Vec<u8>>) {
-        let Shared { text, lines } = self.own();
+        let Shared { text, lines, .. } = self.own();
         for line in lines {
             if let Some(new) = change(line.name(text), slice(text, line.value)) {
                 line.value = Span::append(text, &new);
@@ -138,6 +147,12 @@ impl Fields {
     /// About as many, with those of the first line, and known without counting.
     pub(crate) fn text_len(&self) -> usize {
         self.shared.text.len() + self.len() * NAME_BYTES
+    }
+
+    /// What they are in a header block, if they came in one and none has changed or moved.
+    pub(crate) fn as_block(&self) -> Option<&[u8]> {
+        let Shared { lines, block, .. } = &*self.shared;
+        Some(self.at(Span { start: (*block)?, end: lines.last()?.value.end }))
     }
 
     /// Every field, as name and value.
@@ -197,16 +212,20 @@ impl Fields {
 
     /// Keeps the fields for whose name and value `keep` is true.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) {
-        let Shared { text, lines } = self.own();
+        let Shared { text, lines, .. } = self.own();
         lines.retain(|line| keep(line.name(text), slice(text, line.value)));
     }
 
     /// The same by names alone, of which those stay unasked that are known to be end-to-end.
     pub(crate) fn retain_of_hop(&mut self, keep: impl Fn(&[u8]) -> bool) {
         let keep = |line: &Line, text: &[u8]| line.is_end_to_end() || keep(line.name(text));
-        let Shared { text, lines } = &*self.shared;
-        if let Some(first) = lines.iter().position(|line| !keep(line, text)) {
-            let Shared { text, lines } = self.own();
+        let Shared { text, lines, .. } = &*self.shared;
+        let Some(first) = lines.iter().position(|line| !keep(line, text)) else { return };
+        if first + 1 == lines.len() {
+            // The others stay where they are in a block.
+            Arc::make_mut(&mut self.shared).lines.pop();
+        } else {
+            let Shared { text, lines, .. } = self.own();
             let mut is_first = true;
             let goes = |line: &mut Line| core::mem::take(&mut is_first) || !keep(line, text);
             lines.extract_if(first.., goes).for_each(drop);
@@ -218,7 +237,7 @@ impl Fields {
     pub fn set(&mut self, name: &[u8], value: &[u8]) {
         let mut found = false;
         let value = self.append(value);
-        let Shared { text, lines } = self.own();
+        let Shared { text, lines, .. } = self.own();
         lines.retain_mut(|line| {
             if !line.name(text).eq_ignore_ascii_case(name) {
                 return true;
@@ -238,7 +257,9 @@ impl Fields {
 
     #[inline(never)]
     fn own(&mut self) -> &mut Shared {
-        Arc::make_mut(&mut self.shared)
+        let shared = Arc::make_mut(&mut self.shared);
+        shared.block = None;
+        shared
     }
 
     /// What lies there in the text.
@@ -291,9 +312,9 @@ impl Line {
         }
     }
 
-    /// One whose name has come as its code.
-    pub(crate) fn coded(known: KnownName, value: Span) -> Self {
-        Self { known, name: Span::default(), value }
+    /// One of a header block, where a name that has come as its code lies nowhere.
+    pub(crate) const fn new(known: KnownName, name: Span, value: Span) -> Self {
+        Self { known, name, value }
     }
 
     /// What header blocks call its name, if they have a word for it.
@@ -322,8 +343,14 @@ impl Span {
         if part.is_empty() {
             return Self::default();
         }
-        let start = offset(part.as_ptr().addr() - text.as_ptr().addr());
-        Self { start, end: start + offset(part.len()) }
+        Self::within(text, part)
+    }
+
+    /// The same of a part that lies there even if it is empty.
+    #[inline]
+    pub(crate) fn within(text: &[u8], part: &[u8]) -> Self {
+        let start = part.as_ptr().addr() - text.as_ptr().addr();
+        Self { start: offset(start), end: offset(start + part.len()) }
     }
 
     /// Puts `part` behind `text`, and says where that is.

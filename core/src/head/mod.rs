@@ -180,23 +180,29 @@ pub fn valid_name(name: &[u8]) -> bool {
 /// Whether `value` may stand as a field value (RFC 9110, section 5.5): no control bytes but tab,
 /// and no blank at either end.
 pub fn valid_value(value: &[u8]) -> bool {
-    let blank = |b: Option<&u8>| matches!(b, Some(b' ' | b'\t'));
-    valid_phrase(value) && !blank(value.first()) && !blank(value.last())
+    let blank = |byte: &u8| *byte <= b' ';
+    !value.first().is_some_and(blank) && !value.last().is_some_and(blank) && valid_phrase(value)
 }
 
 /// Whether `phrase` may stand as a reason phrase (RFC 9112, section 4): no control bytes but tab.
 pub(crate) fn valid_phrase(phrase: &[u8]) -> bool {
-    let clear = |byte: &u8| matches!(byte, b'\t' | b' '..=b'~' | 0x80..);
-    let Some(last) = phrase.last_chunk() else { return phrase.iter().all(clear) };
-    // Eight bytes at once: the highest bit of one says that it is below a blank, or DEL.
-    let each = |byte| u64::from_ne_bytes([byte; 8]);
-    let controls = |word: &[u8; 8]| {
-        let word = u64::from_ne_bytes(*word);
-        let low = word & each(0x7f);
-        (!(low + each(0x60)) | (low + each(0x01))) & !word & each(0x80)
+    let is_clear = if phrase.len() >= 16 {
+        has_no_controls::<16>(phrase)
+    } else if phrase.len() >= 8 {
+        has_no_controls::<8>(phrase)
+    } else {
+        has_no_controls::<4>(phrase)
     };
-    let none = controls(last) == 0 && phrase.as_chunks().0.iter().all(|word| controls(word) == 0);
-    none || phrase.iter().all(clear)
+    is_clear || phrase.iter().all(|byte| matches!(byte, b'\t' | b' '..=b'~' | 0x80..))
+}
+
+/// Whether `text` has `N` bytes or more, and no control byte. The compiler asks that of `N` at once.
+#[inline]
+#[expect(clippy::needless_bitwise_bool, reason = "vector code has no branches")]
+fn has_no_controls<const N: usize>(text: &[u8]) -> bool {
+    let control = |byte: &u8| u8::from((*byte < b' ') | (*byte == 0x7f));
+    let clear = |some: &[u8; N]| some.iter().fold(0, |any, byte| any | control(byte)) == 0;
+    text.last_chunk().is_some_and(clear) && text.as_chunks().0.iter().all(clear)
 }
 
 /// Whether `target` may stand as a request target: visible ASCII, and some of it.
@@ -266,7 +272,7 @@ const fn letters_and(marks: &[u8]) -> [bool; 256] {
 mod tests {
     #[test]
     fn a_control_byte_is_found_wherever_it_stands() {
-        for (len, byte) in (1..20).flat_map(|len| (0..=u8::MAX).map(move |byte| (len, byte))) {
+        for (len, byte) in (1..36).flat_map(|len| (0..=u8::MAX).map(move |byte| (len, byte))) {
             for (at, others) in (0..len).flat_map(|at| b" ~\t\x80\xff".map(|others| (at, others))) {
                 let mut phrase = alloc::vec![others; len];
                 phrase[at] = byte;

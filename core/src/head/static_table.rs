@@ -22,7 +22,7 @@ impl KnownName {
     /// Looks a name up.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "so the compiler does it for a name in the code")]
-    pub(super) fn of(name: &[u8]) -> Self {
+    pub(crate) fn of(name: &[u8]) -> Self {
         let index = TABLES.slots.get(slot(name)).copied().unwrap_or(0);
         let code =
             if name.first().is_some_and(u8::is_ascii_uppercase) { index | USUAL } else { index };
@@ -35,7 +35,8 @@ impl KnownName {
 
     /// The name of this code, if it is one.
     pub(crate) fn from_code(code: u8) -> Option<Self> {
-        spelling(code).map(|_| Self { index: code & !USUAL, code })
+        let index = code & !USUAL;
+        (1..=NAMES.len()).contains(&usize::from(index)).then_some(Self { index, code })
     }
 
     /// What the wire calls it, if it has a word for it.

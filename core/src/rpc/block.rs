@@ -48,6 +48,9 @@ pub(super) fn put_response(out: &mut Vec<u8>, head: &ResponseHead) {
 
 /// Appends the block of a trailer section.
 pub(super) fn put_fields(out: &mut Vec<u8>, fields: &Fields) {
+    if let Some(block) = fields.as_block() {
+        return out.extend_from_slice(block);
+    }
     for (name, line) in fields.lines() {
         if let Some(code) = line.code() {
             out.push(code);
@@ -96,25 +99,86 @@ fn fields_of(block: &[u8], mut cursor: Cursor<'_>, fields_max: usize) -> Result<
     let mut text = Vec::with_capacity(block.len() + SPARE_BYTES);
     text.extend_from_slice(block);
     let mut lines = Vec::with_capacity(fields_max.min(16));
-    while !cursor.is_empty() {
-        if lines.len() == fields_max {
+    let mut start = Some(block.len() - cursor.len());
+    while let Ok(code) = cursor.byte() {
+        let (known, name) = if code == LITERAL {
+            let name = cursor.text()?;
+            let known = KnownName::of(name);
+            if known == KnownName::default() {
+                valid(name, head::valid_name)?;
+            } else if known.code().is_some() {
+                // It goes on as its code.
+                start = None;
+            }
+            (known, Span::within(block, name))
+        } else {
+            (KnownName::from_code(code).ok_or(Reason::BadFrame)?, Span::default())
+        };
+        let value = cursor.text()?;
+        if lines.len() == fields_max || !head::valid_value(value) {
             return Err(Reason::BadFrame);
         }
-        let code = cursor.byte()?;
-        if code == LITERAL {
-            let name = valid(cursor.text()?, head::valid_name)?;
-            lines.push(Line::of(block, name, valid(cursor.text()?, head::valid_value)?));
-        } else {
-            let known = KnownName::from_code(code).ok_or(Reason::BadFrame)?;
-            lines.push(Line::coded(
-                known,
-                Span::of(block, valid(cursor.text()?, head::valid_value)?),
-            ));
-        }
+        lines.push(Line::new(known, name, Span::within(block, value)));
     }
-    Ok(Fields::from_text(text, lines))
+    Ok(Fields::from_block(text, lines, start))
 }
 
 fn valid(text: &[u8], rule: impl FnOnce(&[u8]) -> bool) -> Result<&[u8], Reason> {
     if rule(text) { Ok(text) } else { Err(Reason::BadFrame) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn encoded(fields: &Fields) -> Vec<u8> {
+        let mut block = Vec::new();
+        put_fields(&mut block, fields);
+        block
+    }
+
+    #[test]
+    fn fields_from_a_block_go_on_as_any_others_however_they_were_changed() {
+        let changes: [fn(&mut Fields); 9] = [
+            |_| (),
+            |fields| fields.push(b"Via", b"1.1 a"),
+            |fields| fields.push_at(b"Via", Span::default()),
+            |fields| fields.push_front(b"Via", b"1.1 b"),
+            |fields| fields.set(b"host", b"b"),
+            |fields| fields.rewrite(|_, _| Some(b"c".into())),
+            |fields| fields.retain(|name, _| name != b"Host"),
+            |fields| fields.retain_of_hop(|name| name != b"x-pico-endpoint"),
+            |fields| fields.retain_of_hop(|name| name != b"X-Empty"),
+        ];
+        let all = [("Host", "a"), ("X-Empty", ""), ("x-pico-endpoint", "web")];
+        for skipped in 0..=all.len() {
+            for pair in changes.iter().flat_map(|one| changes.map(|other| [*one, other])) {
+                let mut made = Fields::new();
+                for (name, value) in &all[skipped..] {
+                    made.push(name.as_bytes(), value.as_bytes());
+                }
+                let block = encoded(&made);
+                let mut came = trailers(&block, all.len()).unwrap();
+                let kept = came.clone();
+                for change in pair {
+                    change(&mut made);
+                    change(&mut came);
+                    assert_eq!(encoded(&came), encoded(&made), "{made:?}");
+                }
+                assert_eq!(encoded(&kept), block);
+            }
+        }
+    }
+
+    #[test]
+    fn a_request_that_a_node_relays_is_not_encoded_again() {
+        let mut head = request(b"\x01\x01/\x81\x01a\x18\x03web", 2).unwrap();
+        head.fields.retain_of_hop(|name| name != b"x-pico-endpoint");
+        assert_eq!(head.fields.as_block(), Some(&b"\x81\x01a"[..]));
+    }
+
+    #[test]
+    fn a_name_that_was_written_out_goes_on_as_its_code() {
+        assert_eq!(encoded(&trailers(b"\0\x04Host\x01a", 1).unwrap()), b"\x81\x01a");
+    }
 }

@@ -1,11 +1,10 @@
-//! The frame grammar, and cutting a stream of messages into frames.
+//! The frame grammar, and the gathering of frames that come in pieces.
 
 use crate::auth::TOKEN_MAX;
 use crate::id::StreamId;
-use crate::outbox::cut_off;
 use crate::reason::Reason;
 use crate::varint;
-use bytes::{Buf as _, BufMut as _, BytesMut};
+use bytes::{Buf as _, BytesMut};
 
 /// What a frame says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,9 +62,6 @@ pub(super) const URLS_MAX: usize = 4096;
 
 /// Bytes of a ping's payload.
 pub(super) const TOKEN_SIZE: usize = 8;
-
-/// Bytes of the longest header.
-const HEADER_MAX: usize = 2 + 2 * varint::SIZE_MAX;
 
 impl Kind {
     const fn code(self) -> u8 {
@@ -177,20 +173,23 @@ impl Kind {
 }
 
 impl Header {
-    /// Hands the header's bytes to `write`.
-    pub(super) fn write(self, write: impl FnOnce(&[u8])) {
-        let mut bytes = [0; HEADER_MAX];
-        let mut rest = bytes.as_mut_slice();
-        rest.put_u8(self.kind.code());
-        rest.put_u8(if self.end { FLAG_END } else { 0 });
-        varint::put(&mut rest, self.stream.0);
-        varint::put(&mut rest, varint::wide(self.length));
-        let used = HEADER_MAX - rest.len();
-        write(bytes.get(..used).expect("no header is longer than the longest"));
+    /// Appends it.
+    #[inline]
+    pub(super) fn put(self, out: &mut BytesMut) {
+        out.extend_from_slice(&[self.kind.code(), if self.end { FLAG_END } else { 0 }]);
+        varint::put(out, self.stream.0);
+        varint::put(out, varint::wide(self.length));
+    }
+
+    /// How many bytes that takes.
+    pub(super) fn size(self) -> usize {
+        2 + varint::size(self.stream.0) + varint::size(varint::wide(self.length))
     }
 
     /// The header at the front of `bytes` and its size; `None` if more bytes are needed. A byte
     /// that is wrong is refused as soon as it is there.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "so the kind is told apart once")]
     fn read(bytes: &[u8], block_max: usize) -> Result<Option<(Self, usize)>, Reason> {
         let Some((&code, rest)) = bytes.split_first() else { return Ok(None) };
         let kind = Kind::from_code(code)?;
@@ -216,95 +215,31 @@ impl Header {
     }
 }
 
-/// What was found in the stream.
-#[derive(Debug)]
-pub(super) enum Event {
-    /// A whole frame of any kind but `Data` and `Skippable`. Its payload is the front of the input, to be
-    /// read there and then taken off, unless it came in pieces and is here.
-    Frame(Header, Option<BytesMut>),
-    /// The header of a frame whose payload is passed over or follows as `Piece`s.
-    Begin(Header),
-    /// Some payload of a data frame; `end` with the last of a frame that has the flag.
-    Piece { stream: StreamId, bytes: BytesMut, end: bool },
+/// What the next bytes of the stream are.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum State {
+    /// A header, or more of one.
+    Header,
+    /// More of a payload that is read when it is whole.
+    Payload(Header),
+    /// So many more of a data frame, which are passed on as they come.
+    Data { stream: StreamId, left: usize, end: bool },
+    /// So many that mean nothing.
+    Skip { left: usize },
 }
 
-/// Cuts messages, which arrive in any pieces, into frames.
+/// Where a message stands, which arrives in any pieces, and what it has brought of a frame that is cut.
 #[derive(Debug)]
 pub(super) struct Reader {
-    state: State,
+    pub(super) state: State,
     /// A header or payload that has begun to arrive. Empty when whole frames arrive.
     held: BytesMut,
     block_max: usize,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum State {
-    Header,
-    Payload(Header),
-    Data { stream: StreamId, left: usize, end: bool },
-    Skip { left: usize },
-}
-
 impl Reader {
     pub(super) fn new(block_max: usize) -> Self {
         Self { state: State::Header, held: BytesMut::new(), block_max }
-    }
-
-    /// Takes from the front of `input` until something is found, or nothing is left.
-    pub(super) fn next(&mut self, input: &mut BytesMut) -> Result<Option<Event>, Reason> {
-        loop {
-            match self.state {
-                State::Header if input.is_empty() => return Ok(None),
-                State::Header => {
-                    let Some(header) = self.header(input)? else { return Ok(None) };
-                    match header.kind {
-                        Kind::Skippable => self.skip(header.length),
-                        Kind::Data => {
-                            let (stream, left, end) = (header.stream, header.length, header.end);
-                            self.state = State::Data { stream, left, end };
-                        }
-                        Kind::Hello
-                        | Kind::Request
-                        | Kind::Response
-                        | Kind::Trailers
-                        | Kind::End
-                        | Kind::Reset
-                        | Kind::Credit
-                        | Kind::Ping
-                        | Kind::Pong
-                        | Kind::Drain
-                        | Kind::DrainAck
-                        | Kind::Nodes
-                        | Kind::Urls
-                        | Kind::Token
-                        | Kind::Paused => {
-                            self.state = State::Payload(header);
-                            continue;
-                        }
-                    }
-                    return Ok(Some(Event::Begin(header)));
-                }
-                State::Payload(header) => return Ok(self.payload(input, header)),
-                State::Data { stream, left, end } => {
-                    return Ok(self.piece(input, stream, left, end));
-                }
-                State::Skip { left } => {
-                    let count = left.min(input.len());
-                    input.advance(count);
-                    self.skip(left - count);
-                    if input.is_empty() {
-                        return Ok(None);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Passes over the payload of the data frame that has just begun.
-    pub(super) fn skip_data(&mut self) {
-        if let State::Data { left, .. } = self.state {
-            self.skip(left);
-        }
     }
 
     /// Whether a message may end here.
@@ -319,30 +254,35 @@ impl Reader {
         }
     }
 
-    fn skip(&mut self, left: usize) {
+    /// Passes over so many bytes.
+    pub(super) fn skip(&mut self, left: usize) {
         self.state = if left == 0 { State::Header } else { State::Skip { left } };
     }
 
-    fn header(&mut self, input: &mut BytesMut) -> Result<Option<Header>, Reason> {
-        if self.held.is_empty() {
-            let found = Header::read(input, self.block_max)?;
-            match found {
-                Some((_, size)) => input.advance(size),
-                None => self.hold(input, HEADER_MAX),
+    /// The next header once it is complete, and how many of its bytes are still the front of `input`.
+    #[inline]
+    pub(super) fn header(
+        &mut self,
+        input: &mut BytesMut,
+    ) -> Result<Option<(Header, usize)>, Reason> {
+        if self.held.is_empty()
+            && let Some(found) = Header::read(input, self.block_max)?
+        {
+            return Ok(Some(found));
+        }
+        self.gather_header(input)
+    }
+
+    #[cold]
+    fn gather_header(&mut self, input: &mut BytesMut) -> Result<Option<(Header, usize)>, Reason> {
+        while !input.is_empty() {
+            self.hold(input, 1);
+            if let Some((header, _)) = Header::read(&self.held, self.block_max)? {
+                self.held.clear();
+                return Ok(Some((header, 0)));
             }
-            return Ok(found.map(|(header, _)| header));
         }
-        let before = self.held.len();
-        let fresh = input.get(..input.len().min(HEADER_MAX - before)).unwrap_or_default();
-        self.held.extend_from_slice(fresh);
-        let added = fresh.len();
-        let found = Header::read(&self.held, self.block_max)?;
-        let used = found.map_or(added, |(_, size)| size.saturating_sub(before));
-        input.advance(used);
-        if found.is_some() {
-            self.held.clear();
-        }
-        Ok(found.map(|(header, _)| header))
+        Ok(None)
     }
 
     /// Moves up to `count` bytes of `input` to what is held.
@@ -352,54 +292,13 @@ impl Reader {
         input.advance(count);
     }
 
-    fn payload(&mut self, input: &mut BytesMut, header: Header) -> Option<Event> {
-        if self.held.is_empty() && input.len() >= header.length {
-            self.state = State::Header;
-            return Some(Event::Frame(header, None));
-        }
-        self.hold(input, header.length - self.held.len());
-        if self.held.len() < header.length {
+    /// Takes what has come of a payload of so many bytes, and returns it once that is all.
+    pub(super) fn payload(&mut self, input: &mut BytesMut, length: usize) -> Option<BytesMut> {
+        self.hold(input, length - self.held.len());
+        if self.held.len() < length {
             return None;
         }
         self.state = State::Header;
-        Some(Event::Frame(header, Some(core::mem::take(&mut self.held))))
-    }
-
-    fn piece(
-        &mut self,
-        input: &mut BytesMut,
-        stream: StreamId,
-        left: usize,
-        end: bool,
-    ) -> Option<Event> {
-        if input.is_empty() {
-            return None;
-        }
-        let count = left.min(input.len());
-        let bytes = cut_off(input, count);
-        if count < left {
-            self.state = State::Data { stream, left: left - count, end };
-            return Some(Event::Piece { stream, bytes, end: false });
-        }
-        self.state = State::Header;
-        Some(Event::Piece { stream, bytes, end })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_small_piece_does_not_hold_what_was_read_with_it() {
-        let mut read = BytesMut::with_capacity(64 * 1024);
-        Header { kind: Kind::Data, end: false, stream: StreamId(1), length: 3 }
-            .write(|bytes| read.extend_from_slice(bytes));
-        read.extend_from_slice(b"abc");
-        let mut reader = Reader::new(100);
-        assert!(matches!(reader.next(&mut read), Ok(Some(Event::Begin(_)))));
-        let Ok(Some(Event::Piece { bytes, .. })) = reader.next(&mut read) else { panic!() };
-        assert_eq!(&bytes[..], b"abc");
-        assert!(bytes.capacity() < 1024, "{} bytes held", bytes.capacity());
+        Some(core::mem::take(&mut self.held))
     }
 }

@@ -179,9 +179,9 @@ impl<T: Copy> Machine<T> {
         self.sender.take_message()
     }
 
-    /// Whether anything waits to be polled.
-    pub(crate) fn has_action(&self) -> bool {
-        !self.actions.is_empty()
+    /// Polls, but gives no memory back.
+    pub(crate) fn take_action(&mut self) -> Option<Action<T>> {
+        self.actions.pop_front()
     }
 
     /// Of which call a word waits to be polled after so many other actions.

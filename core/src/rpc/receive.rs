@@ -1,6 +1,6 @@
 //! One side of one tunnel: what its peer says. `spec/rpc.md` has the tables that this follows.
 
-use super::frame::{Event, Header, Kind};
+use super::frame::{Header, Kind, State};
 use super::machine::{Drain, Life, Machine};
 use super::say::{STOP_SENDING, stage_after};
 use super::stream::{Stage, Stream};
@@ -8,6 +8,7 @@ use super::{Action, Reset, Word, block, hello};
 use crate::auth::Token;
 use crate::head::valid_target;
 use crate::id::StreamId;
+use crate::outbox::split_front;
 use crate::reason::Reason;
 use crate::varint::{self, Cursor};
 use alloc::string::String;
@@ -19,13 +20,8 @@ impl<T: Copy> Machine<T> {
         if !bytes.is_empty() {
             self.heard();
         }
-        loop {
-            let done = match self.reader.next(&mut bytes) {
-                Ok(Some(event)) => self.event(event, &mut bytes),
-                Ok(None) => return,
-                Err(reason) => Err(reason),
-            };
-            if let Err(reason) = done {
+        while !bytes.is_empty() {
+            if let Err(reason) = self.read(&mut bytes) {
                 return self.close(reason);
             }
         }
@@ -37,25 +33,52 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    fn event(&mut self, event: Event, input: &mut BytesMut) -> Result<(), Reason> {
-        match event {
-            Event::Piece { stream, bytes, end } => {
-                self.data(stream, bytes, end);
-                Ok(())
+    /// Takes a frame, or a part of one, off the front of `input`.
+    fn read(&mut self, input: &mut BytesMut) -> Result<(), Reason> {
+        match self.reader.state {
+            State::Header => {
+                let Some((header, start)) = self.reader.header(input)? else { return Ok(()) };
+                let taken = self.begin_frame(header, input.get(start..).unwrap_or_default())?;
+                input.advance(start + taken);
             }
-            Event::Begin(header) => {
-                if self.life != Life::Open {
-                    return Err(Reason::ProtocolError);
+            State::Payload(header) => {
+                if let Some(payload) = self.reader.payload(input, header.length) {
+                    self.frame(header, &payload)?;
                 }
-                if header.kind == Kind::Data { self.begin_data(header) } else { Ok(()) }
             }
-            Event::Frame(header, Some(payload)) => self.frame(header, &payload),
-            Event::Frame(header, None) => {
-                let done = self.frame(header, input.get(..header.length).unwrap_or_default());
-                input.advance(header.length);
-                done
+            State::Data { stream, left, end } => {
+                let bytes = split_front(input, left);
+                let left = left - bytes.len();
+                self.reader.state =
+                    if left == 0 { State::Header } else { State::Data { stream, left, end } };
+                self.data(stream, bytes, end && left == 0);
+            }
+            State::Skip { left } => {
+                let count = left.min(input.len());
+                input.advance(count);
+                self.reader.skip(left - count);
             }
         }
+        Ok(())
+    }
+
+    /// A header has come, and `rest` behind it. Returns how much of that was read: a payload that is whole,
+    /// where it lies.
+    fn begin_frame(&mut self, header: Header, rest: &[u8]) -> Result<usize, Reason> {
+        let Header { kind, stream, length, end } = header;
+        if !matches!(kind, Kind::Data | Kind::Skippable) {
+            if let Some(payload) = rest.get(..length) {
+                return self.frame(header, payload).map(|()| length);
+            }
+            self.reader.state = State::Payload(header);
+        } else if self.life != Life::Open {
+            return Err(Reason::ProtocolError);
+        } else if kind == Kind::Data && self.takes_data(header)? {
+            self.reader.state = State::Data { stream, left: length, end };
+        } else {
+            self.reader.skip(length);
+        }
+        Ok(0)
     }
 
     fn frame(&mut self, header: Header, payload: &[u8]) -> Result<(), Reason> {
@@ -141,16 +164,14 @@ impl<T: Copy> Machine<T> {
         Ok(())
     }
 
-    /// Checks the header of a data frame against its stream before any of the payload is taken.
-    fn begin_data(&mut self, header: Header) -> Result<(), Reason> {
-        let Some(stream) = self.find(header.stream)? else {
-            self.reader.skip_data();
-            return Ok(());
-        };
+    /// Checks the header of a data frame against its stream before any of the payload is taken. That of
+    /// a call which is over is not.
+    fn takes_data(&mut self, header: Header) -> Result<bool, Reason> {
+        let Some(stream) = self.find(header.stream)? else { return Ok(false) };
         if !matches!(stream.inbound, Stage::Body | Stage::Raw) {
             return Err(Reason::ProtocolError);
         }
-        if stream.window.allows(header.length) { Ok(()) } else { Err(Reason::FlowControl) }
+        if stream.window.allows(header.length) { Ok(true) } else { Err(Reason::FlowControl) }
     }
 
     fn data(&mut self, id: StreamId, bytes: BytesMut, end: bool) {
@@ -295,6 +316,7 @@ impl<T: Copy> Machine<T> {
 
     /// Passes a word on, unless the parent wants no more of the call, and forgets the call if that
     /// was all of it.
+    #[inline]
     fn said(&mut self, id: StreamId, word: Word) {
         if let Some(stream) = self.streams.get(id) {
             if !stream.stop_sending {

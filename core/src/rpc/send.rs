@@ -6,7 +6,8 @@ use super::stream::{Stream, Tail};
 use crate::head::Fields;
 use crate::id::StreamId;
 use crate::limits::Limits;
-use crate::outbox::{Outbox, split_front};
+use crate::outbox::{COPY_MAX, Outbox, split_front};
+use crate::short_bytes::ExtendShort as _;
 use crate::varint;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -74,7 +75,7 @@ impl Sender {
 
     /// Sends a frame of which `payload` is all.
     pub(super) fn frame(&mut self, kind: Kind, stream: StreamId, payload: &[u8]) {
-        self.begin(Header { kind, end: false, stream, length: payload.len() }).put(payload);
+        self.put(Header { kind, end: false, stream, length: payload.len() }, payload);
     }
 
     /// Sends a header block, unless it is longer than `max`. Returns whether it was sent.
@@ -91,7 +92,7 @@ impl Sender {
         put(&mut scratch);
         let fits = scratch.len() <= max;
         if fits {
-            self.begin(Header { kind, end, stream, length: scratch.len() }).put(&scratch);
+            self.put(Header { kind, end, stream, length: scratch.len() }, &scratch);
         }
         self.queues().scratch = scratch;
         fits
@@ -209,7 +210,12 @@ impl Sender {
     }
 
     fn put_data(&mut self, stream: StreamId, payload: BytesMut, end: bool) {
-        self.begin(Header { kind: Kind::Data, end, stream, length: payload.len() }).push(payload);
+        let header = Header { kind: Kind::Data, end, stream, length: payload.len() };
+        if payload.len() <= COPY_MAX {
+            self.put(header, &payload);
+        } else {
+            self.put(header, &[]).push(payload);
+        }
     }
 
     /// How much goes into the next frame: no more than there is room for, but for few bytes.
@@ -217,16 +223,17 @@ impl Sender {
         self.limits.frame_bytes.max(1).min(self.room.max(PIECE_MIN))
     }
 
-    /// Puts a header where its payload has its place too, and returns that message.
-    fn begin(&mut self, header: Header) -> &mut Outbox {
+    /// Puts a header, and what is `copied` of its payload, where all of that has its place. Returns that
+    /// message.
+    fn put(&mut self, header: Header, copied: &[u8]) -> &mut Outbox {
         let SendQueues { full, open, .. } = &mut **self.queues.get_or_insert_default();
-        let mut size = header.length;
-        header.write(|bytes| {
-            size += bytes.len();
-            if open.len() + size > self.limits.message_bytes && !open.is_empty() {
-                full.push_back(core::mem::take(open));
-            }
-            open.put(bytes);
+        let size = header.size() + header.length;
+        if open.len() + size > self.limits.message_bytes && !open.is_empty() {
+            full.push_back(core::mem::take(open));
+        }
+        open.write(header.size() + copied.len(), |tail| {
+            header.put(tail);
+            tail.extend_short(copied);
         });
         self.room = self.room.saturating_sub(size);
         open

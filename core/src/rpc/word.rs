@@ -32,7 +32,8 @@ pub enum Word {
     },
     /// Some of the body.
     Data {
-        /// The bytes; empty only with `end`.
+        /// The bytes; empty only with `end`. They may be a slice of all that was read with them: who keeps
+        /// a few for long should copy them.
         bytes: BytesMut,
         /// Whether these are the last.
         end: bool,

@@ -262,6 +262,19 @@ impl<T: Copy> Machine<T> {
         budget.min(if fast { usual.saturating_mul(2) } else { usual })
     }
 
+    /// What is left to ask for when the RPC machine has said all.
+    #[inline(never)]
+    fn flush_and_poll(&mut self) -> Option<Action<T>> {
+        if self.actions.is_empty() {
+            // The last of an answer that goes out can be the end of its call, and of a drain.
+            self.flush();
+            if self.is_idle() {
+                self.ws.shrink();
+            }
+        }
+        self.rpc.poll().map(Action::Rpc).or_else(|| next_action(&mut self.actions, true))
+    }
+
     /// Turns waiting frames into messages as far as the outbox has room: all that one turn
     /// produced shares a message.
     fn flush(&mut self) {
@@ -322,15 +335,9 @@ impl<T: Copy> crate::Machine for Machine<T> {
         }
     }
 
+    #[inline]
     fn poll(&mut self) -> Option<Action<T>> {
-        if !self.rpc.has_action() && self.actions.is_empty() {
-            // The last of an answer that goes out can be the end of its call, and of a drain.
-            self.flush();
-            if self.is_idle() {
-                self.ws.shrink();
-            }
-        }
-        self.rpc.poll().map(Action::Rpc).or_else(|| next_action(&mut self.actions, true))
+        self.rpc.take_action().map(Action::Rpc).or_else(|| self.flush_and_poll())
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -60,7 +60,8 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
     /// Tells the calls of an open tunnel something.
     pub(crate) fn rpc(&mut self, now: Instant, input: rpc::Input<T>) {
         if let Self::Open(tunnel) = self {
-            tunnel.handle(now, Input::Rpc(input));
+            tunnel.clock.advance(now);
+            tunnel.feed(input);
         }
     }
 

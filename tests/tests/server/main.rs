@@ -15,6 +15,7 @@ mod links_dialled;
 mod links_lost;
 mod node_life;
 mod quotas;
+mod read_buffers;
 mod rebalance;
 mod redirect;
 mod register;

@@ -6,6 +6,7 @@ use crate::call::Placement;
 use crate::host::{Action, Address};
 use crate::http1::rules;
 use crate::id::ConnId;
+use crate::outbox::unpin;
 use crate::prefetch;
 use crate::reason::Reason;
 use crate::routing::{self, Failure, Place, Tried, Upstream, choose, choose_for};
@@ -129,18 +130,22 @@ impl Worker {
     }
 
     /// A tunnel passes on a word. If that begins a response, those come next who get the following ones,
-    /// most of which are a head and a body.
-    pub(super) fn prefetch_callers(&self, tunnel: ConnId, word: &Word) {
+    /// most of which are a head and a body. Its own `caller` is in the cache.
+    pub(super) fn prefetch_callers(&self, tunnel: ConnId, caller: ConnId, word: &Word) {
         if let (Word::Response { .. }, Some(tunnel)) = (word, self.conns.get(tunnel)) {
             let calls = (1..).step_by(2).map_while(|others| tunnel.connection().upcoming(others));
-            prefetch::ahead(self, calls.map(|call| call.conn));
+            prefetch::ahead(self, calls.map(|call| call.conn).take_while(|conn| *conn != caller));
         }
     }
 
     /// Sends a callee's word to the caller.
-    pub(super) fn answer(&mut self, call: CallId, word: Word) {
+    pub(super) fn answer(&mut self, call: CallId, mut word: Word) {
         if call.worker == self.id {
             return self.answered(call, word);
+        }
+        // That worker may take long to hear it.
+        if let Word::Data { bytes, .. } = &mut word {
+            unpin(bytes);
         }
         let to = Address::Worker(call.worker);
         self.actions.push_back(Action::Letter { to, letter: Letter::Answer { call, word } });

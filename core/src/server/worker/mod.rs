@@ -244,7 +244,7 @@ impl Worker {
             connection::Action::Claim(endpoint, claims) => self.claim(conn, endpoint, claims),
             connection::Action::Ask(place, call, word) => self.ask(place, call, word),
             connection::Action::Answer(call, word) => {
-                self.prefetch_callers(conn, &word);
+                self.prefetch_callers(conn, call.conn, &word);
                 self.answer(call, word);
             }
             connection::Action::Leave(place) => self.loads.end(place),
