@@ -254,8 +254,9 @@ impl AgentConnection {
         self.actions.push_back(Action::note(note));
     }
 
-    /// Carries out what the tunnel asks for, until the worker has something to do.
-    fn pump(&mut self) {
+    /// Carries out what the tunnel asks for, until the worker has something to do. A word for a caller is
+    /// returned, and not queued: most are that.
+    fn pump(&mut self) -> Option<Action> {
         let now = self.clock.now();
         loop {
             while self.actions.is_empty()
@@ -263,13 +264,17 @@ impl AgentConnection {
                 && let Some(action) = tunnel.poll()
             {
                 match action {
+                    tunnel::Action::Rpc(rpc::Action::Said { stream, tag: Some(call), word }) => {
+                        self.streams.said(stream, &word);
+                        return Some(Action::Answer(call, word));
+                    }
                     tunnel::Action::Rpc(action) => self.heard(now, action),
                     tunnel::Action::Finish => self.actions.push_back(Action::Finish),
                     tunnel::Action::Closed(reason) => self.close(reason),
                 }
             }
-            if !self.actions.is_empty() || !self.admit(now) {
-                return;
+            if !self.actions.is_empty() || !(self.admit(now) || self.close_if_spent(now)) {
+                return None;
             }
         }
     }
@@ -301,11 +306,7 @@ impl AgentConnection {
             rpc::Action::PeerDrains => self.leave(),
             // Agents are called; they do not call.
             rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
-            rpc::Action::Said { stream, tag: Some(call), word } => {
-                self.streams.said(stream, &word);
-                self.actions.push_back(Action::Answer(call, word));
-            }
-            rpc::Action::Said { tag: None, .. }
+            rpc::Action::Said { .. }
             | rpc::Action::Drained
             | rpc::Action::Nodes(_)
             | rpc::Action::Urls(_)
@@ -367,12 +368,8 @@ impl Connection for AgentConnection {
     }
 
     fn poll(&mut self) -> Option<Action> {
-        if self.actions.is_empty() {
-            self.pump();
-        }
-        if self.actions.is_empty() && self.is_spent() {
-            self.stage.close(self.clock.now(), Reason::Unauthenticated);
-            self.pump();
+        if let answer @ Some(_) = self.pump() {
+            return answer;
         }
         let idle = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_idle());
         if idle {

@@ -97,10 +97,15 @@ impl AgentConnection {
         }
     }
 
-    /// Whether the tunnel was only there for calls under way, and there are none.
-    pub(super) fn is_spent(&self) -> bool {
+    /// Closes a tunnel that was only there for calls under way, if there are none. Returns whether it did.
+    pub(super) fn close_if_spent(&mut self, now: Instant) -> bool {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let over = lease.is_some_and(|(_, lease)| lease.is_over());
-        over && matches!(&self.stage, Stage::Open(tunnel) if tunnel.calls() == 0)
+        let spent = over
+            && matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_open() && tunnel.calls() == 0);
+        if spent {
+            self.stage.close(now, Reason::Unauthenticated);
+        }
+        spent
     }
 }
