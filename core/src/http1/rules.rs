@@ -2,6 +2,7 @@
 
 pub(crate) use crate::head::same_name as is;
 use crate::head::{Fields, ResponseHead, elements, valid_name};
+use crate::short_bytes::equal;
 use alloc::vec::Vec;
 use http::StatusCode;
 
@@ -249,7 +250,7 @@ pub(crate) fn reads_as(name: &[u8], other: &[u8]) -> bool {
 fn same_variable(name: &[u8], other: &[u8]) -> bool {
     let plain =
         |byte: &u8| if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' };
-    name.iter().zip(other).all(|(byte, known)| plain(byte) == *known)
+    equal(name, other) || name.iter().zip(other).all(|(byte, known)| plain(byte) == *known)
 }
 
 /// What `TE` says of trailers.

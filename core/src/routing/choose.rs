@@ -173,6 +173,9 @@ pub fn choose(
         Place::Tunnel { .. } => Some(PeerHealth::Alive),
         Place::Node(boot) => standing(boot),
     };
+    if let ([only], None) = (upstreams, tried) {
+        return stands(only).map(|_| *only);
+    }
     let fit = |well: bool| {
         let stands = &stands;
         move |u: &&Upstream| {

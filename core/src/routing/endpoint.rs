@@ -20,7 +20,8 @@ pub struct EndpointId(Arc<str>);
 impl EndpointId {
     /// The name in `bytes`, in lower case.
     pub fn parse(bytes: &[u8]) -> Result<Self, Reason> {
-        let unreserved = |b: &u8| b.is_ascii_alphanumeric() || b"-._~".contains(b);
+        let unreserved =
+            |b: &u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_' | b'~');
         if bytes.is_empty() || bytes.len() > BYTES_MAX || !bytes.iter().all(unreserved) {
             return Err(Reason::InvalidEndpoint);
         }
