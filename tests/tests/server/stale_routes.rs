@@ -1,7 +1,11 @@
 //! Requests with a body, for an endpoint that some of its known nodes serve no more.
 
-use crate::kit::Cluster;
-use crate::kit::words::{POST, status};
+use crate::kit::words::{GET, POST, status};
+use crate::kit::{Agent, Cluster, Rig};
+use pico_core::Reason;
+use pico_core::host::Input;
+use pico_core::rpc::{Reset, Word};
+use pico_core::server::Letter;
 use std::time::Duration;
 
 #[test]
@@ -33,4 +37,19 @@ fn a_call_does_not_go_to_and_fro_between_nodes_that_serve_no_more() {
         c.respond(agent, stream, &[], true);
         assert_eq!(status(&mut c, client), 200);
     }
+}
+
+#[test]
+fn a_call_that_has_waited_for_news_does_not_go_back_to_who_has_refused_it() {
+    let mut rig = Rig::new(1);
+    let mut agent = Agent::online(&mut rig, 0, "a");
+    let client = rig.ask(0, GET);
+    let (stream, _) = agent.called(&mut rig);
+    rig.deaf.insert(1);
+    agent.say(&mut rig, stream, Word::Reset(Reset { reason: Reason::Paused, started: false }));
+    let Some(Letter::Seek(mut call)) = rig.unheard.pop() else { panic!("the node is asked") };
+    // So a node gives it back that was catching up.
+    call.tried = None;
+    rig.input(0, Input::Letter(Letter::Sought(call)));
+    assert!(rig.text(client).starts_with("HTTP/1.1 503 "));
 }
