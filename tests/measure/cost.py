@@ -10,6 +10,7 @@ them alike, and their ratios are what counts:
   remote   another node does, and the request crosses a link
   relayed  as local, with the tunnel through a `haproxy`, if there is one, that passes its bytes on unread
   other    as local, by the binary OTHER: what a change has gained
+  other2   as remote, by that
   peers    as local, at a node of a cluster that is as large as the next one (without N left out)
   crowded  as local, at a node of a cluster in which N endpoints are served besides
 
@@ -247,7 +248,8 @@ def cases():
         made["relayed"] = relayed()
     if ARGS.against:
         node = Node(3, pico=ARGS.against)
-        made["other"] = (node, [node.pid, node.agent("web")])
+        first, pids = Node(4, node, pico=ARGS.against), [node.pid, node.agent("web")]
+        made["other"], made["other2"] = (node, pids), (first, [first.pid, *pids])
     elif ARGS.endpoints:
         room = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 200, PORTS)
         nodes = -(-ARGS.endpoints // room)
@@ -391,7 +393,7 @@ def main():
             costs[name].append((spent - idle[name][-1] * took) / count / 1000)
             rates[name].append(count / took)
     for name in made:
-        of = "peers" if name == "crowded" else "local"
+        of = {"crowded": "peers", "other2": "remote"}.get(name, "local")
         ratio = statistics.median(map(operator.truediv, costs[name], costs[of]))
         cost, rate = statistics.median(costs[name]), statistics.median(rates[name])
         spread = " ".join(f"{cost:.1f}" for cost in costs[name])
