@@ -67,14 +67,10 @@
 - name: data-after-the-end-is-taken
   file: core/src/rpc/receive.rs
   find: |-
-    self.reader.skip_data();
-                return Ok(());
-            };
+    else { return Ok(false) };
             if !matches!(stream.inbound, Stage::Body | Stage::Raw) {
   replace: |-
-    self.reader.skip_data();
-                return Ok(());
-            };
+    else { return Ok(false) };
             if !matches!(stream.inbound, Stage::Body | Stage::Raw | Stage::Ended) {
   killed-by: { tests: [rpc::tables] }
 - name: a-call-that-was-never-opened-is-taken-for-one-that-is-over
