@@ -198,9 +198,8 @@ pub(crate) fn valid_phrase(phrase: &[u8]) -> bool {
 
 /// Whether `text` has `N` bytes or more, and no control byte. The compiler asks that of `N` at once.
 #[inline]
-#[expect(clippy::needless_bitwise_bool, reason = "vector code has no branches")]
 fn has_no_controls<const N: usize>(text: &[u8]) -> bool {
-    let control = |byte: &u8| u8::from((*byte < b' ') | (*byte == 0x7f));
+    let control = |byte: &u8| u8::from(byte.is_ascii_control());
     let clear = |some: &[u8; N]| some.iter().fold(0, |any, byte| any | control(byte)) == 0;
     text.last_chunk().is_some_and(clear) && text.as_chunks().0.iter().all(clear)
 }
