@@ -38,6 +38,11 @@ fn what_is_wrong_is_one_line_and_exit_code_2(on: &'static Runtime) {
         (&[], "pico: expected a command; see pico --help\n"),
         (&["server", "--config", file], &near),
         (&["server", "--gossip.tls.cert", "x"], NO_TLS),
+        (&["server", "--join", "x"], "pico: unknown flag --join; did you mean --cluster.join?\n"),
+        (
+            &["agent", "http", "a", "80", "--url=x"],
+            "pico: unknown flag --url; did you mean --connect.url?\n",
+        ),
         (&["server", "--cluster.join", "x"], NO_JOIN),
         (
             &["server", "--cluster.join", "http://10.0.0.1:8004"],

@@ -57,7 +57,7 @@ pub fn main<P: Platform>() -> ExitCode {
             let _ = told.print();
             return ExitCode::SUCCESS;
         }
-        Err(told) => Err(Failure::Usage(usage(&told))),
+        Err(told) => Err(Failure::Usage(usage(&told, &command(P::NAME)))),
     };
     log::finish();
     match result {
@@ -228,7 +228,7 @@ pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
 }
 
 /// What clap has to say, in one line.
-fn usage(told: &clap::Error) -> Refusal {
+fn usage(told: &clap::Error, pico: &Command) -> Refusal {
     if told.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
         || told.kind() == ErrorKind::MissingSubcommand
     {
@@ -242,6 +242,10 @@ fn usage(told: &clap::Error) -> Refusal {
             let why = "unexpected argument, which looks like a key; see pico server --help";
             return Refusal(why.into());
         }
+        let meant = flags_ending_in(argument, pico);
+        if told.kind() == ErrorKind::UnknownArgument && !meant.is_empty() {
+            return Refusal(format!("unknown flag {argument}; did you mean {}?", one_of(&meant)));
+        }
     }
     let text = told.to_string();
     let lines = text.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
@@ -252,6 +256,23 @@ fn usage(told: &clap::Error) -> Refusal {
     Refusal(words.join("; ").replace(":;", ":"))
 }
 
+/// The flags of the command that was typed, of which this one is all but the section: `--connect.url` for
+/// `--url`. clap looks for those that begin alike.
+fn flags_ending_in(flag: &str, pico: &Command) -> Vec<String> {
+    let Some(end) = flag.strip_prefix("--").map(|name| format!(".{name}")) else { return vec![] };
+    let words = std::env::args_os().skip(1);
+    let typed = words.fold(pico, |command, word| command.find_subcommand(word).unwrap_or(command));
+    let shown = typed.get_arguments().filter(|flag| !flag.is_hide_set()).filter_map(Arg::get_long);
+    shown.filter(|name| name.ends_with(&end)).map(|name| format!("--{name}")).collect()
+}
+
+fn one_of(names: &[String]) -> String {
+    match names {
+        [others @ .., last] if !others.is_empty() => format!("{} or {last}", others.join(", ")),
+        all => all.concat(),
+    }
+}
+
 /// What is said to somebody who named no command, or none of those below it.
 fn lacking(told: &clap::Error) -> String {
     if let Some(ContextValue::String(command)) = told.get(ContextKind::InvalidSubcommand)
@@ -259,13 +280,8 @@ fn lacking(told: &clap::Error) -> String {
         && let Some((_, below)) = command.split_once(' ')
         && let Some(ContextValue::Strings(known)) = told.get(ContextKind::ValidSubcommand)
     {
-        let known = known.iter().map(String::as_str).filter(|name| *name != "help");
-        let known: Vec<&str> = known.collect();
-        let known = match &known[..] {
-            [others @ .., last] if !others.is_empty() => format!("{} or {last}", others.join(", ")),
-            all => all.concat(),
-        };
-        return format!("expected {known}; see pico {below} --help");
+        let known: Vec<_> = known.iter().filter(|name| *name != "help").cloned().collect();
+        return format!("expected {}; see pico {below} --help", one_of(&known));
     }
     "expected a command; see pico --help".into()
 }
