@@ -429,7 +429,7 @@ impl Agent {
         }
         let Some(mut record) = call.record else { return };
         record.endpoint = self.endpoint(call.listener);
-        record.reason = reason;
+        record.reason = record.reason.or(reason);
         self.actions.push_back(Action::Note(Note::Request(record.note(now))));
     }
 }

@@ -8,14 +8,15 @@ use super::pool::keep_alive;
 use crate::call::{self, Response};
 use crate::head::ResponseHead;
 use crate::host::{Action, Event, Fault};
-use crate::http1::{Defect, client, rules};
+use crate::http1::{Cause, Defect, client, rules};
 use crate::id::ConnId;
 use crate::machine::Machine as _;
 use crate::note::Note;
 use crate::prefetch::Prefetch;
 use crate::reason::Reason;
-use crate::rpc::{Reset, Word};
+use crate::rpc::{self, Reset, Word};
 use crate::time::Instant;
+use crate::tunnel;
 use crate::varint::wide;
 use alloc::string::ToString as _;
 use bytes::{Buf as _, BytesMut};
@@ -210,7 +211,7 @@ impl Agent {
                     self.response_data(id, bytes, end);
                 }
                 (Some(client::Action::Trailers(fields)), Some(id)) => {
-                    self.say(id, Word::Trailers(fields));
+                    self.say_fields(id, Word::Trailers(fields));
                     self.response_ended(id);
                 }
                 (Some(client::Action::Taken(count)), Some(id)) => self.taken(id, count),
@@ -294,10 +295,27 @@ impl Agent {
             rewrite.response(&mut head);
         }
         rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
-        self.say(id, Word::Response { head, end });
+        self.say_fields(id, Word::Response { head, end });
         if end {
             self.response_ended(id);
         }
+    }
+
+    /// Says a head or trailers, and tells people if the node takes none so large. The call may be forgotten
+    /// by the time that it would hear of its reset.
+    pub(super) fn say_fields(&mut self, id: CallId, word: Word) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let (conn, stream) = (call.tunnel, call.stream);
+        let Some(tunnel) = self.conns.get_mut(conn).and_then(Conn::tunnel_mut) else { return };
+        let was_cut = tunnel.has_cut(stream);
+        tunnel.handle(self.clock.now(), tunnel::Input::Rpc(rpc::Input::Say { stream, word }));
+        if !was_cut && tunnel.has_cut(stream) {
+            if let Some(record) = &mut call.record {
+                record.reason = Some(Reason::BadResponse);
+            }
+            self.note_defect(id, Defect::of_all(Cause::TooLargeForNode));
+        }
+        self.mark(conn);
     }
 
     pub(super) fn response_data(&mut self, id: CallId, bytes: BytesMut, end: bool) {

@@ -249,7 +249,7 @@ impl Agent {
                 }
                 client::Action::Trailers(stream, fields) => {
                     if let Some(id) = call(stream) {
-                        self.say(id, Word::Trailers(fields));
+                        self.say_fields(id, Word::Trailers(fields));
                         self.response_ended(id);
                     }
                 }

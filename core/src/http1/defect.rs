@@ -73,6 +73,9 @@ pub enum Cause {
     /// It breaks a rule of HTTP/2.
     #[error("a field or a frame is not as HTTP/2 allows, or the head is too large")]
     BadHttp2,
+    /// The agent takes it, and its node does not.
+    #[error("the head or the trailers exceed the node's proxy.limit.head or proxy.limit.headers")]
+    TooLargeForNode,
 }
 
 /// Bytes of a line that a [`Defect`] repeats.

@@ -95,6 +95,15 @@ impl<T: Copy> Machine<T> {
         self.remove(id);
     }
 
+    /// Whether what the parent has just answered to this call has ended it, being more than the peer takes.
+    pub(crate) fn has_cut(&self, id: StreamId) -> bool {
+        matches!(
+            self.actions.back(),
+            Some(Action::Said { stream, word: Word::Reset(reset), .. })
+                if *stream == id && reset.reason == Reason::BadResponse
+        )
+    }
+
     /// Tells the parent that the peer has abandoned a call, which is over with that.
     pub(super) fn end_abandoned(&mut self, id: StreamId) {
         self.tell_reset(id, STOP_SENDING);

@@ -185,6 +185,11 @@ impl<T: Copy> Machine<T> {
         self.rpc.is_idle()
     }
 
+    /// See [`rpc::Machine::has_cut`].
+    pub(crate) fn has_cut(&self, stream: StreamId) -> bool {
+        self.rpc.has_cut(stream)
+    }
+
     fn feed(&mut self, input: rpc::Input<T>) {
         if self.stage == Stage::Open {
             self.rpc.handle(self.clock.now(), input);

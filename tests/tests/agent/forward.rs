@@ -340,11 +340,14 @@ fn who_names_no_host_is_served_under_that_of_the_service() {
     }
 }
 
-/// An agent that logs requests, and a POST that has reached its service.
+/// An agent that logs requests and takes larger heads than its node, and a POST that has reached its service.
 fn logged_post() -> (Rig, Node, ConnId, StreamId) {
     let mut settings = settings(&["a"]);
     settings.log_requests = true;
-    let mut rig = Rig::new(settings);
+    let mut limits = Limits::default();
+    limits.head_bytes *= 2;
+    limits.head_fields *= 2;
+    let mut rig = Rig::limited(settings, 7, limits);
     let mut node = rig.online();
     let call = node.call(&mut rig, "POST", &[], false);
     node.say(&mut rig, call, data(b"abc", true));
@@ -360,6 +363,31 @@ fn an_abandoned_call_is_logged_as_canceled() {
     let notes = rig.take_notes();
     let [Note::Request(request)] = &notes[..] else { panic!("{notes:?}") };
     assert_eq!((request.bytes_in, request.reason), (3, Some(Reason::Canceled)));
+}
+
+#[test]
+fn a_response_that_the_node_does_not_take_is_logged_as_failed_and_why() {
+    let long = format!("A: {}\r\n", "a".repeat(70_000));
+    for fields in [long, "A: a\r\n".repeat(1100)] {
+        for answer in [
+            format!("204 No Content\r\n{fields}\r\n"),
+            format!("200 OK\r\n{fields}Content-Length: 2\r\n\r\nok"),
+            format!("200 OK\r\n{fields}Content-Length: 9\r\n\r\nok"),
+            format!("200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n{fields}\r\n"),
+            format!("103 Early Hints\r\n{fields}\r\nHTTP/1.1 204 No Content\r\n\r\n"),
+        ] {
+            let (mut rig, mut node, local, call) = logged_post();
+            rig.receive(local, format!("HTTP/1.1 {answer}").as_bytes());
+            node.pump(&mut rig);
+            assert_eq!(node.heard(call).last().unwrap(), "BadResponse true");
+            let notes = rig.take_notes();
+            let [Note::BadResponse { defect, .. }, Note::Request(request)] = &notes[..] else {
+                panic!("{answer:.20}: {notes:?}")
+            };
+            assert!(defect.to_string().contains("proxy.limit.head"), "{defect}");
+            assert_eq!(request.reason, Some(Reason::BadResponse));
+        }
+    }
 }
 
 #[test]
