@@ -30,6 +30,7 @@ use clap::builder::styling::Styles;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pico_core::gossip::Key;
+use std::ffi::OsString;
 use std::io;
 use std::process::ExitCode;
 
@@ -260,10 +261,12 @@ fn usage(told: &clap::Error, pico: &Command) -> Refusal {
 /// `--url`. clap looks for those that begin alike.
 fn flags_ending_in(flag: &str, pico: &Command) -> Vec<String> {
     let Some(end) = flag.strip_prefix("--").map(|name| format!(".{name}")) else { return vec![] };
-    let words = std::env::args_os().skip(1);
+    let is_other = |word: &OsString| !word.as_encoded_bytes().starts_with(flag.as_bytes());
+    let words = std::env::args_os().skip(1).take_while(is_other);
     let typed = words.fold(pico, |command, word| command.find_subcommand(word).unwrap_or(command));
     let shown = typed.get_arguments().filter(|flag| !flag.is_hide_set()).filter_map(Arg::get_long);
-    shown.filter(|name| name.ends_with(&end)).map(|name| format!("--{name}")).collect()
+    let is_meant = |name: &&str| name.trim_end_matches('s').ends_with(end.trim_end_matches('s'));
+    shown.filter(is_meant).map(|name| format!("--{name}")).collect()
 }
 
 fn one_of(names: &[String]) -> String {
