@@ -283,9 +283,6 @@ impl Agent {
         if call.manner != Manner::Upgrade {
             call.replay = None;
         }
-        if let Some(record) = &mut call.record {
-            record.status = head.status.as_u16();
-        }
         let tunnel = self.conns.get_mut(call.tunnel).and_then(Conn::tunnel_mut);
         let full = tunnel.is_some_and(|tunnel| tunnel.is_full());
         if interim && !call::passes(head.status, &mut call.continued, full) {
@@ -307,13 +304,18 @@ impl Agent {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (conn, stream) = (call.tunnel, call.stream);
         let Some(tunnel) = self.conns.get_mut(conn).and_then(Conn::tunnel_mut) else { return };
-        let was_cut = tunnel.has_cut(stream);
+        if tunnel.has_cut(stream) {
+            return;
+        }
+        let status = if let Word::Response { head, .. } = &word { Some(head.status) } else { None };
         tunnel.handle(self.clock.now(), tunnel::Input::Rpc(rpc::Input::Say { stream, word }));
-        if !was_cut && tunnel.has_cut(stream) {
+        if tunnel.has_cut(stream) {
             if let Some(record) = &mut call.record {
                 record.reason = Some(Reason::BadResponse);
             }
             self.note_defect(id, Defect::of_all(Cause::TooLargeForNode));
+        } else if let Some((record, status)) = call.record.as_mut().zip(status) {
+            record.status = status.as_u16();
         }
         self.mark(conn);
     }

@@ -385,7 +385,8 @@ fn a_response_that_the_node_does_not_take_is_logged_as_failed_and_why() {
                 panic!("{answer:.20}: {notes:?}")
             };
             assert!(defect.to_string().contains("proxy.limit.head"), "{defect}");
-            assert_eq!(request.reason, Some(Reason::BadResponse));
+            let status = if answer.contains("chunked") { 200 } else { 0 };
+            assert_eq!((request.status, request.reason), (status, Some(Reason::BadResponse)));
         }
     }
 }
