@@ -13,6 +13,7 @@ mod pool_laws;
 mod proxy;
 mod redundancy;
 mod register;
+mod request_log;
 mod retry;
 mod shared;
 mod tokens;

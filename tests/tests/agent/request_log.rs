@@ -1,0 +1,71 @@
+//! What an agent logs of its calls.
+
+use crate::kit::{Node, Rig, SERVICE, answered, data, settings};
+use pico_core::id::{ConnId, StreamId};
+use pico_core::note::Note;
+use pico_core::rpc::{Reset, Word};
+use pico_core::{Limits, Reason};
+use std::time::Duration;
+
+/// An agent that logs requests and takes larger heads than its node, and a POST that has reached its service.
+fn logged_post() -> (Rig, Node, ConnId, StreamId) {
+    let mut settings = settings(&["a"]);
+    settings.log_requests = true;
+    let mut limits = Limits::default();
+    limits.head_bytes *= 2;
+    limits.head_fields *= 2;
+    let mut rig = Rig::limited(settings, 7, limits);
+    let mut node = rig.online();
+    let call = node.call(&mut rig, "POST", &[], false);
+    node.say(&mut rig, call, data(b"abc", true));
+    let local = rig.dialed(SERVICE);
+    rig.connect(local);
+    (rig, node, local, call)
+}
+
+#[test]
+fn an_abandoned_call_is_logged_as_canceled() {
+    let (mut rig, mut node, _, call) = logged_post();
+    node.say(&mut rig, call, Word::Reset(Reset { reason: Reason::Closed, started: true }));
+    let notes = rig.take_notes();
+    let [Note::Request(request)] = &notes[..] else { panic!("{notes:?}") };
+    assert_eq!((request.bytes_in, request.reason), (3, Some(Reason::Canceled)));
+}
+
+#[test]
+fn a_response_that_the_node_does_not_take_is_logged_as_failed_and_why() {
+    let long = format!("A: {}\r\n", "a".repeat(70_000));
+    for fields in [long, "A: a\r\n".repeat(1100)] {
+        for answer in [
+            format!("204 No Content\r\n{fields}\r\n"),
+            format!("200 OK\r\n{fields}Content-Length: 2\r\n\r\nok"),
+            format!("200 OK\r\n{fields}Content-Length: 9\r\n\r\nok"),
+            format!("200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n{fields}\r\n"),
+            format!("103 Early Hints\r\n{fields}\r\nHTTP/1.1 204 No Content\r\n\r\n"),
+        ] {
+            let (mut rig, mut node, local, call) = logged_post();
+            rig.receive(local, format!("HTTP/1.1 {answer}").as_bytes());
+            node.pump(&mut rig);
+            assert_eq!(node.heard(call).last().unwrap(), "BadResponse true");
+            let notes = rig.take_notes();
+            let [Note::BadResponse { defect, .. }, Note::Request(request)] = &notes[..] else {
+                panic!("{answer:.20}: {notes:?}")
+            };
+            assert!(defect.to_string().contains("proxy.limit.head"), "{defect}");
+            let status = if answer.contains("chunked") { 200 } else { 0 };
+            assert_eq!((request.status, request.reason), (status, Some(Reason::BadResponse)));
+        }
+    }
+}
+
+#[test]
+fn each_finished_call_is_logged_if_that_is_asked_for() {
+    let (mut rig, mut node, local, call) = logged_post();
+    rig.wait(Duration::from_millis(8));
+    answered(&mut rig, &mut node, local, call);
+    let notes = rig.take_notes();
+    let [Note::Request(request)] = &notes[..] else { panic!("{notes:?}") };
+    assert_eq!((&request.method[..], &request.path[..], request.status), ("POST", "/path", 200));
+    assert_eq!((request.bytes_in, request.bytes_out, request.reason), (3, 2, None));
+    assert_eq!(request.took, Duration::from_millis(8));
+}
