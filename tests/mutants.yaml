@@ -991,8 +991,8 @@
   killed-by: { tests: [agent::forward] }
 - name: a-second-tunnel-goes-to-the-same-node
   file: core/src/agent/uplink.rs
-  find: if taken && !extra {
-  replace: if taken && extra {
+  find: taken && !extra
+  replace: taken && extra
   killed-by: { tests: [agent::redundancy] }
 - name: a-tunnel-without-a-node-is-dialled-for-ever
   file: core/src/agent/redundancy.rs
@@ -1009,3 +1009,30 @@
   find: self.avoided.push_back((now + AVOIDED_FOR, place));
   replace: let _ = now;
   killed-by: { tests: [laws::vocabulary] }
+
+# Shortcuts
+- name: calls-on-a-shortcut-do-not-weigh-on-its-holder
+  file: core/src/server/worker/calls.rs
+  find: self.loads.begin_for(place, holder);
+  replace: self.loads.begin(place);
+  killed-by: { tests: [server::shortcuts] }
+- name: an-agent-without-a-shortcut-gets-nothing
+  file: core/src/routing/shortcuts.rs
+  find: count < tunnels
+  replace: count == 0
+  killed-by: { tests: [server::shortcuts] }
+- name: a-call-that-a-shortcut-refused-shuns-the-link
+  file: core/src/call/retry.rs
+  find: is_its_own && self.is_refusal()
+  replace: is_its_own && self.is_lost()
+  killed-by: { tests: [server::shortcuts] }
+- name: a-splice-reads-without-a-bound
+  file: core/src/server/tunnel/splice.rs
+  find: self.limits.outbox_bytes.saturating_sub(self.in_flight)
+  replace: self.limits.outbox_bytes
+  killed-by: { tests: [server::shortcuts] }
+- name: a-splice-outlives-a-dead-node
+  file: core/src/server/worker/links.rs
+  find: if fewer {
+  replace: if !fewer {
+  killed-by: { tests: [server::shortcuts] }

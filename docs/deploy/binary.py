@@ -135,7 +135,7 @@ def run_under_load(pico, scratch):
         node(safe, f"--cluster.join=127.0.0.1:{plain[3]}", *shown)
         start("agent", "http", "plain", place, f"--connect.url=http://127.0.0.1:{plain[1]}")
         start("agent", "http", "safe", place, f"--connect.url=https://127.0.0.1:{safe[1]}",
-              f"--connect.{trust}")
+              f"--connect.{trust}", "--connect.tunnels=1")
         for endpoint in ["safe"] + ["plain"] * 1000:
             get(plain[0], "/", endpoint)
         ask(plain[0], "plain", "--connections=1", seconds=3)
@@ -144,7 +144,9 @@ def run_under_load(pico, scratch):
         ask(plain[0], "plain", "--http2", "--connections=4", "--streams=16")
         ask(plain[0], "plain", "--connections=4", path="large")
         ask(plain[0], "plain", "--connections=4", "--body=1MiB")
+        # Over a link, and by a shortcut, which only the other agent opens.
         ask(plain[0], "safe", "--connections=8")
+        ask(safe[0], "plain", f"--{trust}", "--connections=8", scheme="https", seconds=3)
         ask(safe[0], "safe", f"--{trust}", "--connections=200", scheme="https")
         ask(safe[0], "safe", f"--{trust}", "--connections=4", scheme="https", path="large")
         # Counts are written at the end, and agents end before their nodes.

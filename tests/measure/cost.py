@@ -7,7 +7,8 @@ Run it by hand, on Linux, with `wrk`, `h2load` and `nginx` installed: ./cost.py 
 them alike, and their ratios are what counts:
 
   local    the client's node holds the upstream
-  remote   another node does, and the request crosses a link
+  remote   another node does, and the agent reaches no other: soon a shortcut runs through that
+  linked   as remote, without shortcuts: each request crosses a link
   relayed  as local, with the tunnel through a `haproxy`, if there is one, that passes its bytes on unread
   other    as local, by the binary OTHER: what a change has gained
   other2   as remote, by that
@@ -244,17 +245,20 @@ def cases():
     agent = holder.agent("web")
     made = {"local": (holder, [holder.pid, agent])}
     made["remote"] = (other, [holder.pid, other.pid, agent])
+    holder = Node(3)
+    other = Node(4, holder, ["--cluster.shortcut-requests", "0"])
+    made["linked"] = (other, [holder.pid, other.pid, holder.agent("web")])
     if shutil.which("haproxy"):
         made["relayed"] = relayed()
     if ARGS.against:
-        node = Node(3, pico=ARGS.against)
-        first, pids = Node(4, node, pico=ARGS.against), [node.pid, node.agent("web")]
+        node = Node(5, pico=ARGS.against)
+        first, pids = Node(6, node, pico=ARGS.against), [node.pid, node.agent("web")]
         made["other"], made["other2"] = (node, pids), (first, [first.pid, *pids])
     elif ARGS.endpoints:
         room = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 200, PORTS)
         nodes = -(-ARGS.endpoints // room)
-        made["peers"] = crowd(3, nodes, nodes)
-        made["crowded"] = crowd(4 + nodes, nodes, ARGS.endpoints)
+        made["peers"] = crowd(5, nodes, nodes)
+        made["crowded"] = crowd(6 + nodes, nodes, ARGS.endpoints)
     for node, _ in made.values():
         wait("requests are answered", lambda: answers(node.proxy, "/", "web")[0] == 200)
     return made

@@ -72,6 +72,7 @@ scenarios! {
     "renewed-certificates": "nodes with TLS get new certificates, and stop one after another, under load",
     "wrong-date": "the date at all agents is years ahead, so that no certificate holds for them",
     "revoked-agents": "nodes ask for tokens, and an operator revokes those of one of two agents",
+    "shortcuts": "agents have shortcuts, direct and spliced, while nodes stop one after another",
     "namesakes": "a node is started under the name of another",
     "new-names": "every second a node crashes and is replaced by one of another name",
     "longest-names": "all names are as long as they may be, on links that lose packets",

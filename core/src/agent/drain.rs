@@ -57,8 +57,7 @@ impl Agent {
             return self.agenda.want(Alarm::Grace, Some(*until));
         }
         *cut += calls;
-        let old: Vec<ConnId> = self.registrations.iter().flat_map(Registration::left).collect();
-        for conn in old {
+        for conn in self.conns.ids().collect::<Vec<_>>() {
             self.close_tunnel(conn, Reason::Draining);
         }
     }

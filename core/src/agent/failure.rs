@@ -9,7 +9,8 @@ use core::time::Duration;
 pub(super) struct Failure {
     pub(super) why: Why,
     pub(super) after: Duration,
-    /// Whether it is only that another registration has a tunnel to that node.
+    /// Whether it is only the wrong node: another registration has a tunnel to it, or it grants no
+    /// shortcut.
     pub(super) taken: bool,
 }
 

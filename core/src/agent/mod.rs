@@ -30,6 +30,7 @@ mod service;
 mod service_dial;
 mod settings;
 mod shared;
+mod shortcuts;
 mod token;
 mod uplink;
 
@@ -103,6 +104,9 @@ pub struct Agent {
     listeners: Vec<listener::Listener>,
     /// The tunnels that they have, or may have: the first ones of all listeners, then the second.
     registrations: Vec<Registration>,
+    shortcuts: Vec<shortcuts::Shortcut>,
+    /// Whether something may have to be done about them.
+    shortcuts_changed: bool,
     /// Listeners that have not ended.
     active: usize,
     /// Listeners that were refused for good.
@@ -149,6 +153,7 @@ enum Alarm {
     Name(NameId),
     /// Whoever waits for a turn to dial.
     Dials,
+    Shortcuts,
     Grace,
 }
 
@@ -217,6 +222,8 @@ impl Agent {
             active: listeners.len(),
             registrations: registrations.collect(),
             listeners,
+            shortcuts: Vec::new(),
+            shortcuts_changed: false,
             rejections: 0,
             served: false,
             names,
@@ -342,7 +349,7 @@ impl Agent {
             self.phase = Phase::Running;
             (0..self.listeners.len()).for_each(|at| self.wake_registration(at));
         }
-        while let Some(conn) = self.dirty.pop_front() {
+        while let Some(conn) = self.next_dirty() {
             let Some(held) = self.conns.get_mut(conn) else { continue };
             held.queued = false;
             match held.kind {
@@ -355,6 +362,14 @@ impl Agent {
         if self.active == 0 && self.uplinks == 0 {
             self.end();
         }
+    }
+
+    /// The next connection whose children may have something to say.
+    fn next_dirty(&mut self) -> Option<ConnId> {
+        while core::mem::take(&mut self.shortcuts_changed) {
+            self.review_shortcuts();
+        }
+        self.dirty.pop_front()
     }
 
     /// Tells the driver what has changed about `conn`.
@@ -379,6 +394,7 @@ impl Agent {
                 }
             }
             Alarm::Dials => self.dial_on(),
+            Alarm::Shortcuts => self.shortcuts_changed = true,
             Alarm::Grace => self.grace_over(),
             Alarm::Conn(conn) => {
                 let Some(held) = self.conns.get_mut(conn) else { return };

@@ -209,6 +209,9 @@ impl Agent {
 
     /// One address of the server could not be dialled, or does not want us.
     pub(super) fn undialed(&mut self, at: usize, failed: ConnId, failure: Failure) {
+        if self.shortcut_ended(failed, failure) {
+            return;
+        }
         let Some(registration) = self.registrations.get(at) else { return };
         if let Stage::Trying { conn, tried, counts, after } = registration.stage
             && conn == failed
@@ -273,6 +276,9 @@ impl Agent {
 
     /// A connection that had been dialled is over.
     pub(super) fn uplink_ended(&mut self, at: usize, ended: ConnId, why: Why) {
+        if self.shortcut_ended(ended, why.into()) {
+            return;
+        }
         let now = self.clock.now();
         self.dials.doubt();
         let Some(registration) = self.registrations.get_mut(at) else { return };
@@ -344,6 +350,7 @@ impl Agent {
         let Some(registration) = self.registrations.get_mut(at) else { return };
         let counted = registration.is_counted();
         registration.stage = stage;
+        self.shortcuts_changed = true;
         registration.races &=
             matches!(stage, Stage::Resolving | Stage::Queued | Stage::Trying { .. });
         if !matches!(stage, Stage::Trying { .. } | Stage::Waiting(_)) {

@@ -12,6 +12,7 @@ use crate::machine::Machine as _;
 use crate::note::{Note, Why};
 use crate::reason::Reason;
 use crate::time::Instant;
+use crate::tunnel::shortcut::ShortcutField;
 use crate::tunnel::stage::{Dial, Stage};
 use crate::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
 use crate::{rpc, tunnel};
@@ -20,6 +21,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 /// One connection to the server, for one registration.
@@ -81,21 +83,26 @@ impl Agent {
     /// `None` when there is no other address.
     pub(super) fn dial_server(&mut self, at: usize, first: usize, tried: usize) -> Option<ConnId> {
         let to = self.names.address(self.server, first, tried)?;
+        self.registrations.get_mut(at).into_iter().for_each(|one| one.dials(to));
+        Some(self.dial_uplink(at, to))
+    }
+
+    /// Dials this address of the server for a registration, or for a shortcut of its tunnel.
+    pub(super) fn dial_uplink(&mut self, at: usize, to: SocketAddr) -> ConnId {
         let due = self.clock.now() + self.limits.dial_timeout;
         let conn = self.ids.issue();
-        self.registrations.get_mut(at).into_iter().for_each(|one| one.dials(to));
         let uplink = Uplink::new(self.clock.now(), at, due);
         let wire = self.wire;
         self.conns.insert(conn, Conn::new(Kind::Uplink(uplink), wire));
         self.uplinks += 1;
         self.actions.push_back(Action::Dial { conn, to, wire });
         self.mark(conn);
-        Some(conn)
+        conn
     }
 
     /// The socket is there: asks for the WebSocket.
     pub(super) fn ask_for_tunnel(&mut self, conn: ConnId) {
-        let now = self.clock.now();
+        let (now, shortcut) = (self.clock.now(), self.shortcut_field(conn));
         let Some(uplink) = self.conns.get_mut(conn).and_then(Conn::uplink_mut) else { return };
         let Some(registration) = self.registrations.get(uplink.registration) else { return };
         let Some(listener) = self.listeners.get(registration.listener) else { return };
@@ -103,6 +110,9 @@ impl Agent {
         let mut more = Fields::new();
         if let Some(token) = &self.token {
             more.push(b"Authorization", format!("Bearer {token}").as_bytes());
+        }
+        if let Some(shortcut) = shortcut {
+            shortcut.push(&mut more);
         }
         let limits = Arc::clone(&self.limits);
         let handshake =
@@ -179,7 +189,7 @@ impl Agent {
 
     fn handshake(&mut self, conn: ConnId, event: HandshakeEvent) {
         match event {
-            HandshakeEvent::Agreed(head) => self.agreed(conn, node::read_boot(&head.fields)),
+            HandshakeEvent::Agreed(head) => self.agreed(conn, &head.fields),
             HandshakeEvent::Refused(refusal) => self.refused(conn, &refusal),
             // It ended before it was answered, and no tunnel with it.
             HandshakeEvent::Failed(Reason::ConnectionLost) => {
@@ -190,19 +200,23 @@ impl Agent {
         }
     }
 
-    /// The server opens the tunnel: it is used, unless the listener has one to the same node.
-    fn agreed(&mut self, conn: ConnId, boot: Option<Boot>) {
+    /// The server opens the tunnel: it is used, unless the listener has one to the same node, or it
+    /// is not the shortcut that was asked for.
+    fn agreed(&mut self, conn: ConnId, answer: &Fields) {
+        let (boot, shortcut) = (node::read_boot(answer), self.shortcut_field(conn));
         let Some(uplink) = self.uplink_mut(conn) else { return };
         uplink.boot = boot;
         let at = uplink.registration;
         let taken = self.is_taken(at, boot);
         let extra = self.registrations.get(at).is_some_and(|one| one.extra);
-        if taken && !extra {
+        if shortcut.map_or(taken && !extra, |asked| ShortcutField::read(answer) != Some(asked)) {
             self.remove(conn);
             let failure = Failure { taken: true, ..Why::Reason(Reason::Closed).into() };
             return self.undialed(at, conn, failure);
         }
-        if boot.is_some() && !taken {
+        if shortcut.is_some() {
+            self.shortcut_opened(conn);
+        } else if boot.is_some() && !taken {
             // It has found another node.
             self.registrations.get_mut(at).into_iter().for_each(|one| one.extra = false);
         }
@@ -212,8 +226,7 @@ impl Agent {
     fn open(&mut self, conn: ConnId) {
         let now = self.clock.now();
         let Some(uplink) = self.conns.get_mut(conn).and_then(Conn::uplink_mut) else { return };
-        let stage = core::mem::replace(&mut uplink.stage, Stage::Closed);
-        let Stage::Opening(Dial::Asking(handshake)) = stage else { return };
+        let Some(Dial::Asking(handshake)) = uplink.stage.take_handshake() else { return };
         self.tunnels += 1;
         let seed = self.seed.fork_at("tunnel", self.tunnels);
         let tunnel = handshake.into_tunnel(now, &self.identity, &seed, Arc::clone(&self.limits));
@@ -239,6 +252,10 @@ impl Agent {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let (at, status, token) = (uplink.registration, refusal.status, uplink.token);
         self.remove(conn);
+        let failure = Failure { after: refusal.retry_after, ..Why::Status(status).into() };
+        if self.shortcut_ended(conn, failure) {
+            return;
+        }
         let code = refusal.code();
         // What is not a node's word is that of a proxy before it, which may be wrong for a moment.
         let lasts = Refusal::lasts(status) && is_of_node(&code, &refusal.body);
@@ -252,8 +269,6 @@ impl Agent {
         if lasts && !by_token {
             self.rejected(at, conn, status, code);
         } else {
-            let after = refusal.retry_after;
-            let failure = Failure { after, ..Why::Status(status).into() };
             self.undialed(at, conn, failure);
         }
     }
@@ -280,6 +295,13 @@ impl Agent {
                     self.said(call, word);
                 }
             }
+            // It shows that the shortcut stands; of the rest the registration's own tunnel tells.
+            rpc::Action::RoundTrip(_) | rpc::Action::Nodes(_) | rpc::Action::Urls(_)
+                if self.shortcut_field(conn).is_some() =>
+            {
+                self.set_due(conn, None);
+            }
+            rpc::Action::Shortcut(first, wanted) => self.shortcut_offered(conn, first, wanted),
             rpc::Action::RoundTrip(rtt) => {
                 if self.came_online(at, conn) {
                     self.set_due(conn, None);
@@ -305,6 +327,9 @@ impl Agent {
     /// Finds another tunnel, and then leaves this one: its node asks for that, or its keys will be
     /// used up.
     pub(super) fn move_away(&mut self, conn: ConnId) {
+        if self.shortcut_field(conn).is_some() {
+            return self.leave_shortcut(conn);
+        }
         self.set_due(conn, None);
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let (at, node) = (uplink.registration, uplink.node.clone());

@@ -15,6 +15,7 @@ pub(crate) use record::{Outcome, Record, path, text};
 
 use crate::head::RequestHead;
 use crate::http1::framing;
+use crate::id::Boot;
 use crate::prefetch::Prefetch;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Failure, HEADER, Place, Tried};
@@ -33,6 +34,8 @@ use retry::{Failed, reason_for_client};
 pub(crate) struct Call {
     caller: Caller,
     stage: Stage,
+    /// The node for which its place stands in, if that is a shortcut.
+    holder: Option<Boot>,
     /// The request, while it may be sent once more.
     again: Option<(EndpointId, RequestHead)>,
     /// How often it was because it had been refused.
@@ -111,6 +114,8 @@ pub(crate) enum Action {
 #[derive(Debug)]
 pub(crate) struct Placement {
     pub(crate) place: Place,
+    /// The node for which that stands in, if it is a shortcut.
+    pub(crate) holder: Option<Boot>,
     pub(crate) endpoint: EndpointId,
     pub(crate) head: RequestHead,
 }
@@ -153,6 +158,7 @@ impl Call {
         Self {
             caller,
             stage: Stage::Over,
+            holder: None,
             again: None,
             refusals: 0,
             was_lost: false,
@@ -199,7 +205,8 @@ impl Call {
         let Stage::Seeking(failed) = self.stage else { return false };
         let goes = found.is_ok();
         match found {
-            Ok(Placement { place, endpoint, head }) => {
+            Ok(Placement { place, holder, endpoint, head }) => {
+                self.holder = holder;
                 self.again = Some((endpoint, head));
                 self.stage = Stage::Live(place);
                 self.record.place = Some(place);
@@ -375,7 +382,10 @@ impl Call {
         self.started |= reset.started;
         let failed = Failed { place, reset };
         let again = if self.may_retry(failed) { self.again.take() } else { None };
-        let tried = failed.tried(self.caller, self.started);
+        let tried = match self.holder {
+            Some(holder) => failed.tried_by_shortcut(holder),
+            None => failed.tried(self.caller, self.started),
+        };
         let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
         out.extend(avoided.then_some(Action::Avoid(place)));
         self.refused_at.extend((avoided || tried.failure == Failure::Stale).then_some(tried));

@@ -1,6 +1,7 @@
 //! What a failed call comes to: a second try, or a reason for its client.
 
 use super::Caller;
+use crate::id::Boot;
 use crate::reason::Reason;
 use crate::routing::{Failure, Place, Tried};
 use crate::rpc::Reset;
@@ -36,6 +37,14 @@ impl Failed {
             Failure::Lost
         };
         Tried { place, failure }
+    }
+
+    /// The same, where the place is a shortcut that stands in for a tunnel of this node.
+    pub(super) fn tried_by_shortcut(self, holder: Boot) -> Tried {
+        let is_its_own = matches!(self.reset.reason, Reason::Draining | Reason::StreamLimit);
+        let place = if is_its_own && self.is_refusal() { self.place } else { Place::Node(holder) };
+        // It may be lost with its agent or its holder, or alone.
+        Tried { place, failure: if self.is_lost() { Failure::Unreached } else { Failure::Lost } }
     }
 }
 

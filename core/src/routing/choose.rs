@@ -12,7 +12,10 @@ use core::time::Duration;
 /// Calls that one worker has under way, by where they went.
 #[derive(Clone, Default, Debug)]
 pub struct Loads {
-    calls: BTreeMap<Place, u32>,
+    /// How many, and for which node the place stands in if it is a shortcut.
+    calls: BTreeMap<Place, (u32, Option<Boot>)>,
+    /// Those on shortcuts once more, by these nodes.
+    by_shortcuts: BTreeMap<Place, u32>,
     /// Places that large bodies keep busy, and until when they count as that.
     busy: VecDeque<(Instant, Place)>,
     /// Tunnels that may be dead.
@@ -26,6 +29,7 @@ impl Loads {
     pub const fn new() -> Self {
         Self {
             calls: BTreeMap::new(),
+            by_shortcuts: BTreeMap::new(),
             busy: VecDeque::new(),
             suspected: BTreeSet::new(),
             avoided: VecDeque::new(),
@@ -59,19 +63,34 @@ impl Loads {
     }
 
     /// Whether others are better than this tunnel.
-    fn is_doubtful(&self, place: Place) -> bool {
+    pub(super) fn is_doubtful(&self, place: Place) -> bool {
         self.suspected.contains(&place) || self.avoided.iter().any(|(_, other)| *other == place)
     }
 
     /// A call goes to `place`.
     pub fn begin(&mut self, place: Place) {
-        let calls = self.calls.entry(place).or_default();
+        self.begin_for(place, None);
+    }
+
+    /// The same; if that is a shortcut, it weighs on its holder too.
+    pub(crate) fn begin_for(&mut self, place: Place, holder: Option<Boot>) {
+        let (calls, holder) = self.calls.entry(place).or_insert((0, holder));
         *calls = calls.saturating_add(1);
+        if let Some(holder) = *holder {
+            let calls = self.by_shortcuts.entry(Place::Node(holder)).or_default();
+            *calls = calls.saturating_add(1);
+        }
     }
 
     /// A call to `place` has ended.
     pub fn end(&mut self, place: Place) {
-        if let Some(calls) = self.calls.get_mut(&place) {
+        if let Some((calls, holder)) = self.calls.get_mut(&place) {
+            if let Some(holder) = holder.map(Place::Node) {
+                match self.by_shortcuts.get_mut(&holder) {
+                    Some(calls) if *calls > 1 => *calls -= 1,
+                    Some(_) | None => _ = self.by_shortcuts.remove(&holder),
+                }
+            }
             *calls = calls.saturating_sub(1);
             if *calls == 0 {
                 self.calls.remove(&place);
@@ -93,14 +112,20 @@ impl Loads {
     }
 
     /// What one more call would wait for at `place`.
-    fn work(&self, place: Place) -> u64 {
-        let busy = self.busy.iter().any(|(_, other)| *other == place);
-        u64::from(self.get(place)) + if busy { BUSY_CALLS } else { 0 } + 1
+    pub(super) fn work(&self, place: Place) -> u64 {
+        let by_shortcuts = self.by_shortcuts.get(&place).copied().unwrap_or(0);
+        let busy = if self.is_busy(place) { BUSY_CALLS } else { 0 };
+        u64::from(self.get(place)) + u64::from(by_shortcuts) + busy + 1
+    }
+
+    /// Whether large bodies keep it busy.
+    pub(super) fn is_busy(&self, place: Place) -> bool {
+        self.busy.iter().any(|(_, other)| *other == place)
     }
 
     /// Calls under way to `place`.
     pub fn get(&self, place: Place) -> u32 {
-        self.calls.get(&place).copied().unwrap_or(0)
+        self.calls.get(&place).map_or(0, |(calls, _)| *calls)
     }
 
     /// Calls under way in all.
@@ -112,7 +137,7 @@ impl Loads {
     /// Calls under way to tunnels of this node, and to other nodes.
     pub fn totals(&self) -> (u64, u64) {
         let (mut tunnels, mut nodes) = (0, 0);
-        for (place, calls) in &self.calls {
+        for (place, (calls, _)) in &self.calls {
             *if place.is_remote() { &mut nodes } else { &mut tunnels } += u64::from(*calls);
         }
         (tunnels, nodes)

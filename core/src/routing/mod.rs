@@ -8,6 +8,7 @@ mod hosts;
 mod peers;
 mod public_url;
 mod routes;
+mod shortcuts;
 
 pub(crate) use choose::choose_for;
 pub use choose::{Failure, Loads, Tried, choose};
@@ -17,3 +18,4 @@ pub use peers::PeerHealth as Standing;
 pub use peers::{Peer, PeerHealth, Peers};
 pub use public_url::PublicUrl;
 pub use routes::{Change, Place, Routes, Upstream};
+pub(crate) use shortcuts::EXACT_WEIGHT_MAX;

@@ -1,6 +1,7 @@
 //! Who serves which endpoint: a value that workers share and the node replaces.
 
 use super::endpoint::EndpointId;
+use super::shortcuts::Shortcuts;
 use crate::id::{Boot, ConnId, WorkerId};
 use crate::seed::fnv1a;
 use alloc::collections::BTreeMap;
@@ -68,13 +69,15 @@ pub struct Routes {
     groups: Vec<Arc<Group>>,
     /// Endpoints in all shards.
     count: usize,
+    /// Other ways to some of those upstreams.
+    pub(crate) shortcuts: Arc<Shortcuts>,
 }
 
 impl Routes {
     /// Nobody serves anything.
     pub fn new() -> Self {
         let group = Arc::new(alloc::vec![Arc::default(); FAN]);
-        Self { groups: alloc::vec![group; FAN], count: 0 }
+        Self { groups: alloc::vec![group; FAN], count: 0, shortcuts: Arc::default() }
     }
 
     /// Who serves `endpoint`.

@@ -29,6 +29,8 @@ pub(super) enum Kind {
     Token,
     /// And of this.
     Paused,
+    /// And of this.
+    Shortcut,
     /// Not known here, and made to be ignored by those who do not know it.
     Skippable,
 }
@@ -82,6 +84,7 @@ impl Kind {
             Self::Urls => 0x82,
             Self::Token => 0x83,
             Self::Paused => 0x84,
+            Self::Shortcut => 0x85,
             Self::Skippable => SKIPPABLE,
         }
     }
@@ -104,6 +107,7 @@ impl Kind {
             0x82 => Self::Urls,
             0x83 => Self::Token,
             0x84 => Self::Paused,
+            0x85 => Self::Shortcut,
             SKIPPABLE.. => Self::Skippable,
             0x0c..SKIPPABLE => return Err(Reason::ProtocolError),
         })
@@ -128,6 +132,7 @@ impl Kind {
             | Self::Urls
             | Self::Token
             | Self::Paused
+            | Self::Shortcut
             | Self::Skippable => false,
         }
     }
@@ -149,6 +154,7 @@ impl Kind {
             | Self::Urls
             | Self::Token
             | Self::Paused
+            | Self::Shortcut
             | Self::Skippable => false,
         }
     }
@@ -160,6 +166,7 @@ impl Kind {
             Self::Urls => (0, URLS_MAX),
             Self::Token => (1, TOKEN_MAX),
             Self::Paused => (1, 1),
+            Self::Shortcut => (9, 9),
             Self::Request | Self::Response => (1, block_max),
             Self::Trailers => (0, block_max),
             Self::Data => (1, usize::MAX),

@@ -129,6 +129,11 @@ impl<T: Copy> Machine<T> {
         StreamId(self.local.next)
     }
 
+    /// How many calls the peer has begun, by the numbers of their streams.
+    pub(crate) const fn calls_accepted(&self) -> u64 {
+        self.remote.next.saturating_sub(1) / 2
+    }
+
     /// Whether a call may be opened now: the hello came, the peer does not drain, and its limit
     /// on calls is not reached.
     pub fn may_open(&self) -> bool {
@@ -379,6 +384,10 @@ impl<T: Copy> crate::Machine for Machine<T> {
             }
             Input::Paused(paused) => {
                 self.sender.frame(Kind::Paused, StreamId(0), &[u8::from(paused)]);
+            }
+            Input::Shortcut(first, wanted) => {
+                let payload = [&first.0.to_be_bytes()[..], &[wanted.into()]].concat();
+                self.sender.frame(Kind::Shortcut, StreamId(0), &payload);
             }
             Input::Lost(reason) => self.close(reason),
         }

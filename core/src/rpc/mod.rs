@@ -32,7 +32,7 @@ pub use word::{Reset, Word};
 
 use crate::auth::Token;
 use crate::head::RequestHead;
-use crate::id::StreamId;
+use crate::id::{Boot, StreamId};
 use crate::reason::Reason;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -104,6 +104,9 @@ pub enum Input<T> {
     Token(Token),
     /// Say whether this side refuses calls for a while. A peer that does not know the frame skips it.
     Paused(bool),
+    /// Say whether the peer should have a shortcut to this node. A peer that does not know the frame
+    /// skips it.
+    Shortcut(Boot, bool),
     /// The connection is gone: reset every call with this reason, then `Closed`.
     Lost(Reason),
 }
@@ -146,6 +149,8 @@ pub enum Action<T> {
     Token(Token),
     /// The peer says whether it refuses calls for a while.
     Paused(bool),
+    /// The peer says whether this side should have a shortcut to that node.
+    Shortcut(Boot, bool),
     /// The peer broke the protocol or went silent: close the connection with this reason. The
     /// last action; each call has had its `Reset` before.
     Closed(Reason),

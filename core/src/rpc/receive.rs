@@ -7,7 +7,7 @@ use super::stream::{Stage, Stream};
 use super::{Action, Reset, Word, block, hello};
 use crate::auth::Token;
 use crate::head::valid_target;
-use crate::id::StreamId;
+use crate::id::{Boot, StreamId};
 use crate::outbox::split_front;
 use crate::reason::Reason;
 use crate::varint::{self, Cursor};
@@ -109,6 +109,7 @@ impl<T: Copy> Machine<T> {
             Kind::Urls => self.urls(payload),
             Kind::Token => self.token(payload),
             Kind::Paused => self.paused(payload),
+            Kind::Shortcut => self.shortcut(payload),
             Kind::Data | Kind::Skippable => Ok(()),
         }
     }
@@ -209,11 +210,7 @@ impl<T: Copy> Machine<T> {
     fn reset(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
         let Some(stream) = self.find(id)? else { return Ok(()) };
         let mut cursor = Cursor::new(payload);
-        let started = match cursor.byte()? {
-            0 => false,
-            1 => true,
-            _ => return Err(Reason::BadFrame),
-        };
+        let started = whether(&[cursor.byte()?])?;
         let reset = Reset { reason: Reason::from_rpc(cursor.number()?), started };
         cursor.finish()?;
         if reset == STOP_SENDING && stream.is_undelivered() {
@@ -296,12 +293,13 @@ impl<T: Copy> Machine<T> {
     }
 
     fn paused(&mut self, payload: &[u8]) -> Result<(), Reason> {
-        let paused = match payload {
-            [0] => false,
-            [1] => true,
-            [..] => return Err(Reason::BadFrame),
-        };
-        self.actions.push_back(Action::Paused(paused));
+        self.actions.push_back(Action::Paused(whether(payload)?));
+        Ok(())
+    }
+
+    fn shortcut(&mut self, payload: &[u8]) -> Result<(), Reason> {
+        let (boot, rest) = payload.split_first_chunk().ok_or(Reason::BadFrame)?;
+        self.actions.push_back(Action::Shortcut(Boot(u64::from_be_bytes(*boot)), whether(rest)?));
         Ok(())
     }
 
@@ -326,6 +324,15 @@ impl<T: Copy> Machine<T> {
                 self.remove(id);
             }
         }
+    }
+}
+
+/// One byte that says yes or no.
+const fn whether(bytes: &[u8]) -> Result<bool, Reason> {
+    match bytes {
+        [0] => Ok(false),
+        [1] => Ok(true),
+        [..] => Err(Reason::BadFrame),
     }
 }
 

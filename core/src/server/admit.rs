@@ -22,6 +22,7 @@ use crate::limits::Limits;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, HEADER};
 use crate::tunnel::node;
+use crate::tunnel::shortcut::ShortcutField;
 use crate::ws;
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -104,7 +105,28 @@ impl Admission {
         if !self.is_alone() {
             node::push_boot(&mut answer.fields, self.settings.boot);
         }
-        Ok(Admitted { endpoint, answer, token: None })
+        let shortcut = self.shortcut(&request.head);
+        if let Some(shortcut) = shortcut {
+            shortcut.push(&mut answer.fields);
+        }
+        Ok(Admitted { endpoint, answer, token: None, shortcut })
+    }
+
+    /// The shortcut that is asked for, if it may end at this node or run through it.
+    fn shortcut(&self, head: &RequestHead) -> Option<ShortcutField> {
+        let (asked, me) = (ShortcutField::read(&head.fields)?, self.settings.boot);
+        let is_meant = asked.first == me || asked.holder == me && asked.splice;
+        (is_meant && self.settings.has_shortcuts()).then_some(asked)
+    }
+
+    /// Whether what came by the port for nodes is a shortcut that one of them has spliced.
+    pub(super) fn is_splice(&self, head: &RequestHead) -> bool {
+        self.shortcut(head).is_some_and(|asked| asked.first == self.settings.boot)
+    }
+
+    /// Whether the connection is one too many.
+    pub(super) const fn is_full(&self) -> bool {
+        self.full.is_some()
     }
 
     /// The token by which something is asked for at this port, if it asks for tokens. Most connections

@@ -9,11 +9,13 @@ use super::status::{Format, Query};
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
+use super::tunnel::splice::{Passed, SpliceHalf};
 use crate::auth::{Revocation, RevokedName, Token};
 use crate::call::{Outcome, Placement};
 use crate::endpoints::EndpointRules;
 use crate::head::ResponseHead;
 use crate::host::{self, Event, Interest, Port};
+use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
 use crate::note::{Note, Why};
 use crate::outbox::Outbox;
@@ -24,6 +26,7 @@ use crate::routing::{EndpointId, Place, Tried};
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::time::Instant;
+use crate::tunnel::shortcut::ShortcutField;
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -207,10 +210,17 @@ pub(super) enum Action {
     /// This client is an agent, which registers for this endpoint and is answered so: go on with it
     /// as with one.
     Register(Box<Admitted>),
-    /// An agent's connection of this number serves this endpoint from now on.
-    Serves(EndpointId, u64),
+    /// This agent is let in, and its shortcut is to run through this node.
+    Splice(Box<Admitted>),
+    /// This node asks so for an agent whose shortcut it splices: go on with it as with that agent.
+    AcceptSplice(Box<Request>),
+    /// Say this to the other half of a splice.
+    Pass(ConnId, Passed),
+    /// An agent's connection of this number serves this endpoint from now on, as a shortcut if it stands in
+    /// for that node.
+    Serves(EndpointId, u64, Option<Boot>),
     /// It takes no new calls for the endpoint from now on.
-    Leaves(EndpointId, u64),
+    Leaves(EndpointId, u64, Option<Boot>),
     /// The agent has answered although it was in doubt.
     Alive,
     /// Our link to this node is open, and the node is who it should be.
@@ -246,6 +256,8 @@ pub(super) struct Admitted {
     pub(super) answer: ResponseHead,
     /// By which token, if one was asked for.
     pub(super) token: Option<(Token, Access)>,
+    /// As which shortcut, if it is one.
+    pub(super) shortcut: Option<ShortcutField>,
 }
 
 /// What a connection is for, which says as what it is counted and when its turn comes.
@@ -265,6 +277,8 @@ pub(super) enum Role {
     Consultation,
     /// Another node is called by it.
     OutboundLink,
+    /// Another node calls an agent by it, unread.
+    Splice,
 }
 
 /// A step of a node's drain. Who was accepted since hears of the last one that has begun.
@@ -295,6 +309,8 @@ pub(super) enum Kind {
     Outbound(Box<OutboundLink>),
     /// Another node's to us.
     Inbound(Box<InboundLink>),
+    /// Either of the two by which a shortcut runs through this node.
+    Splice(Box<SpliceHalf>),
 }
 
 /// A connection and what its worker has noted of it.
@@ -342,7 +358,8 @@ impl Entry {
             | Kind::Agent(_)
             | Kind::Admin(_)
             | Kind::Outbound(_)
-            | Kind::Inbound(_)) => other,
+            | Kind::Inbound(_)
+            | Kind::Splice(_)) => other,
         };
         Self { kind, wall: None, ..self }
     }
@@ -356,6 +373,7 @@ impl Entry {
             Kind::Admin(admin) => &**admin,
             Kind::Outbound(link) => &**link,
             Kind::Inbound(link) => &**link,
+            Kind::Splice(half) => &**half,
         }
     }
 
@@ -368,6 +386,7 @@ impl Entry {
             Kind::Admin(admin) => &mut **admin,
             Kind::Outbound(link) => &mut **link,
             Kind::Inbound(link) => &mut **link,
+            Kind::Splice(half) => &mut **half,
         }
     }
 

@@ -75,6 +75,24 @@ pub enum Letter {
     Sought(Box<PendingCall>),
     /// A worker's upstream came or went: for the node.
     Changed(Change),
+    /// A worker's shortcut came or went: for the node.
+    Shortcut {
+        /// What it serves.
+        endpoint: EndpointId,
+        /// Where it is.
+        place: Place,
+        /// For which node it stands in, unless it is gone.
+        holder: Option<Boot>,
+    },
+    /// Tell an agent whether it should have a shortcut: for the worker of its tunnel.
+    OfferShortcut {
+        /// The tunnel.
+        tunnel: Place,
+        /// To which node.
+        first: Boot,
+        /// Whether it should.
+        wanted: bool,
+    },
     /// Who serves what from now on: for the workers.
     Routes(Arc<Routes>),
     /// Who the other nodes are from now on: for the workers.

@@ -6,7 +6,7 @@ use crate::head::Fields;
 use crate::host::Port;
 use crate::id::Boot;
 use crate::limits::Limits;
-use crate::quotas::Quotas;
+use crate::quotas::{Quota, Quotas};
 use crate::routing::PublicUrl;
 use crate::rpc;
 use alloc::string::String;
@@ -62,6 +62,9 @@ pub struct Settings {
     pub grace_period: Duration,
     /// When agents are asked to move to other nodes of the cluster.
     pub rebalance: Rebalance,
+    /// With so many calls from one node within 10 s, a tunnel's agent is offered a shortcut to that. With 0
+    /// the node takes no part in shortcuts.
+    pub shortcut_requests: u32,
 }
 
 /// When a node that holds more than its share of the cluster's upstreams asks agents to move, and
@@ -106,6 +109,14 @@ impl Settings {
         Some(client)
     }
 
+    /// Whether the node takes part in shortcuts. They would use up what agents may have of it.
+    pub(super) fn has_shortcuts(&self) -> bool {
+        let shared = Quota::of_port(Port::Proxy).filter(|_| self.agents_at_proxy);
+        let quotas = [Some(Quota::EndpointTunnels), Quota::of_port(Port::Upstream), shared];
+        let counted = quotas.into_iter().flatten().any(|quota| self.quotas.get(quota).is_some());
+        self.shortcut_requests > 0 && !counted && !self.quotas.counts_tunnels_by_token()
+    }
+
     /// What the node says of itself on a tunnel.
     pub(super) fn identity(&self) -> rpc::Identity {
         let agent = concat!("pico/", env!("CARGO_PKG_VERSION")).into();
@@ -143,6 +154,7 @@ impl Default for Settings {
             drain_delay: Duration::from_secs(5),
             grace_period: Duration::from_mins(1),
             rebalance: Rebalance::default(),
+            shortcut_requests: 1_000,
         }
     }
 }

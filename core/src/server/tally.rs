@@ -105,6 +105,10 @@ pub struct Tunnels {
     pub serving: u64,
     /// Those whose token ends soon, and whose agents have shown no other.
     pub ending: u64,
+    /// Those that serve as shortcuts.
+    pub shortcuts: u64,
+    /// Shortcuts to other nodes that run through this one.
+    pub splices: u64,
     /// Those that ever did.
     pub opened: u64,
     /// Those that ended, by reason; some of them before they served.
@@ -187,6 +191,8 @@ impl Tally {
         self.refused.sum(&other.refused);
         self.tunnels.serving += other.tunnels.serving;
         self.tunnels.ending += other.tunnels.ending;
+        self.tunnels.shortcuts += other.tunnels.shortcuts;
+        self.tunnels.splices += other.tunnels.splices;
         self.tunnels.opened += other.tunnels.opened;
         self.tunnels.closed.sum(&other.tunnels.closed);
         self.links.sum(&other.links);

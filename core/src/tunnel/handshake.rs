@@ -180,6 +180,11 @@ impl ClientHandshake {
         self.refusal.take().map_or(HandshakeEvent::Failed(reason), HandshakeEvent::Refused)
     }
 
+    /// What has come behind the answer, and what is not sent yet, after [`HandshakeEvent::Agreed`].
+    pub(crate) fn into_raw(self) -> (BytesMut, Outbox) {
+        self.http.into_raw()
+    }
+
     /// The tunnel, after [`HandshakeEvent::Agreed`].
     pub fn into_tunnel<T: Copy>(
         self,
@@ -188,7 +193,7 @@ impl ClientHandshake {
         seed: &Seed,
         limits: Arc<Limits>,
     ) -> Machine<T> {
-        let (early, outbox) = self.http.into_raw();
+        let (early, outbox) = self.into_raw();
         let mut tunnel = Machine::new(now, rpc::Role::Dialer, me, seed, limits, outbox);
         if !early.is_empty() {
             tunnel.handle(now, super::Input::Received(early));

@@ -4,6 +4,7 @@
 mod handshake;
 pub(crate) mod node;
 mod send_budget;
+pub(crate) mod shortcut;
 pub(crate) mod stage;
 
 pub use handshake::{ClientHandshake, HandshakeEvent, Refusal};

@@ -8,7 +8,11 @@ use alloc::string::String;
 /// The run of a node that a handshake names: once, in 16 digits.
 pub(crate) fn read_boot(fields: &Fields) -> Option<Boot> {
     let mut values = fields.all(NODE);
-    let value = values.next().filter(|_| values.next().is_none())?;
+    parse_boot(values.next().filter(|_| values.next().is_none())?)
+}
+
+/// The run that these digits name.
+pub(super) fn parse_boot(value: &[u8]) -> Option<Boot> {
     let digits = core::str::from_utf8(value).ok().filter(|text| text.len() == 16)?;
     let plain = digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
     let number = u64::from_str_radix(digits, 16).ok().filter(|number| plain && *number != 0)?;

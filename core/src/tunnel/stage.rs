@@ -57,6 +57,15 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         }
     }
 
+    /// Takes the handshake out, if it is under way: something else goes on with the connection.
+    pub(crate) fn take_handshake(&mut self) -> Option<H> {
+        match core::mem::replace(self, Self::Closed) {
+            Self::Opening(handshake) => return Some(handshake),
+            other @ (Self::Open(_) | Self::Closed) => *self = other,
+        }
+        None
+    }
+
     /// Tells the calls of an open tunnel something.
     pub(crate) fn rpc(&mut self, now: Instant, input: rpc::Input<T>) {
         if let Self::Open(tunnel) = self {
@@ -111,6 +120,11 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
     /// The shortest round trip of an open tunnel, once it has measured one.
     pub(crate) fn min_rtt(&self) -> Option<Duration> {
         if let Self::Open(tunnel) = self { tunnel.rpc.min_rtt() } else { None }
+    }
+
+    /// How many calls the peer of an open tunnel has begun.
+    pub(crate) fn calls_accepted(&self) -> u64 {
+        if let Self::Open(tunnel) = self { tunnel.rpc.calls_accepted() } else { 0 }
     }
 
     /// Of which call an open tunnel has a word to be polled after so many other actions.

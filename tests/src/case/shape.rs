@@ -18,6 +18,10 @@ pub struct Shape {
     pub agents: usize,
     /// Nodes that each agent is connected to, where there are as many.
     pub tunnels: usize,
+    /// How many of the last nodes take no agents.
+    pub client_only_nodes: usize,
+    /// With so many calls from one node, an agent is offered a shortcut to it.
+    pub shortcut_requests: u32,
     /// Endpoints; agent `n` serves endpoint `n % endpoints`.
     pub endpoints: usize,
     /// Clients.
@@ -83,6 +87,8 @@ impl Default for Shape {
             workers: 2,
             agents: 3,
             tunnels: 2,
+            client_only_nodes: 0,
+            shortcut_requests: 1_000,
             endpoints: 2,
             clients: 2,
             lanes: 3,
@@ -175,6 +181,11 @@ impl Shape {
             Role::Balancer => usize::from(self.balancer),
             Role::Operator => usize::from(self.operator),
         }
+    }
+
+    /// Whether a host is a node to which agents can connect.
+    pub fn takes_agents(&self, member: Member) -> bool {
+        member.role == Role::Node && member.at < self.nodes.saturating_sub(self.client_only_nodes)
     }
 
     /// The zone of a host.

@@ -74,7 +74,8 @@ fn covered(run: &Run, record: &Record, endpoint: usize) -> bool {
         let stays = life.told.is_none_or(|told| told > record.ended);
         settled && stays && life.ended.is_none_or(|ended| ended > record.ended)
     };
-    let node = run.cast.of(Role::Node).any(|life| throughout(life) || lingers(run, life, record));
+    let mut nodes = run.cast.of(Role::Node).filter(|life| run.case.shape.takes_agents(life.member));
+    let node = nodes.any(|life| throughout(life) || lingers(run, life, record));
     let mut agents = run.cast.of(Role::Agent);
     let agent = agents
         .any(|life| life.member.at % run.case.shape.endpoints == endpoint && throughout(life));

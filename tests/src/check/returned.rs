@@ -115,7 +115,8 @@ impl Judge {
         if run.moment != Moment::Rest || run.case.shape.balancer {
             return Ok(());
         }
-        let nodes = run.cast.alive().filter(|life| life.member.role == Role::Node).count();
+        let nodes =
+            run.cast.alive().filter(|life| run.case.shape.takes_agents(life.member)).count();
         let wanted = run.case.shape.tunnels.min(nodes);
         let mut agents = run.cast.alive().filter(|life| life.member.role == Role::Agent);
         let count = |life: &Life| self.at.get(&life.seats[0]).map_or(0, Tunnels::count);
@@ -187,6 +188,7 @@ fn could_return(run: &Run, due: Instant) -> bool {
     let died = Instant::ZERO + due.since(Instant::ZERO + BACK);
     run.cast
         .of(Role::Node)
+        .filter(|life| run.case.shape.takes_agents(life.member))
         .any(|life| throughout(life, died) && life.ended.is_none_or(|at| at > due))
 }
 

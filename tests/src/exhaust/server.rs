@@ -175,6 +175,8 @@ impl Server {
                     | Letter::Inquire(_)
                     | Letter::Reported(..)
                     | Letter::Ready(_)
+                    | Letter::Shortcut { .. }
+                    | Letter::OfferShortcut { .. }
                     | Letter::Shed(_)
                     | Letter::Suspect(_)
                     | Letter::Trust(_)

@@ -160,7 +160,8 @@ impl Subject for World {
             | Action::Nodes(_)
             | Action::Urls(_)
             | Action::Token(_)
-            | Action::Paused(_) => {
+            | Action::Paused(_)
+            | Action::Shortcut(..) => {
                 seen.event("in", &action);
             }
             Action::Closed(_) => {
@@ -373,7 +374,8 @@ pub(super) fn carry(data: &[u8]) {
             | Action::Nodes(_)
             | Action::Urls(_)
             | Action::Token(_)
-            | Action::Paused(_) => {}
+            | Action::Paused(_)
+            | Action::Shortcut(..) => {}
         }
     }
     assert_eq!(came, sent);

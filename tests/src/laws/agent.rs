@@ -1,6 +1,7 @@
 //! An agent under law: its server, its services, and the names it looks up.
 
-use super::hosted::{WINDOW_MAX, turns, waits};
+use super::greet::agreed;
+use super::hosted::{WINDOW_MAX, pick_with_shortcuts, turns, waits};
 use super::tunnel::{Act, Peer, draw_act};
 use super::wires::wires_of_host;
 use super::{Event, Seen, Subject};
@@ -9,15 +10,13 @@ use crate::fuzz::http1_text;
 use bytes::BytesMut;
 use core::net::SocketAddr;
 use core::time::Duration;
-use http::Method;
 use pico_core::agent::{
     Agent as Machine, HostHeader, Letter, Listener, Server, Service, Settings, Token,
 };
-use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
-use pico_core::id::{AskId, ConnId};
+use pico_core::id::{AskId, Boot, ConnId};
 use pico_core::rpc::{Identity, Role};
-use pico_core::{Instant, Limits, Machine as _, Outbox, Seed, ws};
+use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -25,6 +24,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Agent {
     limits: Arc<Limits>,
+    /// Whether nodes name themselves, and offer shortcuts.
+    shortcuts: bool,
     conns: Vec<Conn>,
     /// Dials that nothing has come of yet.
     dials: VecDeque<(ConnId, SocketAddr)>,
@@ -89,22 +90,13 @@ impl Agent {
 
     /// Answers a handshake as a node does, with frames right behind.
     fn admit(&mut self, now: Instant, which: usize) -> Option<Event<Self>> {
-        let limits = Arc::clone(&self.limits);
+        let (limits, named) = (Arc::clone(&self.limits), self.shortcuts);
         let conn = self.conn(which, |conn| conn.server && conn.node.is_none())?;
-        let mut fields = [httparse::EMPTY_HEADER; 32];
-        let mut asked = httparse::Request::new(&mut fields);
-        if !asked.parse(&conn.head).is_ok_and(|status| status.is_complete()) {
+        if !conn.head.ends_with(b"\r\n\r\n") {
             return None;
         }
-        let mut copied = Fields::new();
-        asked.headers.iter().for_each(|f| copied.push(f.name.as_bytes(), f.value));
-        let target = asked.path.unwrap_or_default().as_bytes();
-        let head = ws::handshake::respond(&RequestHead::new(Method::GET, target, copied));
-        let mut text = b"HTTP/1.1 101 Fine\r\nConnection: upgrade\r\n".to_vec();
-        for (name, value) in head.expect("an agent knows how to ask").fields.iter() {
-            text.extend([name, b": ", value, b"\r\n"].concat());
-        }
-        text.extend(b"\r\n");
+        let boot = if named { 2 + u64::from(which > 5) } else { 0 };
+        let mut text = agreed(&conn.head, Boot(boot));
         let mut node = Peer::new(now, Role::Acceptor, &limits);
         text.extend(node.turn(now, None));
         conn.node = Some(node);
@@ -139,8 +131,9 @@ impl Subject for Agent {
     const ENDS_SILENT: bool = true;
 
     fn new(choices: &mut Choices, now: Instant) -> (Self, Machine) {
+        let (outbox_bytes, shortcuts) = pick_with_shortcuts(choices, [256 * 1024, 4096]);
         let limits = Limits {
-            outbox_bytes: *choices.pick(&[256 * 1024, 4096]),
+            outbox_bytes,
             window_bytes: *choices.pick(&[64 * 1024, 1000]),
             window_bytes_max: WINDOW_MAX,
             streams: *choices.pick(&[1024, 2]),
@@ -164,7 +157,7 @@ impl Subject for Agent {
         let machine = Machine::new(now, settings, Seed::from_u64(5), Arc::clone(&limits));
         let mut machine = machine.expect("settings that work");
         let (conns, dials, asks) = (Vec::new(), VecDeque::new(), VecDeque::new());
-        let mut world = Self { limits, conns, dials, asks };
+        let mut world = Self { limits, shortcuts, conns, dials, asks };
         // It begins at its first poll, which is when its time begins.
         while let Some(action) = machine.poll() {
             world.observe(action, &mut Seen::default());
@@ -197,6 +190,13 @@ impl Subject for Agent {
     fn perform(&mut self, _machine: &mut Machine, now: Instant, step: &Step) -> Vec<Event<Self>> {
         let chosen = if let Step::Node(at, act) = step { Some((*at, act)) } else { None };
         let mut events = self.nodes(now, chosen);
+        if let (true, Step::Bytes(at, _) | Step::Stall(at, _) | Step::Take(at, _)) =
+            (self.shortcuts, step)
+        {
+            events.extend(
+                self.nodes(now, Some((*at, &Act::Shortcut(Boot(4 + *at as u64 % 2), *at < 6)))),
+            );
+        }
         let event = match step {
             Step::Node(..) => None,
             Step::Resolved(found) => self.resolved(*found),
@@ -276,7 +276,7 @@ impl Subject for Agent {
         let dialled = self.dials.iter().filter(|(_, peer)| peer.port() == SERVER).count();
         let shaking = |conn: &&Conn| conn.server && conn.held && conn.node.is_none();
         let trying = dialled + self.conns.iter().filter(shaking).count();
-        if limits.slow_dial > PLAY && trying > limits.dials {
+        if limits.slow_dial > PLAY && trying > limits.dials + usize::from(self.shortcuts) {
             return Err(format!("{trying} attempts to register of {}", limits.dials));
         }
         let tunnels = self.conns.iter().filter(|conn| conn.node.is_some()).count();

@@ -2,10 +2,11 @@
 
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
+use pico_core::host::Port;
 use pico_core::id::Boot;
 use pico_core::ws;
 
-/// How `node` agrees to the link that this handshake asks for.
+/// How `node` agrees to the tunnel that this handshake asks for; only the second one to a shortcut.
 pub(super) fn agreed(head: &[u8], node: Boot) -> Vec<u8> {
     let text = String::from_utf8_lossy(head);
     let mut fields = Fields::new();
@@ -14,6 +15,8 @@ pub(super) fn agreed(head: &[u8], node: Boot) -> Vec<u8> {
             fields.push(name.as_bytes(), value.as_bytes());
         }
     }
+    let shortcut = text.split_inclusive('\n').find(|line| line.starts_with("x-pico-shortcut:"));
+    let shortcut = shortcut.filter(|_| node == Boot(2)).unwrap_or_default();
     let asked = RequestHead::new(Method::GET, b"/", fields);
     let answer = ws::handshake::respond(&asked).expect("a handshake");
     let mut text = "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\n".to_owned();
@@ -21,17 +24,30 @@ pub(super) fn agreed(head: &[u8], node: Boot) -> Vec<u8> {
         let [name, value] = [name, value].map(String::from_utf8_lossy);
         text.extend([&name, ": ", &value, "\r\n"]);
     }
-    let named = format!("X-Pico-Node: {:016x}\r\n\r\n", node.0);
+    let named = format!("{shortcut}X-Pico-Node: {:016x}\r\n\r\n", node.0);
     [text, named].concat().into_bytes()
 }
 
+/// The handshake of whoever connects to such a port. With a `variant`, most are about shortcuts between
+/// the first node and the second.
+pub(super) fn handshake(port: Port, variant: Option<usize>) -> Vec<u8> {
+    let usual = if port == Port::Gossip { LINK } else { HANDSHAKE };
+    let (head, field) = match variant {
+        None => return usual.to_vec(),
+        Some(0..=2) => (usual, "X-Pico-Shortcuts: 1"),
+        Some(3..=4) => (HANDSHAKE, "X-Pico-Shortcut: 0000000000000001 0000000000000002"),
+        Some(_) => (HANDSHAKE, "X-Pico-Shortcut: 0000000000000002 0000000000000001 splice"),
+    };
+    [&head[..head.len() - 2], field.as_bytes(), b"\r\n\r\n"].concat()
+}
+
 /// How an agent asks for a tunnel.
-pub(super) const HANDSHAKE: &[u8] = b"GET /pico/v1/listener/a HTTP/1.1\r\nHost: node\r\n\
+const HANDSHAKE: &[u8] = b"GET /pico/v1/listener/a HTTP/1.1\r\nHost: node\r\n\
     Authorization: Bearer a\r\nConnection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\r\n";
 
 /// How another node does.
-pub(super) const LINK: &[u8] = b"GET /pico/v1/node HTTP/1.1\r\nHost: node\r\n\
+const LINK: &[u8] = b"GET /pico/v1/node HTTP/1.1\r\nHost: node\r\n\
     Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\
     X-Pico-Node: 0000000000000002\r\n\r\n";

@@ -1,6 +1,7 @@
 //! What the worlds of all machines with sockets have in common.
 
 use super::tunnel::{Act, Peer};
+use crate::choices::Choices;
 use crate::hash::Hash;
 use core::any::Any;
 use core::fmt::Debug;
@@ -22,6 +23,13 @@ pub(super) fn turns<'a>(
         (id, peer.turn(now, act))
     });
     turns.collect()
+}
+
+/// One of two values, and whether this world has shortcuts. One choice says both, so that the inputs of
+/// the corpus keep their meaning.
+pub(super) fn pick_with_shortcuts(choices: &mut Choices, values: [usize; 2]) -> (usize, bool) {
+    let byte = choices.byte();
+    (values[usize::from(byte % 2)], (176..236).contains(&byte))
 }
 
 /// What windows may grow to where [`waits`] looks: who stalls has a whole one waiting.

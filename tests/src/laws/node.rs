@@ -156,6 +156,8 @@ impl Node {
             | Letter::Answer { .. }
             | Letter::Seek(_)
             | Letter::Inquire(_)
+            | Letter::Shortcut { .. }
+            | Letter::OfferShortcut { .. }
             | Letter::Changed(_)
             | Letter::Asked { .. }
             | Letter::Draining(_)

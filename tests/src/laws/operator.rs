@@ -74,6 +74,7 @@ fn of_worker(query: &Query, other: WorkerId, node: Boot) -> WorkerPart {
                 peer: ([10, 0, 0, 9], 999).into(),
                 subject: String::new(),
                 paused: false,
+                shortcut: None,
                 agent: Identity { id: "agent".into(), agent: "law/1".into() },
                 age: Duration::from_secs(1),
                 rtt: None,

@@ -7,7 +7,7 @@ use crate::hash::Hash;
 use bytes::{Buf as _, BytesMut};
 use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
-use pico_core::id::StreamId;
+use pico_core::id::{Boot, StreamId};
 use pico_core::rpc::{self, Identity, Reset, Role, Word};
 use pico_core::tunnel::{Action, Input, Machine};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed};
@@ -58,6 +58,8 @@ pub enum Act {
     Take(usize, usize),
     /// Wants no more calls.
     Drain,
+    /// Says whether there should be a shortcut to this node.
+    Shortcut(Boot, bool),
 }
 
 /// What a caller knows of its calls.
@@ -98,6 +100,7 @@ impl Ledger {
         let which = match *act {
             Act::Open(end) => return tunnel.may_open().then(|| self.open(tunnel, end)),
             Act::Drain => return Some(rpc::Input::Drain),
+            Act::Shortcut(first, wanted) => return Some(rpc::Input::Shortcut(first, wanted)),
             Act::Respond(which, ..)
             | Act::Data(which, ..)
             | Act::Trailers(which)
@@ -148,6 +151,7 @@ impl Ledger {
             | rpc::Action::Urls(_)
             | rpc::Action::Token(_)
             | rpc::Action::Paused(_)
+            | rpc::Action::Shortcut(..)
             | rpc::Action::Closed(_) => {}
         }
     }
@@ -185,7 +189,12 @@ impl Call {
                 self.owed -= count;
                 (count > 0).then_some(Word::Credit(count))
             }
-            Act::Open(_) | Act::Respond(..) | Act::Data(..) | Act::Trailers(_) | Act::Drain => None,
+            Act::Open(_)
+            | Act::Respond(..)
+            | Act::Data(..)
+            | Act::Trailers(_)
+            | Act::Drain
+            | Act::Shortcut(..) => None,
         }
     }
 }

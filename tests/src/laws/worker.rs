@@ -1,8 +1,8 @@
 //! A worker under law: clients, agents, operators and another node connect to it, it dials that
 //! node, and another worker and its own node write to it.
 
-use super::greet::{HANDSHAKE, LINK, agreed};
-use super::hosted::{WINDOW_MAX, turns, waits};
+use super::greet::{agreed, handshake};
+use super::hosted::{WINDOW_MAX, pick_with_shortcuts, turns, waits};
 use super::operator::{self, QUESTIONS, agree};
 use super::tunnel::{self, Act, Call, Out};
 use super::wires::wires_of_host;
@@ -185,6 +185,8 @@ impl Worker {
             | Letter::Parted(_)
             | Letter::Usage(_)
             | Letter::Busy(_)
+            | Letter::Shortcut { .. }
+            | Letter::OfferShortcut { .. }
             | Letter::Trust(_) => {}
             Letter::Sought(_)
             | Letter::CertificateEnds(..)
@@ -233,8 +235,9 @@ impl Subject for Worker {
     const ENDS_SILENT: bool = true;
 
     fn new(choices: &mut Choices, now: Instant) -> (Self, Machine) {
+        let (connections, shortcuts) = pick_with_shortcuts(choices, [65_536, 2]);
         let limits = Limits {
-            connections: *choices.pick(&[65_536, 2]),
+            connections,
             outbox_bytes: *choices.pick(&[256 * 1024, 4096]),
             window_bytes: *choices.pick(&[64 * 1024, 1000]),
             window_bytes_max: WINDOW_MAX,
@@ -252,7 +255,8 @@ impl Subject for Worker {
         let settings =
             Settings { limits, boot, tokens, agents_at_proxy: true, ..Settings::default() };
         let write = Some(pico_shell::admin::write as status::Write);
-        let settings = Arc::new(Settings { write, ..settings });
+        let settings =
+            Arc::new(Settings { write, shortcut_requests: shortcuts.into(), ..settings });
         let machine = Machine::new(now, ME, Arc::clone(&settings), &Seed::from_u64(3));
         let elsewhere = ConnIds::new(Side::Accepted).issue();
         let world = Self {
@@ -283,10 +287,10 @@ impl Subject for Worker {
         let event = match step {
             Step::Agent(..) => None,
             Step::Accept(port) => Some(self.accept(*port)),
-            Step::Shake(at) => self.conn(*at).map(|conn| {
-                let linked = conn.port == Port::Gossip;
-                Event::Bytes(conn.id, (if linked { LINK } else { HANDSHAKE }).to_vec())
-            }),
+            Step::Shake(at) => {
+                let variant = (self.settings.shortcut_requests > 0).then_some(*at);
+                self.conn(*at).map(|conn| Event::Bytes(conn.id, handshake(conn.port, variant)))
+            }
             Step::Dialed(node) => self.dialed(*node),
             Step::Peers(some) => {
                 let peer = Peer { id: "n2".into(), addr: ADDRESS, standing: PeerHealth::Alive };

@@ -218,6 +218,8 @@ impl Spoken for server::Letter {
             Self::Seek(_)
             | Self::Sought(_)
             | Self::Changed(_)
+            | Self::Shortcut { .. }
+            | Self::OfferShortcut { .. }
             | Self::Routes(_)
             | Self::Peers(_)
             | Self::LinkLost(_)

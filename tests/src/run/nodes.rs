@@ -35,6 +35,7 @@ impl Run {
             boot: self.boot_of(member),
             limits: self.limits(),
             log_requests: true,
+            shortcut_requests: shape.shortcut_requests,
             drain_delay: shape.drain_delay.0,
             grace_period: shape.grace_period.0,
             write: Some(pico_shell::admin::write),
@@ -58,7 +59,8 @@ impl Run {
             seats.push(self.world.seat(place, &format!("{name}/{}", id.0), make));
         }
         // Whoever only has the address of a node is not found by clients and agents.
-        for (port, number) in PORTS.into_iter().filter(|_| !foreign) {
+        let opens = |port| !foreign && (port != Port::Upstream || shape.takes_agents(member));
+        for (port, number) in PORTS.into_iter().filter(|(port, _)| opens(*port)) {
             let address = SocketAddr::new(member.ip(), number);
             self.world.listen(address, port, seats[1..].to_vec());
         }

@@ -73,6 +73,14 @@ fn notes(run: &Run, lives: &[&Life], reached: &mut Reached) {
             };
             add(reached, Point::CameBack, lives.iter().any(same));
         }
+        if let Note::Registered { .. } | Note::RegisteredBy { .. } = note {
+            let node = run.cast.whose(*seat);
+            add(
+                reached,
+                Point::Splice,
+                node.is_some_and(|node| !run.case.shape.takes_agents(node.member)),
+            );
+        }
         add(reached, Point::Unready, matches!(note, Note::Joined { complete: false, .. }));
         add(reached, Point::Namesake, matches!(note, Note::Namesake { .. }));
     }

@@ -129,6 +129,8 @@ points! {
         "packets were sent again by somebody else, much later";
     Deaf: "datagrams-blocked",
         "no datagram passed between two nodes for ten seconds, and neither held the other dead";
+    Splice: "spliced-shortcut",
+        "a shortcut ran through another node";
     ToldAcross: "operator-told-of-another-node",
         "an operator asked one node about another, and was told";
     ToldNothing: "operator-told-that-a-node-is-silent",

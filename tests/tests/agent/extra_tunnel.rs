@@ -46,16 +46,6 @@ fn extra(rig: &mut Rig) -> Node {
     extra
 }
 
-/// Lets so many seconds pass, while the nodes answer.
-fn pass<const N: usize>(rig: &mut Rig, mut nodes: [&mut Node; N], secs: u64) {
-    for _ in 0..secs {
-        rig.wait(Duration::from_secs(1));
-        for node in &mut nodes {
-            node.pump(rig);
-        }
-    }
-}
-
 #[test]
 fn the_driver_is_told_the_shortest_round_trip_of_a_tunnel_and_of_nothing_else() {
     let (mut rig, mut node) = at(FAR);
@@ -75,12 +65,12 @@ fn a_large_body_over_a_long_way_leaves_a_second_tunnel_to_small_calls() {
     rig.notes.retain(|note| !matches!(note, Note::Request(_)));
     assert_eq!(rig.take_notes(), [], "the listener is online as before");
     // It stays for a minute, and for as long as the body moves, and is left without a word then.
-    pass(&mut rig, [&mut node, &mut other], 55);
+    rig.pass([&mut node, &mut other], 55);
     assert!(!other.peer_drains);
     more(&mut rig, &mut node, local);
-    pass(&mut rig, [&mut node, &mut other], 9);
+    rig.pass([&mut node, &mut other], 9);
     assert!(!other.peer_drains);
-    pass(&mut rig, [&mut node, &mut other], 2);
+    rig.pass([&mut node, &mut other], 2);
     assert!(other.peer_drains && other.closed);
     rig.notes.retain(|note| !matches!(note, Note::Request(_)));
     assert_eq!((rig.take_notes(), rig.dials.len()), (Vec::new(), 0));
@@ -113,7 +103,7 @@ fn the_last_tunnel_stays_whatever_it_was_for() {
     download(&mut rig, &mut node);
     let mut other = extra(&mut rig);
     rig.lose(node.conn);
-    pass(&mut rig, [&mut other], 300);
+    rig.pass([&mut other], 300);
     assert!(!other.peer_drains);
     let call = other.call(&mut rig, "GET", &[], true);
     assert!(other.heard(call).is_empty(), "it is served");
@@ -140,11 +130,11 @@ fn a_second_tunnel_that_is_refused_is_no_trouble_and_not_asked_for_again_at_once
     rig.answer("HTTP/1.1 429 Too Many Requests\r\nContent-Length: 0\r\n\r\n");
     for _ in 0..5 {
         more(&mut rig, &mut node, local);
-        pass(&mut rig, [&mut node], 11);
+        rig.pass([&mut node], 11);
         assert_eq!(rig.dials.len(), 0);
     }
     assert_eq!(rig.take_notes(), []);
-    pass(&mut rig, [&mut node], 10);
+    rig.pass([&mut node], 10);
     more(&mut rig, &mut node, local);
     rig.redial();
 }
@@ -163,7 +153,7 @@ fn who_may_have_three_tunnels_keeps_two_nodes_and_the_one_beside() {
     download(&mut rig, &mut second);
     let mut other = extra(&mut rig);
     other.rpc(&mut rig, rpc::Input::Nodes(2));
-    pass(&mut rig, [&mut first, &mut second, &mut other], 30);
+    rig.pass([&mut first, &mut second, &mut other], 30);
     assert!(!other.peer_drains);
     rig.lose(second.conn);
     rig.redial();
@@ -182,14 +172,14 @@ fn an_agent_that_always_comes_to_the_same_of_two_nodes_has_a_second_tunnel_there
     let slow = rig.dialed(SERVICE);
     rig.connect(slow);
     // It stays for as long as somebody is served by it.
-    pass(&mut rig, [&mut node, &mut other], 200);
+    rig.pass([&mut node, &mut other], 200);
     assert!(!other.peer_drains);
     other.say(
         &mut rig,
         call,
         rpc::Word::Reset(rpc::Reset { reason: Reason::Closed, started: true }),
     );
-    pass(&mut rig, [&mut node, &mut other], 61);
+    rig.pass([&mut node, &mut other], 61);
     assert!(other.peer_drains);
     // There may be another node by now.
     rig.redial();

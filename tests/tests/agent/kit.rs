@@ -154,6 +154,16 @@ impl Rig {
         self.now = end;
     }
 
+    /// Lets so many seconds pass, while the nodes answer.
+    pub fn pass<const N: usize>(&mut self, mut nodes: [&mut Node; N], secs: u64) {
+        for _ in 0..secs {
+            self.wait(Duration::from_secs(1));
+            for node in &mut nodes {
+                node.pump(self);
+            }
+        }
+    }
+
     /// Lets time pass until something is dialled.
     pub fn redial(&mut self) {
         while self.dials.is_empty() {
@@ -235,7 +245,14 @@ impl Node {
                 head = Some(request.head);
             }
         }
-        let mut head = ws::handshake::respond(&head.expect("a request")).expect("a handshake");
+        let asked = head.expect("a request");
+        let mut head = ws::handshake::respond(&asked).expect("a handshake");
+        if let Some(shortcut) = asked.fields.get("x-pico-shortcut")
+            && (shortcut.starts_with(format!("{boot:016x}").as_bytes())
+                || shortcut.ends_with(format!("{boot:016x} splice").as_bytes()))
+        {
+            head.fields.push(b"x-pico-shortcut", shortcut);
+        }
         if boot != 0 {
             head.fields.push(b"x-pico-node", format!("{boot:016x}").as_bytes());
         }

@@ -16,4 +16,5 @@ mod register;
 mod request_log;
 mod retry;
 mod shared;
+mod shortcuts;
 mod tokens;

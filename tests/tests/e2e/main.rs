@@ -35,6 +35,7 @@ mod redirect;
 mod retry;
 mod revoke;
 mod rush;
+mod shortcuts;
 mod signals;
 mod silent_tunnels;
 mod stale_routes;

@@ -287,6 +287,7 @@ impl Upstream {
             | rpc::Action::Urls(_)
             | rpc::Action::Token(_)
             | rpc::Action::Paused(_)
+            | rpc::Action::Shortcut(..)
             | rpc::Action::Closed(_) => {}
         }
     }

@@ -110,6 +110,7 @@ impl Pair {
             | Action::Urls(_)
             | Action::Token(_)
             | Action::Paused(_)
+            | Action::Shortcut(..)
             | Action::Closed(_) => None,
         });
         words.filter(|word| !matches!(word, Word::Credit(_))).collect()

@@ -61,6 +61,7 @@ fn frame(name: &str, stream: u8) -> Vec<u8> {
         "DRAIN_ACK" => connection(11, b""),
         "NODES" => connection(0x81, b"\x03"),
         "TOKEN" => connection(0x83, b"a"),
+        "SHORTCUT" => connection(0x85, b"12345678\x01"),
         "PAUSED" => connection(0x84, b"\x01"),
         "URLS" => connection(0x82, b"\x01a"),
         "skippable" => on(0x80, 0, b"?"),

@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use http::{Method, StatusCode};
 use pico_core::auth::Token;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
-use pico_core::id::StreamId;
+use pico_core::id::{Boot, StreamId};
 use pico_core::rpc::{Action, Input, Reset, Role, Word};
 use pico_core::{Limits, Machine as _, Reason};
 use std::collections::VecDeque;
@@ -159,6 +159,7 @@ impl Run {
             "drain" => Input::Drain,
             "nodes" => Input::Nodes(word().parse().unwrap()),
             "token" => Input::Token(Token::new(word().as_bytes())),
+            "shortcut" => Input::Shortcut(Boot(word().parse().unwrap()), word() == "true"),
             "paused" => Input::Paused(word() == "true"),
             "urls" => Input::Urls(rest.split_ascii_whitespace().map(str::to_owned).collect()),
             "lost" => Input::Lost(reason(word())),
@@ -224,6 +225,7 @@ fn show(action: &Action<u64>) -> String {
         Action::Nodes(count) => format!("nodes {count}"),
         Action::Urls(urls) => format!("urls {}", urls.join(" ")),
         Action::Token(token) => format!("token {}", token.as_bytes().escape_ascii()),
+        Action::Shortcut(Boot(first), wanted) => format!("shortcut {first} {wanted}"),
         Action::Paused(paused) => format!("paused {paused}"),
         Action::Closed(reason) => format!("closed {}", reason.told().code),
     }

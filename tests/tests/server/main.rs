@@ -21,6 +21,7 @@ mod redirect;
 mod register;
 mod revocations;
 mod shed;
+mod shortcuts;
 mod silent_tunnels;
 mod stale_routes;
 mod status;

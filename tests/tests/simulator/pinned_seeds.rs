@@ -9,10 +9,10 @@ use pico_sim::run::Run;
 /// as any other.
 const PINNED: [(u64, &str); 5] = [
     (1, "8d6bab6bfe1893a7"),
-    (7, "43f5047a2ad184a1"),
-    (12, "094d8a6aff6b7388"),
+    (7, "5afdeeb5a2e064d0"),
+    (12, "4fc5ee12a9703b5b"),
     (500, "3d73929ac4acf116"),
-    (3133, "ed4434e2aa42048b"),
+    (3133, "c11225ebc652351f"),
 ];
 
 #[test]

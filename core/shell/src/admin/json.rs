@@ -153,6 +153,7 @@ object! {
         peer: String = row.peer.to_string(),
         subject: Option<String> = Some(row.subject.clone()).filter(|subject| !subject.is_empty()),
         paused: Option<bool> = Some(row.paused),
+        shortcut: Option<String> = row.shortcut.map(|kind| kind.name().into()),
         agent: Agent = Agent::from(&row.agent),
         age_seconds: u64 = row.age.as_secs(),
         rtt_ms: Option<f64> = row.rtt.map(millis),

@@ -124,6 +124,10 @@ impl Scrape {
         page.gauge("pico_tunnels", "Tunnels of agents that serve.", tally.tunnels.serving)?;
         let help = "Tunnels whose token ends soon, and whose agents have shown no other.";
         page.gauge("pico_tunnels_ending", help, tally.tunnels.ending)?;
+        let help = "Tunnels that serve as shortcuts, for those of other nodes.";
+        page.gauge("pico_shortcuts", help, tally.tunnels.shortcuts)?;
+        let help = "Shortcuts to other nodes that run through this one.";
+        page.gauge("pico_splices", help, tally.tunnels.splices)?;
         let help = "Tunnels of agents that came to serve.";
         page.counter("pico_tunnels_opened", help, tally.tunnels.opened)?;
         let help = "Tunnels of agents that ended, by the code of the reason.";

@@ -8,6 +8,7 @@ mod quotas;
 mod report;
 mod revocations;
 mod seeds;
+mod silent_tunnels;
 
 pub use cluster::Membership;
 
@@ -20,13 +21,12 @@ use crate::machine::Machine;
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::quotas::{Holdings, Rates};
-use crate::routing::{Change, EndpointId, Place, Routes};
+use crate::routing::{Change, Place, Routes};
 use crate::seed::Seed;
 use crate::time::{Instant, Monotonic};
 use crate::varint::narrow;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use balance::Balance;
 use cluster::{Cluster, Event};
 use pending_calls::PendingCalls;
@@ -161,6 +161,7 @@ impl Node {
         match change {
             Change::Put(endpoint, upstream) => {
                 self.suspect_others(endpoint, upstream.place);
+                self.suspect_shortcuts(endpoint);
             }
             Change::Remove(_, place) => self.trust(*place),
         }
@@ -172,6 +173,8 @@ impl Node {
 
     /// Another node's upstream came or went.
     fn change_elsewhere(&mut self, change: &Change) {
+        let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
+        self.suspect_shortcuts(endpoint);
         if let Change::Put(endpoint, new) = change {
             let mut known = self.routes.get(endpoint).iter();
             if !known.any(|old| old.place == new.place && old.weight >= new.weight) {
@@ -179,33 +182,6 @@ impl Node {
             }
         }
         self.route(change);
-    }
-
-    /// An endpoint has a new tunnel: whoever had one may have changed networks, which no socket
-    /// tells. So the others are asked whether they are there, and avoided until they answer. Says
-    /// whether there are any.
-    fn suspect_others(&mut self, endpoint: &EndpointId, new: Place) -> bool {
-        let others = self.routes.get(endpoint).iter().map(|upstream| upstream.place);
-        let others: Vec<Place> = others
-            .filter(|place| !place.is_remote() && *place != new)
-            .take(SUSPECTED_MAX)
-            .collect();
-        for place in &others {
-            if self.suspected.insert(*place) {
-                self.tell_all(&Letter::Suspect(*place));
-            }
-        }
-        !others.is_empty()
-    }
-
-    /// A tunnel has answered, or is gone.
-    fn trust(&mut self, place: Place) {
-        if self.suspected.remove(&place) {
-            self.tell_all(&Letter::Trust(place));
-        }
-        if let Place::Tunnel { worker, conn } = place {
-            self.holdings.count_again((worker, conn));
-        }
     }
 
     fn route(&mut self, change: &Change) {
@@ -368,6 +344,11 @@ impl Machine for Node {
         };
         match letter {
             Letter::Changed(change) => self.change(&change),
+            Letter::Shortcut { endpoint, place, holder } => {
+                Arc::make_mut(&mut self.routes.shortcuts).set(endpoint, place, holder);
+                self.trust(place);
+                self.changed = true;
+            }
             Letter::LinkLost(boot) => {
                 self.tell_gossip(gossip::Input::LinkLost(boot));
                 self.tell_all(&Letter::LinkLost(boot));
@@ -393,6 +374,7 @@ impl Machine for Node {
             Letter::Ask { .. }
             | Letter::Relay { .. }
             | Letter::Answer { .. }
+            | Letter::OfferShortcut { .. }
             | Letter::Sought(_)
             | Letter::Routes(_)
             | Letter::Peers(_)
@@ -488,6 +470,3 @@ impl Host for Node {
         self.cluster.as_ref().map_or(0, |cluster| cluster.room(conn))
     }
 }
-
-/// Tunnels of one endpoint that are asked at once whether they are there.
-const SUSPECTED_MAX: usize = 16;

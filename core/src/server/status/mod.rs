@@ -241,6 +241,8 @@ pub struct TunnelRow {
     pub subject: String,
     /// Whether its owner lets no calls through for a while.
     pub paused: bool,
+    /// Which way it takes, if it is a shortcut.
+    pub shortcut: Option<ShortcutKind>,
     /// What the agent says of itself.
     pub agent: Identity,
     /// For how long it has served.
@@ -249,6 +251,25 @@ pub struct TunnelRow {
     pub rtt: Option<Duration>,
     /// Calls that are under way on it.
     pub calls: usize,
+}
+
+/// Which way a shortcut takes (`spec/shortcuts.md`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ShortcutKind {
+    /// Its agent has reached this node.
+    Direct,
+    /// It runs through another one.
+    Spliced,
+}
+
+impl ShortcutKind {
+    /// What operators know it by.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Direct => "direct",
+            Self::Spliced => "spliced",
+        }
+    }
 }
 
 /// All that was found out for one answer.

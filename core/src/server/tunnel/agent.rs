@@ -2,8 +2,10 @@
 
 mod calls;
 mod lease;
+mod opening;
+mod shortcut;
 
-use super::handshake::{self, ServerHandshake};
+use super::handshake::ServerHandshake;
 use super::registration::Registration;
 use super::streams::{Streams, decline};
 use crate::auth::{Revocation, Token};
@@ -18,7 +20,7 @@ use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::rpc;
 use crate::seed::Seed;
-use crate::server::access::{Access, Lease};
+use crate::server::access::Access;
 use crate::server::admit::Admission;
 use crate::server::answer;
 use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
@@ -50,6 +52,8 @@ pub(in crate::server) struct AgentConnection {
     /// Its number among all connections of its worker.
     number: u64,
     peer: SocketAddr,
+    /// Whether it has come through another node.
+    spliced: bool,
     seed: Seed,
     admission: Admission,
     settings: Arc<Settings>,
@@ -85,6 +89,7 @@ impl AgentConnection {
             clock,
             number,
             peer,
+            spliced: false,
             seed,
             admission: Admission::new(full, Arc::clone(&settings)),
             settings,
@@ -116,6 +121,11 @@ impl AgentConnection {
             registration.asked = true;
             self.stage.rpc(now, rpc::Input::Drain);
         }
+    }
+
+    /// Whether it serves this endpoint, or has.
+    pub(in crate::server) fn is_for(&self, endpoint: &EndpointId) -> bool {
+        self.registration.as_ref().is_some_and(|one| one.endpoint == *endpoint)
     }
 
     /// Closes the tunnel, with what is under way.
@@ -166,92 +176,12 @@ impl AgentConnection {
             peer: self.peer,
             subject: registration.subject().into(),
             paused: registration.paused,
+            shortcut: registration.holder.map(|_| self.shortcut_kind()),
             agent: registration.agent.clone()?,
             age: now - registration.since,
             rtt: registration.rtt,
             calls: tunnel.calls(),
         })
-    }
-
-    /// Carries out what the handshake asks for.
-    fn open(&mut self, now: Instant) {
-        while let Stage::Opening(handshake) = &mut self.stage {
-            match handshake.poll(now) {
-                Some(handshake::Event::Requested(request)) => {
-                    let token = self.admission.token(Port::Upstream, &request.head.fields, None);
-                    match (self.admission.registration(&request), token) {
-                        (Ok(admitted), Ok(None)) => self.claim(now, admitted),
-                        (Ok(admitted), Ok(Some(token))) => {
-                            let waiting = Waiting::Token(admitted, token.clone());
-                            self.waiting = Some(Box::new(waiting));
-                            self.actions.push_back(Action::Verify(Port::Upstream, token));
-                        }
-                        (Ok(admitted), Err(reason)) => {
-                            self.refuse_agent(now, reason, &admitted.endpoint, "");
-                        }
-                        (Err(reason), _) => self.refuse(now, reason),
-                    }
-                }
-                Some(handshake::Event::Malformed(reason)) => self.refuse(now, reason),
-                // Agents ask nothing.
-                Some(handshake::Event::Asked(..)) => {}
-                Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
-                Some(handshake::Event::Closed) => self.close(Reason::Closed),
-                None => return,
-            }
-        }
-    }
-
-    /// Registers an agent, unless the node has to say first whether that is one too many.
-    fn claim(&mut self, now: Instant, admitted: Admitted) {
-        let subject = admitted.token.as_ref().and_then(|(_, access)| access.subject());
-        let claims = self.settings.quotas.tunnel(&admitted.endpoint, subject);
-        if claims.is_empty() {
-            return self.register(now, admitted);
-        }
-        let endpoint = admitted.endpoint.clone();
-        self.waiting = Some(Box::new(Waiting::Quotas(admitted)));
-        self.actions.push_back(Action::Claim(endpoint, claims));
-    }
-
-    fn register(&mut self, now: Instant, admitted: Admitted) {
-        let Admitted { endpoint, answer, token } = admitted;
-        let stage = core::mem::replace(&mut self.stage, Stage::Closed);
-        let Stage::Opening(handshake) = stage else { return };
-        let tunnel = handshake.into_tunnel(now, answer, &self.settings.identity(), &self.seed);
-        self.stage = Stage::Open(Box::new(tunnel));
-        let (serves, asked, agent, rtt) = (false, false, None, None);
-        self.registration = Some(Box::new(Registration {
-            endpoint,
-            serves,
-            asked,
-            paused: false,
-            since: now,
-            agent,
-            rtt,
-            suspected: None,
-            lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
-            fresh: None,
-        }));
-    }
-
-    fn refuse(&mut self, now: Instant, reason: Reason) {
-        let (port, peer) = (Port::Upstream, self.peer);
-        self.refuse_as(now, reason, Note::Refused { port, peer, reason, suppressed: 0 });
-    }
-
-    /// The same of an agent that would serve this endpoint, by a token of this subject if that is known.
-    fn refuse_agent(&mut self, now: Instant, reason: Reason, endpoint: &EndpointId, subject: &str) {
-        let (endpoint, subject, peer) = (endpoint.to_string(), subject.into(), self.peer);
-        let note = Note::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
-        self.refuse_as(now, reason, note);
-    }
-
-    fn refuse_as(&mut self, now: Instant, reason: Reason, note: Note) {
-        if let Stage::Opening(handshake) = &mut self.stage {
-            handshake.refuse(now, reason);
-        }
-        self.actions.push_back(Action::note(note));
     }
 
     /// Carries out what the tunnel asks for, until the worker has something to do. A word for a caller is
@@ -289,7 +219,7 @@ impl AgentConnection {
                 registration.agent = Some(agent);
                 let (endpoint, peer) = (registration.endpoint.clone(), self.peer);
                 let note = registration.note(peer);
-                self.actions.push_back(Action::Serves(endpoint, self.number));
+                self.actions.push_back(Action::Serves(endpoint, self.number, registration.holder));
                 self.actions.push_back(Action::note(note));
                 if self.admission.is_draining() {
                     self.ask_to_move(now);
@@ -310,6 +240,7 @@ impl AgentConnection {
             | rpc::Action::Drained
             | rpc::Action::Nodes(_)
             | rpc::Action::Urls(_)
+            | rpc::Action::Shortcut(..)
             | rpc::Action::Closed(_) => {}
         }
     }
@@ -321,7 +252,7 @@ impl AgentConnection {
             && core::mem::take(&mut registration.serves)
         {
             let endpoint = registration.endpoint.clone();
-            self.actions.push_back(Action::Leaves(endpoint, self.number));
+            self.actions.push_back(Action::Leaves(endpoint, self.number, registration.holder));
         }
     }
 

@@ -147,19 +147,30 @@ impl ServerHandshake {
         self.reply(now, answer::refusal(reason, ""));
     }
 
+    /// Sends the answer that opens a tunnel. Returns what has come behind the request, and what is not sent
+    /// yet; and whether the peer has sent its FIN.
+    pub(super) fn into_raw(
+        mut self,
+        now: Instant,
+        answer: ResponseHead,
+    ) -> ((BytesMut, Outbox), bool) {
+        self.http.handle(now, http1::Input::Respond { head: answer, end: false });
+        let ended = self.http.has_ended();
+        (self.http.into_raw(), ended)
+    }
+
     /// Sends the answer that opens the tunnel, and opens it.
     pub(super) fn into_tunnel<T: Copy>(
-        mut self,
+        self,
         now: Instant,
         answer: ResponseHead,
         me: &rpc::Identity,
         seed: &Seed,
     ) -> tunnel::Machine<T> {
-        self.http.handle(now, http1::Input::Respond { head: answer, end: false });
-        let ended = self.http.has_ended();
-        let (ahead, outbox) = self.http.into_raw();
+        let limits = Arc::clone(&self.limits);
+        let ((ahead, outbox), ended) = self.into_raw(now, answer);
         let role = rpc::Role::Acceptor;
-        let mut tunnel = tunnel::Machine::new(now, role, me, seed, self.limits, outbox);
+        let mut tunnel = tunnel::Machine::new(now, role, me, seed, limits, outbox);
         if !ahead.is_empty() {
             tunnel.handle(now, tunnel::Input::Received(ahead));
         }

@@ -1,12 +1,13 @@
 //! Another node's link to us: its calls go to our tunnels, and no further.
 
+use super::agent::AgentConnection;
 use super::handshake::{self, ServerHandshake};
 use crate::call::{self, Call, Caller, Placement, Record};
-use crate::head::{RequestHead, ResponseHead};
+use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::host::{Event, Port};
 use crate::http1::rules;
 use crate::http1::server::Request;
-use crate::id::{ConnId, StreamId, WorkerId};
+use crate::id::{Boot, ConnId, StreamId, WorkerId};
 use crate::machine::{Machine as _, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
@@ -22,6 +23,7 @@ use crate::server::settings::Settings;
 use crate::server::status::{Format, inquiry};
 use crate::stream_map::StreamMap;
 use crate::time::{Instant, Monotonic};
+use crate::tunnel::shortcut::{AGENT_ADDRESS, TAKES_SHORTCUTS};
 use crate::tunnel::{self, node, stage::Stage};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -47,6 +49,8 @@ pub(in crate::server) struct InboundLink {
     admission: Admission,
     /// Whether the node has heard that we drain, and calls no more.
     drained: bool,
+    /// Which node it is, if agents may be offered shortcuts to it.
+    first: Option<Boot>,
     settings: Arc<Settings>,
 }
 
@@ -73,6 +77,7 @@ impl InboundLink {
             seed,
             admission: Admission::new(full, Arc::clone(&settings)),
             drained: false,
+            first: None,
             settings,
         }
     }
@@ -82,11 +87,32 @@ impl InboundLink {
         self.admission.crowded = crowded;
     }
 
+    /// Which node calls, if agents may be offered shortcuts to it.
+    pub(in crate::server) const fn takes_shortcuts(&self) -> Option<Boot> {
+        self.first
+    }
+
+    /// The agent for which the node has asked so, with this number among the worker's connections.
+    pub(in crate::server) fn switch_to_agent(
+        &mut self,
+        number: u64,
+        request: &Request,
+    ) -> Option<AgentConnection> {
+        let (now, handshake) = (self.clock.now(), self.stage.take_handshake()?);
+        let told = request.head.fields.get(AGENT_ADDRESS);
+        let peer = told.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
+        let (peer, seed) = (peer.unwrap_or(self.peer), self.seed.clone());
+        let (full, settings) = (self.admission.is_full(), Arc::clone(&self.settings));
+        let mut agent = AgentConnection::new(now, number, peer, seed, full, settings);
+        agent.take_over_splice(now, handshake, request);
+        Some(agent)
+    }
+
     /// Carries out what the handshake asks for.
     fn open(&mut self, now: Instant) {
         while let Stage::Opening(handshake) = &mut self.stage {
             match handshake.poll(now) {
-                Some(handshake::Event::Requested(request)) => self.requested(now, &request),
+                Some(handshake::Event::Requested(request)) => self.requested(now, request),
                 Some(handshake::Event::Malformed(reason)) => self.refuse(now, reason),
                 Some(handshake::Event::Asked(question, bytes)) => self.inquire(question, bytes),
                 Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
@@ -96,7 +122,7 @@ impl InboundLink {
         }
     }
 
-    fn requested(&mut self, now: Instant, request: &Request) {
+    fn requested(&mut self, now: Instant, request: Request) {
         match self.admission.question(&request.head) {
             Some(Ok(question)) => {
                 if let Stage::Opening(handshake) = &mut self.stage
@@ -106,8 +132,11 @@ impl InboundLink {
                 }
             }
             Some(Err(reason)) => self.refuse(now, reason),
-            None => match self.admission.link(request) {
-                Ok(answer) => self.link(now, answer),
+            None if self.admission.is_splice(&request.head) => {
+                self.actions.push_back(Action::AcceptSplice(Box::new(request)));
+            }
+            None => match self.admission.link(&request) {
+                Ok(answer) => self.link(now, &request.head.fields, answer),
                 Err(reason) => self.refuse(now, reason),
             },
         }
@@ -143,9 +172,10 @@ impl InboundLink {
     }
 
     /// The other node calls by this connection from now on.
-    fn link(&mut self, now: Instant, mut answer: ResponseHead) {
-        let stage = core::mem::replace(&mut self.stage, Stage::Closed);
-        let Stage::Opening(handshake) = stage else { return };
+    fn link(&mut self, now: Instant, asked: &Fields, mut answer: ResponseHead) {
+        let takes = asked.get(TAKES_SHORTCUTS).is_some() && self.settings.has_shortcuts();
+        self.first = node::read_boot(asked).filter(|_| takes);
+        let Some(handshake) = self.stage.take_handshake() else { return };
         node::push_boot(&mut answer.fields, self.settings.boot);
         let tunnel = handshake.into_tunnel(now, answer, &self.settings.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));
@@ -184,6 +214,7 @@ impl InboundLink {
             | rpc::Action::Urls(_)
             | rpc::Action::Token(_)
             | rpc::Action::Paused(_)
+            | rpc::Action::Shortcut(..)
             | rpc::Action::Closed(_) => {}
         }
     }

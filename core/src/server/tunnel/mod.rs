@@ -5,6 +5,7 @@ mod handshake;
 pub(super) mod inbound;
 pub(super) mod outbound;
 mod registration;
+pub(super) mod splice;
 mod streams;
 
 /// Where nodes connect to.

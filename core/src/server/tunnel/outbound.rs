@@ -15,6 +15,7 @@ use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::letter::CallId;
 use crate::server::settings::Settings;
 use crate::time::{Instant, Monotonic};
+use crate::tunnel::shortcut::TAKES_SHORTCUTS;
 use crate::tunnel::stage::{Dial, Stage};
 use crate::tunnel::{self, ClientHandshake, HandshakeEvent, node};
 use alloc::boxed::Box;
@@ -126,6 +127,9 @@ impl OutboundLink {
         self.due = Some(since + trips.max(self.settings.limits.link_timeout));
         let mut more = Fields::with_capacity(1, 32);
         node::push_boot(&mut more, self.settings.boot);
+        if self.settings.has_shortcuts() {
+            more.push(TAKES_SHORTCUTS.as_bytes(), b"1");
+        }
         let limits = Arc::clone(&self.settings.limits);
         let mut dice = self.seed.fork("key").roll();
         let handshake = ClientHandshake::new(now, &mut dice, &self.host, LINK_PATH, &more, limits);
@@ -183,8 +187,7 @@ impl OutboundLink {
         if node::read_boot(&head.fields) != Some(self.boot) {
             return self.broken(Why::Reason(Reason::NotMine), Reason::NotMine);
         }
-        let stage = core::mem::replace(&mut self.stage, Stage::Closed);
-        let Stage::Opening(Dial::Asking(handshake)) = stage else { return };
+        let Some(Dial::Asking(handshake)) = self.stage.take_handshake() else { return };
         let me = self.settings.identity();
         let limits = Arc::clone(&self.settings.limits);
         self.stage = Stage::Open(Box::new(handshake.into_tunnel(now, &me, &self.seed, limits)));
@@ -213,6 +216,7 @@ impl OutboundLink {
             | rpc::Action::Urls(_)
             | rpc::Action::Token(_)
             | rpc::Action::Paused(_)
+            | rpc::Action::Shortcut(..)
             | rpc::Action::Closed(_) => {}
         }
     }

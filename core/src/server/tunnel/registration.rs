@@ -1,6 +1,7 @@
 //! What an agent serves by its tunnel, and what is known of it.
 
 use crate::auth::Token;
+use crate::id::Boot;
 use crate::note::Note;
 use crate::routing::EndpointId;
 use crate::rpc;
@@ -15,6 +16,8 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct Registration {
     pub(super) endpoint: EndpointId,
+    /// The node for whose tunnel it stands in, if it is a shortcut.
+    pub(super) holder: Option<Boot>,
     /// Whether the worker was told that it serves.
     pub(super) serves: bool,
     /// Whether the agent was asked to connect elsewhere.

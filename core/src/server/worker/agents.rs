@@ -1,9 +1,9 @@
 //! Agents that come to a worker, and leave it.
 
 use super::Worker;
-use crate::id::ConnId;
+use crate::id::{Boot, ConnId};
 use crate::routing::{self, Change, EndpointId, Place};
-use crate::server::connection::{Admitted, Kind};
+use crate::server::connection::{Admitted, Kind, Role};
 use crate::server::letter::Letter;
 use crate::server::tunnel::agent::AgentConnection;
 use alloc::boxed::Box;
@@ -24,17 +24,27 @@ impl Worker {
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
         self.count(conn);
-        self.recount();
+        self.recount(Role::Client);
         self.tell_step(conn);
     }
 
     /// An agent's tunnel serves an endpoint: the node, and by it all workers, hear of it.
-    pub(super) fn serves(&mut self, conn: ConnId, endpoint: EndpointId, number: u64) {
+    pub(super) fn serves(
+        &mut self,
+        conn: ConnId,
+        endpoint: EndpointId,
+        number: u64,
+        holder: Option<Boot>,
+    ) {
         self.serving.insert((endpoint.clone(), number), conn);
-        self.tell_urls(conn, &endpoint);
         self.tally.tunnels.opened += 1;
         self.tally.tunnels.serving += 1;
         let place = Place::Tunnel { worker: self.id, conn };
+        if holder.is_some() {
+            self.tally.tunnels.shortcuts += 1;
+            return self.write_node(Letter::Shortcut { endpoint, place, holder });
+        }
+        self.tell_urls(conn, &endpoint);
         let upstream = routing::Upstream { place, weight: 1 };
         self.write_node(Letter::Changed(Change::Put(endpoint, upstream)));
         if self.links.nodes() > 1 {
@@ -67,12 +77,11 @@ impl Worker {
         }
     }
 
-    /// Closes the tunnels of an endpoint. Its agents may connect anew.
+    /// Closes the tunnels of an endpoint, also those that are being left. Its agents may connect anew.
     pub(super) fn disconnect(&mut self, endpoint: &EndpointId) {
-        let from = (endpoint.clone(), 0)..=(endpoint.clone(), u64::MAX);
-        let tunnels: Vec<ConnId> = self.serving.range(from).map(|(_, conn)| *conn).collect();
-        for conn in tunnels {
+        for conn in self.conns.ids().collect::<Vec<_>>() {
             if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind)
+                && agent.is_for(endpoint)
             {
                 agent.disconnect(self.clock.now());
                 self.touch(conn);
@@ -80,10 +89,20 @@ impl Worker {
         }
     }
 
-    pub(super) fn leaves(&mut self, conn: ConnId, endpoint: EndpointId, number: u64) {
+    pub(super) fn leaves(
+        &mut self,
+        conn: ConnId,
+        endpoint: EndpointId,
+        number: u64,
+        holder: Option<Boot>,
+    ) {
         self.tally.tunnels.serving -= 1;
         let place = Place::Tunnel { worker: self.id, conn };
-        self.write_node(Letter::Changed(Change::Remove(endpoint.clone(), place)));
-        self.serving.remove(&(endpoint, number));
+        self.serving.remove(&(endpoint.clone(), number));
+        if holder.is_some() {
+            self.tally.tunnels.shortcuts -= 1;
+            return self.write_node(Letter::Shortcut { endpoint, place, holder: None });
+        }
+        self.write_node(Letter::Changed(Change::Remove(endpoint, place)));
     }
 }

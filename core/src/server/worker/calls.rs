@@ -9,7 +9,7 @@ use crate::id::ConnId;
 use crate::outbox::unpin;
 use crate::prefetch;
 use crate::reason::Reason;
-use crate::routing::{self, Failure, Place, Tried, Upstream, choose, choose_for};
+use crate::routing::{self, Failure, PeerHealth, Place, Tried, Upstream, choose, choose_for};
 use crate::rpc::{Reset, Word};
 use crate::server::connection::{Connection, Entry, Kind, Role};
 use crate::server::letter::{CallId, Letter, PendingCall};
@@ -69,16 +69,29 @@ impl Worker {
         if found.is_none() && !node_asked {
             return self.write_node(Letter::Seek(sought));
         }
+        let may_shortcut = client.is_none() && tried.is_none() && !node_asked;
         let PendingCall { call, mut head, end, endpoint, .. } = *sought;
-        let Some(Upstream { place, .. }) = found else {
+        let Some(chosen) = found else {
             self.placed(call, None);
             return;
         };
+        let (mut place, mut holder) = (chosen.place, None);
+        if let Place::Node(boot) = place
+            && may_shortcut
+            && let Some(shortcut) =
+                self.routes.shortcuts.choose(&endpoint, chosen, &self.loads, &mut self.dice)
+            && standing(boot) == Some(PeerHealth::Alive)
+        {
+            (place, holder) = (shortcut, Some(boot));
+        }
+        if forwarded && may_shortcut {
+            self.count_relayed(call.conn, &endpoint, place);
+        }
         if place.is_remote() {
             head.fields.push(routing::HEADER.as_bytes(), endpoint.as_str().as_bytes());
         }
-        if self.placed(call, Some(Placement { place, endpoint, head: head.clone() })) {
-            self.loads.begin(place);
+        if self.placed(call, Some(Placement { place, holder, endpoint, head: head.clone() })) {
+            self.loads.begin_for(place, holder);
             self.tally.sent_to(place);
             self.ask(place, call, Word::Request { head, end });
         }

@@ -55,7 +55,7 @@ impl Tally {
             Role::Agent => &mut self.ports.upstream,
             Role::Operator => &mut self.ports.admin,
             Role::Peer | Role::InboundLink | Role::Consultation => &mut self.ports.gossip,
-            Role::OutboundLink => &mut self.ports.link,
+            Role::OutboundLink | Role::Splice => &mut self.ports.link,
         }
     }
 }
@@ -85,7 +85,7 @@ impl Worker {
         if now != before {
             self.discount(before);
             match now {
-                Some(Role::Client | Role::InboundLink) => self.callers += 1,
+                Some(Role::Client | Role::InboundLink | Role::Splice) => self.callers += 1,
                 Some(Role::Consultation) => self.consultations += 1,
                 Some(Role::Agent | Role::Operator | Role::Peer | Role::OutboundLink) | None => {}
             }
@@ -94,7 +94,7 @@ impl Worker {
 
     pub(super) const fn discount(&mut self, counted: Option<Role>) {
         match counted {
-            Some(Role::Client | Role::InboundLink) => self.callers -= 1,
+            Some(Role::Client | Role::InboundLink | Role::Splice) => self.callers -= 1,
             Some(Role::Consultation) => self.consultations -= 1,
             Some(Role::Agent | Role::Operator | Role::Peer | Role::OutboundLink) | None => {}
         }
@@ -125,6 +125,7 @@ impl Worker {
     pub fn tally(&self) -> Tally {
         let mut tally = self.tally.clone();
         (tally.calls.on_tunnels, tally.calls.on_links) = self.loads.totals();
+        tally.tunnels.splices = wide(self.splices.len());
         for (_, state) in self.link_states() {
             match state {
                 LinkState::Up => tally.links.up += 1,
@@ -198,11 +199,11 @@ impl Worker {
         }
     }
 
-    /// What was open at a client's port is an agent's now.
-    pub(super) const fn recount(&mut self) {
-        let ports = &mut self.tally.ports;
-        ports.proxy.open = ports.proxy.open.saturating_sub(1);
-        ports.upstream.open += 1;
+    /// What was open at the port for such is an agent's now.
+    pub(super) fn recount(&mut self, was: Role) {
+        let port = self.tally.port(was);
+        port.open = port.open.saturating_sub(1);
+        self.tally.ports.upstream.open += 1;
     }
 
     /// A connection is gone, and with it whatever it was about, which is told and counted like
@@ -233,6 +234,9 @@ impl Worker {
                 | connection::Action::Consult(_)
                 | connection::Action::Verify(..)
                 | connection::Action::Register(_)
+                | connection::Action::Splice(_)
+                | connection::Action::AcceptSplice(_)
+                | connection::Action::Pass(..)
                 | connection::Action::Serves(..)
                 | connection::Action::Leaves(..)
                 | connection::Action::Alive

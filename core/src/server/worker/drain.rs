@@ -6,6 +6,7 @@ use crate::id::ConnId;
 use crate::server::connection::{Entry, Kind, Role, Step};
 use crate::server::letter::Letter;
 use crate::time::Instant;
+use crate::varint::wide;
 use alloc::vec::Vec;
 
 /// How far a drain is.
@@ -88,7 +89,7 @@ impl Worker {
         if self.life != Life::Serving {
             return;
         }
-        let can_move = |entry: &Entry| matches!(&entry.kind, Kind::Agent(one) if one.can_move());
+        let can_move = |entry: &Entry| matches!(&entry.kind, Kind::Agent(one) if one.can_move() && one.holder().is_none());
         let movable = self.conns.iter().filter(|(_, entry)| can_move(entry));
         let mut movable: Vec<ConnId> = movable.map(|(conn, _)| conn).collect();
         for _ in 0..count {
@@ -127,7 +128,9 @@ impl Worker {
         }
         self.life = Life::Parting(self.clock.now() + self.settings.limits.linger_timeout);
         self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin]);
-        self.write_node(Letter::Parted(self.loads.total()));
+        // What goes by a splice is not known here, but one without calls would have been left.
+        let splices = self.conns.iter().filter(|(_, one)| one.connection().role() == Role::Splice);
+        self.write_node(Letter::Parted(self.loads.total() + wide(splices.count())));
         self.each_step(Step::Close);
     }
 

@@ -8,6 +8,7 @@ use crate::note::{Note, Why};
 use crate::reason::Reason;
 use crate::routing::{Peer, PeerHealth, Peers};
 use crate::rpc::{Reset, Word};
+use crate::seed::Seed;
 use crate::server::connection::{Entry, Kind};
 use crate::server::letter::{CallId, Letter};
 use crate::server::tally::LinkState;
@@ -18,6 +19,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 /// What a worker knows of the other nodes, and its links to them.
@@ -103,15 +105,14 @@ impl Links {
     }
 
     /// No call can be made by this link any more. There may be a newer one already.
-    fn down(&mut self, boot: Boot, conn: ConnId) {
+    pub(super) fn down(&mut self, boot: Boot, conn: ConnId) {
         if self.open.get(&boot) == Some(&conn) {
             self.open.remove(&boot);
         }
     }
 
-    /// The connection is gone.
-    pub(super) fn forget(&mut self, boot: Boot, conn: ConnId) {
-        self.down(boot, conn);
+    /// A connection that was dialled is gone.
+    pub(super) fn release(&mut self, conn: ConnId) {
         self.ids.release(conn);
     }
 }
@@ -126,7 +127,11 @@ impl Worker {
         let gone = open.filter(|(boot, _)| !peers.contains_key(*boot)).map(|(_, conn)| *conn);
         let gone: Vec<ConnId> = gone.collect();
         let before = self.links.nodes();
+        let fewer = self.links.peers.keys().any(|boot| !peers.contains_key(boot));
         self.links.peers = peers;
+        if fewer {
+            self.close_orphaned_splices();
+        }
         if self.links.nodes() != before {
             let tunnels: Vec<ConnId> = self.serving.values().copied().collect();
             for conn in tunnels {
@@ -176,18 +181,22 @@ impl Worker {
     }
 
     fn dial(&mut self, boot: Boot) -> Option<ConnId> {
-        let to = self.links.peers.get(&boot)?.addr;
-        let now = self.clock.now();
-        let conn = self.links.ids.issue();
-        self.links.dialed += 1;
-        let seed = self.seed.fork_at("link", self.links.dialed);
+        let (now, (conn, to, seed)) = (self.clock.now(), self.dial_peer(boot)?);
         let link = OutboundLink::new(now, boot, to, seed, Arc::clone(&self.settings));
         self.conns.insert(conn, Entry::new(Kind::Outbound(Box::new(link))));
+        self.links.open.insert(boot, conn);
+        Some(conn)
+    }
+
+    /// Has another node dialled, if it is known. Returns the connection, its address and its seed.
+    pub(super) fn dial_peer(&mut self, boot: Boot) -> Option<(ConnId, SocketAddr, Seed)> {
+        let to = self.links.peers.get(&boot)?.addr;
+        let conn = self.links.ids.issue();
+        self.links.dialed += 1;
         self.tally.ports.link.accepted += 1;
         self.tally.ports.link.open += 1;
-        self.links.open.insert(boot, conn);
         self.actions.push_back(Action::Dial { conn, to, wire: Wire::Cluster });
-        Some(conn)
+        Some((conn, to, self.seed.fork_at("link", self.links.dialed)))
     }
 
     pub(super) fn link_up(&mut self, boot: Boot) {

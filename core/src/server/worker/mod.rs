@@ -9,6 +9,7 @@ mod eviction;
 mod links;
 mod quotas;
 mod refusals;
+mod shortcuts;
 mod status;
 mod tokens;
 
@@ -42,6 +43,7 @@ use drain::Life;
 use eviction::EvictionCandidates;
 use links::Links;
 use refusals::Refusals;
+use shortcuts::{RelayCounts, Splices};
 use status::StatusQueries;
 use tokens::Tokens;
 
@@ -60,6 +62,8 @@ pub struct Worker {
     routes: Arc<Routes>,
     links: Links,
     loads: Loads,
+    relay_counts: RelayCounts,
+    splices: Splices,
     /// Its tunnels that serve, in the order in which an operator is shown them.
     serving: BTreeMap<(EndpointId, u64), ConnId>,
     agenda: Agenda<ConnId>,
@@ -106,6 +110,8 @@ impl Worker {
             routes: Arc::default(),
             links: Links::new(),
             loads: Loads::new(),
+            relay_counts: RelayCounts::default(),
+            splices: Splices::new(),
             serving: BTreeMap::new(),
             agenda: Agenda::new(),
             touched: VecDeque::new(),
@@ -211,7 +217,8 @@ impl Worker {
                 | Role::Peer
                 | Role::InboundLink
                 | Role::Consultation
-                | Role::OutboundLink => self.touched_tunnels.push_back(conn),
+                | Role::OutboundLink
+                | Role::Splice => self.touched_tunnels.push_back(conn),
             }
         }
     }
@@ -267,8 +274,15 @@ impl Worker {
             }
             connection::Action::Verify(port, token) => self.verify(conn, port, token),
             connection::Action::Register(admitted) => self.register(conn, *admitted),
-            connection::Action::Serves(endpoint, number) => self.serves(conn, endpoint, number),
-            connection::Action::Leaves(endpoint, number) => self.leaves(conn, endpoint, number),
+            connection::Action::Splice(admitted) => self.splice(conn, *admitted),
+            connection::Action::AcceptSplice(request) => self.accept_splice(conn, &request),
+            connection::Action::Pass(to, passed) => self.pass(to, passed),
+            connection::Action::Serves(endpoint, number, holder) => {
+                self.serves(conn, endpoint, number, holder);
+            }
+            connection::Action::Leaves(endpoint, number, holder) => {
+                self.leaves(conn, endpoint, number, holder);
+            }
             connection::Action::Alive => {
                 let place = Place::Tunnel { worker: self.id, conn };
                 self.write_node(Letter::Trust(place));
@@ -300,8 +314,12 @@ impl Worker {
         self.discount(entry.counted);
         self.release(conn, entry.standing);
         if let Kind::Outbound(link) = &entry.kind {
-            self.links.forget(link.boot(), conn);
+            self.links.down(link.boot(), conn);
         }
+        if matches!(entry.connection().role(), Role::OutboundLink | Role::Splice) {
+            self.links.release(conn);
+        }
+        self.splices.remove(&conn);
         self.gone(entry);
     }
 
@@ -315,6 +333,9 @@ impl Worker {
             Letter::Relay { to, call, word } => self.asked(to, call, word, false),
             Letter::Answer { call, word } => self.answered(call, word),
             Letter::Routes(routes) => self.routes = routes,
+            Letter::OfferShortcut { tunnel, first, wanted } => {
+                self.offer_shortcut(tunnel, first, wanted);
+            }
             Letter::Peers(peers) => self.meet(peers),
             Letter::Consulted { to, bytes } => self.reply(to, answer::bytes(&bytes)),
             Letter::Inquire(inquiry) => self.asked_by(&inquiry),
@@ -345,6 +366,7 @@ impl Worker {
             Letter::Endpoints(rules) => self.take_rules(rules),
             Letter::Ruling(ruling) => self.ruled(ruling),
             Letter::Changed(_)
+            | Letter::Shortcut { .. }
             | Letter::Revocations(_)
             | Letter::Asked { .. }
             | Letter::Verify { .. }
@@ -379,6 +401,7 @@ impl Machine for Worker {
             Input::Expiring { conn } => {
                 if let Some(entry) = self.conns.get_mut(conn) {
                     entry.connection_mut().expire(now);
+                    self.expire_splice(conn);
                     self.touch(conn);
                 }
             }

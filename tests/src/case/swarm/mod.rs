@@ -59,6 +59,11 @@ impl Case {
         if root.fork("tunnels").roll().chance(1, 2) {
             shape.tunnels = 1;
         }
+        let mut dice = root.fork("shortcuts").roll();
+        if shape.nodes > 1 && shape.tunnels > 1 && dice.chance(2, 3) {
+            shape.shortcut_requests = *dice.pick(&[1, 3]);
+            shape.client_only_nodes = usize::from(shape.nodes > 2 && !shape.balancer);
+        }
         shape.tls = !shape.gossip_only && root.fork("tls").roll().chance(1, 4);
         shape.http2 = !shape.gossip_only && root.fork("http2").roll().chance(1, 8);
         shape.operator = root.fork("operator").roll().chance(1, 3);

@@ -27,7 +27,11 @@ impl Model {
                 self.said(side, now, stream.0, word);
             }
             Action::RoundTrip(_) => self.sides[side].round_trips += 1,
-            Action::Nodes(_) | Action::Urls(_) | Action::Token(_) | Action::Paused(_) => {
+            Action::Nodes(_)
+            | Action::Urls(_)
+            | Action::Token(_)
+            | Action::Paused(_)
+            | Action::Shortcut(..) => {
                 panic!("nobody speaks of nodes, URLs or tokens")
             }
             Action::PeerDrains => {

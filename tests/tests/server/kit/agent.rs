@@ -18,6 +18,8 @@ pub struct Agent {
     /// Calls that came, oldest first.
     pub called: VecDeque<(StreamId, RequestHead)>,
     pub said: Vec<(StreamId, Word)>,
+    /// To which nodes it should have a shortcut, or no longer.
+    pub offers: Vec<(Boot, bool)>,
     pub peer_drains: bool,
     pub closed: Option<Reason>,
     finished: bool,
@@ -36,16 +38,29 @@ impl Agent {
 
     /// Another node dials a link.
     pub fn link(rig: &mut Rig, worker: usize, boot: Boot) -> Self {
-        Self::open(rig, worker, Port::Gossip, "/pico/v1/node", Some(boot))
+        let field = ("X-Pico-Node", &*format!("{:016x}", boot.0));
+        Self::open(rig, worker, Port::Gossip, "/pico/v1/node", Some(field))
     }
 
-    fn open(rig: &mut Rig, worker: usize, port: Port, target: &str, boot: Option<Boot>) -> Self {
+    /// An agent of `a` asks so for a shortcut.
+    pub fn shortcut(rig: &mut Rig, worker: usize, field: &str) -> Self {
+        let field = Some(("X-Pico-Shortcut", field));
+        Self::open(rig, worker, Port::Upstream, "/pico/v1/listener/a", field)
+    }
+
+    fn open(
+        rig: &mut Rig,
+        worker: usize,
+        port: Port,
+        target: &str,
+        field: Option<(&str, &str)>,
+    ) -> Self {
         let limits = Arc::new(Limits::default());
         let at = rig.accept(worker, port);
         let mut dice = Seed::from_u64(2).roll();
         let (mut head, key) = ws::handshake::request(&mut dice, "pico", target);
-        if let Some(Boot(boot)) = boot {
-            head.fields.push(b"X-Pico-Node", format!("{boot:016x}").as_bytes());
+        if let Some((name, value)) = field {
+            head.fields.push(name.as_bytes(), value.as_bytes());
         }
         let mut http = client::Machine::new(rig.now, Arc::clone(&limits));
         http.handle(rig.now, client::Input::Request { head, end: false, upgrade: true });
@@ -62,9 +77,9 @@ impl Agent {
         let seed = Seed::from_u64(1);
         let mut tunnel = tunnel::Machine::new(rig.now, role, &me, &seed, limits, outbox);
         tunnel.handle(rig.now, tunnel::Input::Received(early));
-        let (called, said) = (VecDeque::new(), Vec::new());
+        let (called, said, offers) = Default::default();
         let (peer_drains, closed, finished) = (false, None, false);
-        let mut agent = Self { at, tunnel, called, said, peer_drains, closed, finished };
+        let mut agent = Self { at, tunnel, called, said, offers, peer_drains, closed, finished };
         agent.pump(rig);
         agent
     }
@@ -100,6 +115,9 @@ impl Agent {
                     self.said.push((stream, word));
                 }
                 tunnel::Action::Rpc(rpc::Action::PeerDrains) => self.peer_drains = true,
+                tunnel::Action::Rpc(rpc::Action::Shortcut(first, wanted)) => {
+                    self.offers.push((first, wanted));
+                }
                 tunnel::Action::Rpc(_) | tunnel::Action::Finish => {}
                 tunnel::Action::Closed(reason) => self.closed = Some(reason),
             }

@@ -97,8 +97,9 @@ pub(super) fn tunnels(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<St
     list(ask, limit, width, Table::new(heads).sparing(spare), |table, found: Tunnels| {
         for tunnel in found.tunnels {
             let paused = if tunnel.paused == Some(true) { " (paused)" } else { "" };
+            let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
             table.row([
-                tunnel.endpoint + paused,
+                tunnel.endpoint + &shortcut.unwrap_or_default() + paused,
                 tunnel.id,
                 tunnel.agent.id,
                 tunnel.agent.software,

@@ -378,6 +378,16 @@ const CLUSTER: &[Key<Server>] = &[
         set: |s, text| flag(text).map(|found| s.abort = found),
     },
     Key {
+        name: "cluster.shortcut-requests",
+        value: "NUMBER",
+        default: "1000",
+        help: "So many in 10 s by one link give an agent a shortcut to that node; 0: never",
+        set: |s, text| {
+            let many = text.parse().map_err(|_| format!("expected a number, or 0, not {text:?}"));
+            many.map(|found| s.node.shortcut_requests = found)
+        },
+    },
+    Key {
         name: "cluster.keys",
         value: "KEY...",
         default: "",

@@ -1,0 +1,108 @@
+//! An agent's opening handshake: whether it is let in, and what it serves then.
+
+use super::{AgentConnection, Registration, Stage, Waiting};
+use crate::host::Port;
+use crate::http1::server as http1;
+use crate::note::Note;
+use crate::reason::Reason;
+use crate::routing::EndpointId;
+use crate::server::access::Lease;
+use crate::server::connection::{Action, Admitted};
+use crate::server::tunnel::handshake;
+use crate::time::Instant;
+use alloc::boxed::Box;
+use alloc::string::ToString as _;
+
+impl AgentConnection {
+    /// Carries out what the handshake asks for.
+    pub(super) fn open(&mut self, now: Instant) {
+        while let Stage::Opening(handshake) = &mut self.stage {
+            match handshake.poll(now) {
+                Some(handshake::Event::Requested(request)) => self.requested(now, &request),
+                Some(handshake::Event::Malformed(reason)) => self.refuse(now, reason),
+                // Agents ask nothing.
+                Some(handshake::Event::Asked(..)) => {}
+                Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
+                Some(handshake::Event::Closed) => self.close(Reason::Closed),
+                None => return,
+            }
+        }
+    }
+
+    pub(super) fn requested(&mut self, now: Instant, request: &http1::Request) {
+        let token = self.admission.token(Port::Upstream, &request.head.fields, None);
+        match (self.admission.registration(request), token) {
+            (Ok(admitted), Ok(None)) => self.claim(now, admitted),
+            (Ok(admitted), Ok(Some(token))) => {
+                let waiting = Waiting::Token(admitted, token.clone());
+                self.waiting = Some(Box::new(waiting));
+                self.actions.push_back(Action::Verify(Port::Upstream, token));
+            }
+            (Ok(admitted), Err(reason)) => {
+                self.refuse_agent(now, reason, &admitted.endpoint, "");
+            }
+            (Err(reason), _) => self.refuse(now, reason),
+        }
+    }
+
+    /// Registers an agent, unless the node has to say first whether that is one too many.
+    pub(super) fn claim(&mut self, now: Instant, admitted: Admitted) {
+        let subject = admitted.token.as_ref().and_then(|(_, access)| access.subject());
+        let claims = self.settings.quotas.tunnel(&admitted.endpoint, subject);
+        if claims.is_empty() {
+            return self.register(now, admitted);
+        }
+        let endpoint = admitted.endpoint.clone();
+        self.waiting = Some(Box::new(Waiting::Quotas(admitted)));
+        self.actions.push_back(Action::Claim(endpoint, claims));
+    }
+
+    pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {
+        if admitted.shortcut.is_some_and(|shortcut| shortcut.first != self.settings.boot) {
+            return self.actions.push_back(Action::Splice(Box::new(admitted)));
+        }
+        let Admitted { endpoint, answer, token, shortcut } = admitted;
+        let Some(handshake) = self.stage.take_handshake() else { return };
+        let tunnel = handshake.into_tunnel(now, answer, &self.settings.identity(), &self.seed);
+        self.stage = Stage::Open(Box::new(tunnel));
+        let (serves, asked, agent, rtt) = (false, false, None, None);
+        self.registration = Some(Box::new(Registration {
+            endpoint,
+            holder: shortcut.map(|shortcut| shortcut.holder),
+            serves,
+            asked,
+            paused: false,
+            since: now,
+            agent,
+            rtt,
+            suspected: None,
+            lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
+            fresh: None,
+        }));
+    }
+
+    fn refuse(&mut self, now: Instant, reason: Reason) {
+        let (port, peer) = (Port::Upstream, self.peer);
+        self.refuse_as(now, reason, Note::Refused { port, peer, reason, suppressed: 0 });
+    }
+
+    /// The same of an agent that would serve this endpoint, by a token of this subject if that is known.
+    pub(super) fn refuse_agent(
+        &mut self,
+        now: Instant,
+        reason: Reason,
+        endpoint: &EndpointId,
+        subject: &str,
+    ) {
+        let (endpoint, subject, peer) = (endpoint.to_string(), subject.into(), self.peer);
+        let note = Note::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
+        self.refuse_as(now, reason, note);
+    }
+
+    fn refuse_as(&mut self, now: Instant, reason: Reason, note: Note) {
+        if let Stage::Opening(handshake) = &mut self.stage {
+            handshake.refuse(now, reason);
+        }
+        self.actions.push_back(Action::note(note));
+    }
+}

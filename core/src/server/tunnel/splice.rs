@@ -1,0 +1,249 @@
+//! A shortcut that runs through this node: two connections, each of which sends what the other has
+//! received, unread (`spec/shortcuts.md`).
+
+use crate::host::Event;
+use crate::id::ConnId;
+use crate::limits::Limits;
+use crate::machine::next_action;
+use crate::outbox::Outbox;
+use crate::server::connection::{Action, Connection, Role, Step};
+use crate::time::Instant;
+use crate::tunnel::shortcut::ShortcutField;
+use crate::tunnel::{ClientHandshake, HandshakeEvent};
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use bytes::{Buf as _, BytesMut};
+use core::time::Duration;
+
+/// One of the two connections.
+#[derive(Debug)]
+pub(in crate::server) struct SpliceHalf {
+    other: ConnId,
+    role: Role,
+    stage: Stage,
+    /// What the other has received.
+    outbox: Outbox,
+    /// Bytes that were passed to the other, of which that has yet to say that they are sent.
+    in_flight: usize,
+    /// Bytes that are sent, of which the other has yet to hear.
+    sent: usize,
+    /// Whether its peer has sent FIN, and whether that of the other has.
+    ended: (bool, bool),
+    /// When it is closed, unless it is open by then and its peer has said something.
+    due: Instant,
+    since: Instant,
+    /// How long its peer took to say anything.
+    round_trip: Option<Duration>,
+    actions: VecDeque<Action>,
+    limits: Arc<Limits>,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The first node is being dialled.
+    Connecting(Box<ClientHandshake>),
+    /// It is asked for the shortcut.
+    Asking(Box<ClientHandshake>),
+    Open,
+    Closed,
+}
+
+/// What one half says to the other.
+#[derive(Debug)]
+pub(in crate::server) enum Passed {
+    /// Send this.
+    Data(BytesMut),
+    /// So many more of your bytes are sent.
+    Credit(usize),
+    /// Nothing more will come.
+    End,
+}
+
+impl SpliceHalf {
+    /// The connection of the agent, whose handshake is answered in `outbox`.
+    pub(in crate::server) fn of_agent(
+        now: Instant,
+        other: ConnId,
+        outbox: Outbox,
+        limits: Arc<Limits>,
+    ) -> Self {
+        Self {
+            other,
+            role: Role::Agent,
+            stage: Stage::Open,
+            outbox,
+            in_flight: 0,
+            sent: 0,
+            ended: (false, false),
+            due: now + limits.handshake_timeout,
+            since: now,
+            round_trip: None,
+            actions: VecDeque::new(),
+            limits,
+        }
+    }
+
+    /// The connection to the first node, which is being dialled.
+    pub(in crate::server) fn to_node(
+        now: Instant,
+        other: ConnId,
+        handshake: ClientHandshake,
+        limits: Arc<Limits>,
+    ) -> Self {
+        let stage = Stage::Connecting(Box::new(handshake));
+        Self { role: Role::Splice, stage, ..Self::of_agent(now, other, Outbox::new(), limits) }
+    }
+
+    /// The other half says something.
+    pub(in crate::server) fn passed(&mut self, now: Instant, passed: Passed) {
+        match passed {
+            Passed::Data(bytes) => self.outbox.push(bytes),
+            Passed::Credit(count) => self.in_flight = self.in_flight.saturating_sub(count),
+            Passed::End if matches!(self.stage, Stage::Open) => {
+                self.ended.1 = true;
+                self.due = self.due.min(now + self.limits.linger_timeout);
+                self.actions.push_back(Action::Finish);
+            }
+            Passed::End => self.close(),
+        }
+    }
+
+    /// Ends it, with what is under way.
+    pub(in crate::server) fn close(&mut self) {
+        if !self.is_closed() {
+            self.stage = Stage::Closed;
+            self.end();
+            self.actions.push_back(Action::Closed);
+        }
+    }
+
+    /// Nothing more comes of its peer.
+    fn end(&mut self) {
+        if !core::mem::replace(&mut self.ended.0, true) {
+            self.pass(Passed::End);
+        }
+    }
+
+    fn pass(&mut self, passed: Passed) {
+        self.actions.push_back(Action::Pass(self.other, passed));
+    }
+
+    /// The first node has answered. Its port is for nodes: what the agent says must not be read there
+    /// as anything but a tunnel.
+    fn answered(&mut self, now: Instant, event: &HandshakeEvent) {
+        if let HandshakeEvent::Agreed(head) = event
+            && ShortcutField::read(&head.fields).is_some()
+            && let Stage::Asking(handshake) = core::mem::replace(&mut self.stage, Stage::Open)
+        {
+            let (early, mut unsent) = handshake.into_raw();
+            unsent.append(&mut self.outbox);
+            self.outbox = unsent;
+            self.event(now, Event::Received(early));
+        } else {
+            self.close();
+        }
+    }
+}
+
+impl Connection for SpliceHalf {
+    fn event(&mut self, now: Instant, event: Event) {
+        match (&mut self.stage, event) {
+            (Stage::Connecting(_) | Stage::Closed, _) | (_, Event::Lost(_)) => self.close(),
+            (Stage::Asking(handshake), event) => {
+                handshake.handle(now, event.into());
+                if let Some(event) = handshake.poll(now) {
+                    self.answered(now, &event);
+                }
+            }
+            (Stage::Open, Event::Received(bytes)) if bytes.is_empty() => {}
+            (Stage::Open, Event::Received(bytes)) => {
+                self.round_trip.get_or_insert_with(|| now.since(self.since));
+                if self.ended == (false, false) {
+                    let heartbeats = self.limits.heartbeat.saturating_mul(SILENT_HEARTBEATS);
+                    self.due = now + heartbeats.max(SILENCE_MIN);
+                }
+                self.in_flight = self.in_flight.saturating_add(bytes.len());
+                self.pass(Passed::Data(bytes));
+            }
+            (Stage::Open, Event::Sent(count)) => {
+                self.outbox.advance(count);
+                if self.ended.1 {
+                    self.due = now + self.limits.linger_timeout;
+                }
+                self.sent = self.sent.saturating_add(count);
+                if self.sent >= self.limits.outbox_bytes / 2 {
+                    let sent = core::mem::take(&mut self.sent);
+                    self.pass(Passed::Credit(sent));
+                }
+            }
+            // The tunnel's frames tell whether it was cut short.
+            (Stage::Open, Event::Eof | Event::Truncated) => {
+                self.due = self.due.min(now + self.limits.linger_timeout);
+                self.end();
+            }
+        }
+    }
+
+    fn connected(&mut self, _now: Instant) {
+        self.stage = match core::mem::replace(&mut self.stage, Stage::Closed) {
+            Stage::Connecting(handshake) => Stage::Asking(handshake),
+            other @ (Stage::Asking(_) | Stage::Open | Stage::Closed) => other,
+        };
+    }
+
+    fn tick(&mut self, now: Instant) {
+        if self.due <= now {
+            self.close();
+        }
+    }
+
+    fn poll(&mut self) -> Option<Action> {
+        if self.ended == (true, true) && self.outbox.is_empty() {
+            self.close();
+        }
+        next_action(&mut self.actions, false)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        (!self.is_closed()).then_some(self.due)
+    }
+
+    fn outbox(&self) -> Option<&Outbox> {
+        match &self.stage {
+            Stage::Asking(handshake) => Some(handshake.outbox()),
+            Stage::Open => Some(&self.outbox),
+            Stage::Connecting(_) | Stage::Closed => None,
+        }
+    }
+
+    fn room(&self) -> usize {
+        match &self.stage {
+            Stage::Asking(handshake) => handshake.room(),
+            Stage::Open => self.limits.outbox_bytes.saturating_sub(self.in_flight),
+            Stage::Connecting(_) | Stage::Closed => 0,
+        }
+    }
+
+    fn min_rtt(&self) -> Option<Duration> {
+        self.round_trip
+    }
+
+    fn role(&self) -> Role {
+        self.role
+    }
+
+    fn drain(&mut self, _now: Instant, step: Step) {
+        if step == Step::Close {
+            self.close();
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        matches!(self.stage, Stage::Closed)
+    }
+}
+
+/// How long a peer may be silent. The two ends watch each other: this is for when both are gone.
+const SILENT_HEARTBEATS: u32 = 6;
+const SILENCE_MIN: Duration = Duration::from_mins(1);

@@ -1,0 +1,20 @@
+# Agents open shortcuts to the nodes that clients use; that to the last node, which takes no agents,
+# runs through another. Nodes are stopped in good order and started again: no request may be lost.
+seed: 1
+shape:
+  nodes: 4
+  client-only-nodes: 1
+  shortcut-requests: 2
+  agents: 2
+  endpoints: 1
+  keys: true
+  token-lifetime: 1m
+load:
+  requests: 3400
+  every: 100ms
+  body-bytes: 20000
+  kinds: [slow-writer, slow-reader, upgrade]
+warm-up: 10s
+heal: 3m
+faults:
+  - { fault: stop, who: nodes, at: 40s, back: 1s, apart: 40s }

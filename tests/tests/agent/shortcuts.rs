@@ -1,0 +1,156 @@
+//! When an agent opens a shortcut, and when it leaves it (`spec/shortcuts.md`).
+
+use crate::kit::{Node, Rig, SERVER, SERVICE, answered, settings};
+use pico_core::Reason;
+use pico_core::agent::Settings;
+use pico_core::id::Boot;
+use pico_core::rpc::{Input, Reset, Word};
+use std::time::Duration;
+
+const FIRST: Boot = Boot(1);
+
+/// An agent at the holder, which has offered a shortcut.
+fn offered(settings: Settings) -> (Rig, Node) {
+    let mut rig = Rig::new(settings);
+    let mut holder = rig.reach(2);
+    holder.pump(&mut rig);
+    rig.take_notes();
+    holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
+    (rig, holder)
+}
+
+/// The same, once that is open.
+fn opened() -> (Rig, Node, Node) {
+    let (mut rig, holder) = offered(settings(&["a"]));
+    let mut first = rig.reach(FIRST.0);
+    first.pump(&mut rig);
+    (rig, holder, first)
+}
+
+#[test]
+fn it_tries_for_the_first_node_then_for_a_splice_and_then_not_for_a_minute() {
+    let (mut rig, mut holder) = offered(settings(&["a"]));
+    for asks in ["", " splice"].into_iter().flat_map(|asks| [asks; 4]) {
+        let conn = rig.dialed(SERVER);
+        rig.connect(conn);
+        let field = format!("x-pico-shortcut: 0000000000000001 0000000000000002{asks}\r\n");
+        assert!(String::from_utf8_lossy(&rig.out[&conn]).contains(&field));
+        let mut other = Node::accept(&mut rig, conn, 3);
+        other.pump(&mut rig);
+        assert!(rig.closed.contains(&conn) && !other.tunnel.may_open());
+    }
+    for (secs, dials) in [(59, 0), (1, 1)] {
+        rig.pass([&mut holder], secs);
+        holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
+        assert_eq!(rig.dials.len(), dials);
+    }
+}
+
+#[test]
+fn neither_a_refusal_nor_a_loss_changes_anything_else() {
+    let (mut rig, mut holder, first) = opened();
+    rig.lose(first.conn);
+    holder.rpc(&mut rig, Input::Shortcut(Boot(3), true));
+    rig.answer("HTTP/1.1 401 No\r\nContent-Length: 26\r\n\r\n{\"code\":\"unauthenticated\"}");
+    rig.pass([&mut holder], 90);
+    assert!(rig.dials.is_empty() && rig.notes.is_empty() && !holder.closed, "{:?}", rig.notes);
+}
+
+#[test]
+fn calls_under_way_are_answered_whyever_it_is_left() {
+    let causes: [fn(&mut Rig, &mut Node, &mut Node); 4] = [
+        |rig, holder, _| rig.lose(holder.conn),
+        |rig, holder, _| holder.rpc(rig, Input::Drain),
+        |rig, _, first| first.rpc(rig, Input::Drain),
+        |rig, _, _| rig.drain(),
+    ];
+    for cause in causes {
+        let (mut rig, mut holder, mut first) = opened();
+        let call = first.call(&mut rig, "GET", &[], true);
+        let local = rig.dialed(SERVICE);
+        rig.connect(local);
+        cause(&mut rig, &mut holder, &mut first);
+        first.pump(&mut rig);
+        assert!(first.peer_drains && !first.closed);
+        answered(&mut rig, &mut first, local, call);
+        assert!(first.closed);
+    }
+}
+
+#[test]
+fn it_is_kept_while_it_brings_a_hundred_calls_in_a_minute() {
+    let (mut rig, mut holder, mut first) = opened();
+    for (calls, left) in [(100, false), (100, false), (99, true)] {
+        for _ in 0..calls {
+            let call = first.call(&mut rig, "GET", &[], true);
+            first.say(
+                &mut rig,
+                call,
+                Word::Reset(Reset { reason: Reason::Canceled, started: true }),
+            );
+        }
+        rig.pass([&mut holder, &mut first], 60);
+        assert_eq!(first.closed, left);
+    }
+}
+
+#[test]
+fn it_is_kept_while_it_is_offered_or_a_call_is_under_way() {
+    let (mut rig, mut holder, mut first) = opened();
+    for _ in 0..3 {
+        rig.pass([&mut holder, &mut first], 50);
+        holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
+    }
+    first.call(&mut rig, "GET", &[], true);
+    let local = rig.dialed(SERVICE);
+    rig.connect(local);
+    rig.pass([&mut holder, &mut first], 130);
+    assert!(!first.peer_drains);
+}
+
+#[test]
+fn the_holder_has_a_spliced_one_left_and_no_direct_one() {
+    for (node, spliced) in [(FIRST.0, false), (2, true)] {
+        let (mut rig, mut holder) = offered(settings(&["a"]));
+        (0..4).for_each(|_| rig.reach(2).pump(&mut rig));
+        let mut first = rig.reach(node);
+        first.pump(&mut rig);
+        holder.rpc(&mut rig, Input::Shortcut(FIRST, false));
+        first.pump(&mut rig);
+        assert_eq!(first.peer_drains, spliced);
+    }
+}
+
+#[test]
+fn an_agent_that_stops_waits_for_one_no_longer_than_for_any_tunnel() {
+    let (mut rig, mut holder, mut first) = opened();
+    first.call(&mut rig, "GET", &[], true);
+    let local = rig.dialed(SERVICE);
+    rig.connect(local);
+    holder.rpc(&mut rig, Input::Shortcut(Boot(3), true));
+    rig.drain();
+    assert!(rig.dials.is_empty());
+    rig.pass([&mut holder, &mut first], settings(&["a"]).grace.as_secs());
+    rig.wait(Duration::from_secs(1));
+    assert!(rig.done);
+}
+
+#[test]
+fn it_opens_one_at_a_time_one_to_each_node_and_32_at_most() {
+    let (mut rig, mut holder, mut first) = opened();
+    first.rpc(&mut rig, Input::Shortcut(Boot(99), true));
+    for boot in [1, 3].into_iter().chain(3..50) {
+        holder.rpc(&mut rig, Input::Shortcut(Boot(boot), true));
+    }
+    for boot in 3..34 {
+        assert_eq!(rig.dials.len(), 1);
+        rig.reach(boot).pump(&mut rig);
+    }
+    assert!(rig.dials.is_empty() && rig.closed.is_empty());
+}
+
+#[test]
+fn an_agent_that_is_to_have_one_tunnel_opens_none() {
+    let (rig, _) = offered(Settings { tunnels: 1, ..settings(&["a"]) });
+    assert!(rig.dials.is_empty());
+}

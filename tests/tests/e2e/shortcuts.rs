@@ -1,0 +1,54 @@
+//! A shortcut through the holder, over real processes with tokens and the keys of a cluster.
+
+use crate::cluster::wait_until_served;
+use crate::tokens::{Folder, KEY, now, sign};
+use pico_sim::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, until};
+use serde_json::json;
+use std::{io, thread};
+
+pico_sim::on_each_pair!(
+    a_busy_endpoint_gets_a_shortcut_that_carries_bodies_and_ends_with_its_agent
+);
+
+fn a_busy_endpoint_gets_a_shortcut_that_carries_bodies_and_ends_with_its_agent(on: Pair) {
+    let (folder, service) = (Folder::new(), Service::start("busy"));
+    let (keys, secret) = (folder.write("keys", KEY), "5a".repeat(32));
+    let args = [
+        "--cluster.shortcut-requests=2",
+        "--upstream.auth.keys-file",
+        &keys,
+        "--cluster.keys",
+        &secret,
+    ];
+    let holder = Server::start(on.server, &args);
+    let join = holder.gossip.to_string();
+    let first = Server::start(on.agent, &[&args[..], &["--cluster.join", &join]].concat());
+    let claims =
+        json!({"sub": "owner", "aud": "pico-upstream", "exp": now() + 900, "endpoints": ["a"]});
+    let token = ["--connect.token-file", &folder.write("token", &sign(&claims))];
+    let agent = Agent::with(on.agent, holder.upstream, "a", &service.target(), &token);
+    let counts = |node: &Server, sample: &str| {
+        let metrics = Client::connect(node.admin).call("GET", "/metrics", "", "");
+        metrics.text().lines().any(|line| line == sample)
+    };
+    wait_until_served(first.proxy, "a");
+    let mut client = first.client();
+    until("a shortcut", || {
+        assert_eq!(client.call("POST", "/", "a", "abc").text(), "busy");
+        counts(&first, "pico_shortcuts 1") && counts(&holder, "pico_splices 1")
+    });
+    let url = format!("http://{}", first.admin);
+    let listed = on.agent.run(&["status", "tunnels", "--url", &url]).wait();
+    assert!(listed.stdout[1].starts_with("a (spliced shortcut)"), "{listed:?}");
+
+    let len = 5_000_000;
+    client.head("POST", "/echo", "a", &format!("content-length: {len}\r\n"));
+    let mut writer = client.writer();
+    let sender = thread::spawn(move || io::copy(&mut Pattern::new(len), &mut writer));
+    let (head, mut check) = (client.response_head(), Check::new());
+    io::copy(&mut client.body(&head, "POST"), &mut check).expect("the right bytes");
+    assert_eq!((check.count(), sender.join().expect("no panic").ok()), (len, Some(len)));
+
+    drop(agent);
+    until("its end", || counts(&first, "pico_shortcuts 0") && counts(&holder, "pico_splices 0"));
+}

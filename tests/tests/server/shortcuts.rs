@@ -1,0 +1,344 @@
+//! Shortcuts (`spec/shortcuts.md`): clients ask the first node, and the second holds the tunnel.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::kit::words::{GET, POST, called, status};
+use crate::kit::{Agent, At, Cluster, Rig, boot, data};
+use pico_core::host::{Address, Input, Port};
+use pico_core::id::WorkerId;
+use pico_core::quotas::{Quota, Quotas};
+use pico_core::routing::PeerHealth;
+use pico_core::server::{Letter, Settings};
+use pico_core::{Limits, Reason, rpc};
+use pico_sim::table;
+use std::time::Duration;
+
+const DIRECT: &str = "0000000000000001 0000000000000002";
+const SPLICE: &str = "0000000000000001 0000000000000002 splice";
+
+fn settings() -> Settings {
+    Settings { shortcut_requests: 3, agents_at_proxy: true, ..Settings::default() }
+}
+
+/// Three nodes, and an agent at the holder.
+fn cluster() -> (Cluster, usize) {
+    let mut c = Cluster::with(&[2, 2, 1], &settings());
+    let tunnel = c.agent(1, 1, "a");
+    (c, tunnel)
+}
+
+/// The same, where one node is set up otherwise.
+fn cluster_with(node: usize, other: &Settings) -> (Cluster, usize) {
+    let of = |at| if at == node { other.clone() } else { settings() };
+    let rig = |at| Rig::with(2, Settings { boot: boot(at), ..of(at) });
+    let mut c = Cluster::of((0..3).map(rig).collect());
+    let tunnel = c.agent(1, 1, "a");
+    (c, tunnel)
+}
+
+/// A shortcut whose agent has reached this node: direct at the first, and spliced at the holder.
+fn shortcut(c: &mut Cluster, node: usize) -> usize {
+    let agent = Agent::shortcut(&mut c.nodes[node], 1, SPLICE);
+    c.agents.push((node, agent));
+    c.settle();
+    c.agents.len() - 1
+}
+
+/// Asks a node for one, with more right behind the handshake.
+fn handshake(c: &mut Cluster, node: usize, port: Port, field: &str, behind: &str) -> At {
+    let at = c.nodes[node].accept(0, port);
+    let text = format!(
+        "GET /pico/v1/listener/a HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\
+         Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
+         Sec-WebSocket-Protocol: pico.rpc.v1\r\nX-Pico-Shortcut: {field}\r\n\r\n{behind}"
+    );
+    c.receive((node, at), text.as_bytes());
+    at
+}
+
+fn answers(c: &mut Cluster, agent: usize, client: (usize, At)) {
+    let (stream, head) = c.called(agent);
+    assert_eq!(head.fields.get("x-pico-endpoint"), None);
+    c.respond(agent, stream, &[], true);
+    assert_eq!(status(c, client), 200);
+}
+
+fn serves(c: &mut Cluster, agent: usize) {
+    let client = c.ask(0, 0, POST);
+    answers(c, agent, client);
+}
+
+fn splices(c: &Cluster) -> u64 {
+    c.nodes[1].workers.iter().map(|worker| worker.tally().tunnels.splices).sum()
+}
+
+#[test]
+fn each_node_answers_as_the_table_says() {
+    let rows = table::rows(&table::page("shortcuts.md"), "reached");
+    assert_eq!(rows.len(), 6);
+    for (row, port) in rows.iter().flat_map(|row| [(row, Port::Upstream), (row, Port::Proxy)]) {
+        let (mut c, _) = cluster();
+        let nodes = ["the first node", "the holder", "another node"];
+        let node = nodes.iter().position(|name| *name == row[0]).unwrap();
+        let field = if row[1].starts_with("without") { DIRECT } else { SPLICE };
+        let at = handshake(&mut c, node, port, field, "");
+        let text = c.text((node, at));
+        assert!(text.starts_with("HTTP/1.1 101"), "{text}");
+        let outcome = match (text.contains(field), splices(&c)) {
+            (false, 0) => "no shortcut",
+            (true, 0) => "direct",
+            (true, 1) => "spliced",
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(outcome, row[2], "{row:?}");
+    }
+}
+
+#[test]
+fn a_field_of_another_form_is_ignored() {
+    let same = "0000000000000001 0000000000000001";
+    for field in ["", "1 2", &DIRECT[..16], same, &format!("{SPLICE} too")] {
+        let (mut c, _) = cluster();
+        let at = handshake(&mut c, 0, Port::Upstream, field, "");
+        let text = c.text((0, at));
+        assert!(text.starts_with("HTTP/1.1 101") && !text.contains("shortcut"), "{text}");
+    }
+}
+
+#[test]
+fn one_is_offered_once_in_each_period_with_many_calls() {
+    let (mut c, tunnel) = cluster();
+    for (calls, offers) in [(2, 0), (2, 0), (3, 1), (9, 2)] {
+        (0..calls).for_each(|_| serves(&mut c, tunnel));
+        assert_eq!(c.agents[tunnel].1.offers, vec![(boot(0), true); offers]);
+        c.pass(Duration::from_secs(10));
+    }
+}
+
+#[test]
+fn a_node_that_takes_no_part_has_none_offered_and_grants_none() {
+    let bounded =
+        |quota| Settings { quotas: Quotas { most: [(quota, 9)].into(), workers: 2 }, ..settings() };
+    let quotas = [Quota::EndpointTunnels, Quota::TokenTunnels, Quota::AgentConnections];
+    let off = Settings { shortcut_requests: 0, ..settings() };
+    for other in quotas.map(bounded).iter().chain([&off]) {
+        for node in [0, 1] {
+            let (mut c, tunnel) = cluster_with(node, other);
+            (0..9).for_each(|_| serves(&mut c, tunnel));
+            assert_eq!(c.agents[tunnel].1.offers, []);
+            let at = handshake(&mut c, node, Port::Upstream, SPLICE, "");
+            assert!(!c.text((node, at)).contains(SPLICE));
+        }
+    }
+}
+
+#[test]
+fn calls_take_it_until_it_is_left_and_none_is_lost_by_that() {
+    for node in [0, 1] {
+        let (mut c, tunnel) = cluster();
+        let shortcut = shortcut(&mut c, node);
+        serves(&mut c, shortcut);
+        assert_eq!(c.relayed(1), 0);
+        assert_eq!(c.nodes[0].node.routes().get(&"a".parse().unwrap()).len(), 1, "no upstream");
+        // The link is better than a node that may be dead.
+        c.agent(2, 0, "a");
+        c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
+        let before = c.ask(0, 0, POST);
+        // The node does not hear of it, so its workers go on choosing the shortcut.
+        c.nodes[0].deaf.insert(2);
+        c.agents[shortcut].1.tell(&mut c.nodes[node], rpc::Input::Drain);
+        c.settle();
+        serves(&mut c, tunnel);
+        answers(&mut c, shortcut, before);
+        c.rest();
+    }
+}
+
+#[test]
+fn each_agent_keeps_its_share() {
+    let (mut c, _) = cluster();
+    let (other, shortcut) = (c.agent(2, 0, "a"), shortcut(&mut c, 0));
+    c.asks(40, GET);
+    assert_eq!([other, shortcut].map(|agent| c.agents[agent].1.called.len()), [20, 20]);
+}
+
+#[test]
+fn none_is_taken_before_all_tunnels_of_the_holder_have_one() {
+    let (mut c, tunnel) = cluster();
+    c.route_with(0, "a", 1, 2);
+    let first = shortcut(&mut c, 0);
+    serves(&mut c, tunnel);
+    let second = shortcut(&mut c, 0);
+    c.asks(8, GET);
+    assert_eq!([first, second].map(|agent| c.agents[agent].1.called.len()), [4, 4]);
+}
+
+#[test]
+fn who_signs_in_goes_by_the_link_and_so_do_all_when_the_holder_is_not_well() {
+    let (mut c, tunnel) = cluster();
+    shortcut(&mut c, 0);
+    let client = c.ask(0, 0, &GET.replace("Host:", "Authorization: NTLM abcd\r\nHost:"));
+    answers(&mut c, tunnel, client);
+    c.know(0, |peers| peers.get_mut(&boot(1)).unwrap().standing = PeerHealth::Leaving);
+    serves(&mut c, tunnel);
+}
+
+#[test]
+fn small_calls_do_not_wait_behind_a_large_body() {
+    let (mut c, tunnel) = cluster();
+    let shortcut = shortcut(&mut c, 1);
+    c.ask(0, 0, GET);
+    let (stream, _) = c.called(shortcut);
+    c.respond(shortcut, stream, &[], false);
+    (0..70).for_each(|_| c.say(shortcut, stream, data(&[b'x'; 16_000], false)));
+    serves(&mut c, tunnel);
+}
+
+#[test]
+fn one_that_may_be_dead_gets_no_call_before_it_has_answered() {
+    let (mut c, tunnel) = cluster();
+    let silent = Agent::shortcut(&mut c.nodes[0], 1, DIRECT);
+    let new = Agent::online(&mut c.nodes[0], 0, "a");
+    c.nodes[0].lose(new.at);
+    serves(&mut c, tunnel);
+    c.agents.push((0, silent));
+    c.settle();
+    serves(&mut c, tunnel + 1);
+}
+
+#[test]
+fn what_is_lost_on_one_is_made_by_the_link_if_it_may_run_twice() {
+    let (mut c, tunnel) = cluster();
+    shortcut(&mut c, 1);
+    let (get, post) = (c.ask(0, 0, GET), c.ask(0, 0, POST));
+    c.cut(0);
+    answers(&mut c, tunnel, get);
+    assert_eq!(status(&mut c, post), 502);
+    assert!(c.idle(tunnel));
+}
+
+#[test]
+fn what_is_lost_on_one_goes_to_another_node_rather_than_to_its_holder() {
+    let (mut c, tunnel) = cluster();
+    shortcut(&mut c, 1);
+    c.asks(20, GET);
+    let other = c.agent(2, 0, "a");
+    c.cut(0);
+    (0..20).for_each(|_| assert_eq!(called(&mut c, [tunnel, other]).0, other));
+}
+
+#[test]
+fn what_the_service_has_failed_is_not_made_there_again() {
+    let (mut c, tunnel) = cluster();
+    let shortcut = shortcut(&mut c, 0);
+    let client = c.ask(0, 0, GET);
+    let ((stream, _), reason) = (c.called(shortcut), Reason::BadResponse);
+    c.say(shortcut, stream, rpc::Word::Reset(rpc::Reset { reason, started: true }));
+    assert!(status(&mut c, client) == 502 && c.idle(tunnel));
+}
+
+#[test]
+fn an_operator_disconnects_one_that_is_being_left() {
+    let (mut c, _) = cluster();
+    let shortcut = shortcut(&mut c, 0);
+    let client = c.ask(0, 0, POST);
+    c.agents[shortcut].1.tell(&mut c.nodes[0], rpc::Input::Drain);
+    c.nodes[0].write_to(Address::Worker(WorkerId(1)), Letter::Disconnect("a".parse().unwrap()));
+    assert_eq!(status(&mut c, client), 502);
+}
+
+#[test]
+fn a_splice_ends_at_both_nodes_when_they_hold_each_other_dead() {
+    let (mut c, _) = cluster();
+    shortcut(&mut c, 1);
+    let client = c.ask(0, 0, GET);
+    let other = c.agent(2, 0, "a");
+    c.blocked.insert(0);
+    c.know(0, |peers| drop(peers.remove(&boot(1))));
+    answers(&mut c, other, client);
+    c.know(1, |peers| drop(peers.remove(&boot(0))));
+    assert_eq!(splices(&c), 0);
+}
+
+#[test]
+fn nothing_of_an_agent_reaches_a_node_that_has_not_agreed() {
+    for answer in ["", "HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n"] {
+        let (mut c, _) = cluster();
+        c.blocked.insert(0);
+        let agent = handshake(&mut c, 1, Port::Upstream, SPLICE, "GET /early HTTP/1.1\r\n\r\n");
+        let onward = c.links[0][0];
+        if !answer.is_empty() {
+            c.receive(onward, answer.as_bytes());
+        }
+        c.pass(Limits::default().handshake_timeout + Limits::default().linger_timeout);
+        let text = c.text(onward);
+        assert!(text.contains("x-pico-agent: 192.0.2.7:5") && !text.contains("early"), "{text}");
+        assert!([agent, onward.1].iter().all(|at| c.nodes[1].closed.contains(at)));
+    }
+}
+
+#[test]
+fn the_first_node_asks_for_a_token_itself() {
+    let (mut c, tunnel) = cluster_with(0, &Settings { tokens: vec![Port::Upstream], ..settings() });
+    let shortcut = shortcut(&mut c, 1);
+    assert!(c.agents[shortcut].1.closed.is_some());
+    serves(&mut c, tunnel);
+}
+
+#[test]
+fn a_node_splices_only_for_endpoints_that_it_holds_and_never_for_another_node() {
+    let mut c = Cluster::with(&[1, 1], &settings());
+    let at = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
+    assert!(c.nodes[1].closed.contains(&at));
+    c.agent(1, 0, "a");
+    let at = handshake(&mut c, 1, Port::Gossip, SPLICE, "");
+    assert_eq!((status(&mut c, (1, at)), c.dials), (404, 0));
+}
+
+#[test]
+fn a_splice_holds_little_for_a_side_that_stalls_and_ends_when_nothing_comes() {
+    let (mut c, _) = cluster();
+    let agent = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
+    let (_, onward) = c.links[0][0];
+    c.blocked.insert(0);
+    let holder = &mut c.nodes[1];
+    for (from, to) in [(agent, onward), (onward, agent)] {
+        holder.bytes(to);
+        holder.stall(to);
+        let mut sent = Vec::new();
+        while holder.has_room(from) {
+            assert!(sent.len() < Limits::default().outbox_bytes);
+            let piece = pico_sim::choices::keyed(1, sent.len() as u64, 5_000);
+            holder.receive(from, &piece);
+            sent.extend(piece);
+        }
+        holder.take(to, usize::MAX);
+        assert!(holder.has_room(from) && holder.bytes(to) == sent);
+    }
+    c.pass(Duration::from_secs(59));
+    assert_eq!(splices(&c), 1);
+    c.pass(Duration::from_secs(1));
+    assert!([agent, onward].iter().all(|at| c.nodes[1].closed.contains(at)));
+}
+
+#[test]
+fn a_holder_that_drains_waits_for_its_splices() {
+    let (mut c, _) = cluster();
+    let shortcut = shortcut(&mut c, 1);
+    let client = c.ask(0, 0, POST);
+    c.nodes[1].drain();
+    c.pass(Duration::from_secs(25));
+    answers(&mut c, shortcut, client);
+    c.nodes[1].lose(c.agents[shortcut].1.at);
+    c.pass(Duration::from_secs(20));
+    assert!(c.nodes[1].is_done());
+}
+
+#[test]
+fn the_agent_is_told_to_leave_a_splice_whose_keys_near_their_end() {
+    let (mut c, tunnel) = cluster();
+    let (worker, conn) = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
+    c.nodes[1].input(worker, Input::Expiring { conn });
+    c.settle();
+    assert_eq!(c.agents[tunnel].1.offers, [(boot(0), false)]);
+}
