@@ -34,6 +34,8 @@ pub(super) enum Waiter {
     Registration(usize),
     /// A call that wants to dial its service.
     Call(CallId),
+    /// Shortcuts that want to dial the server.
+    Shortcuts,
 }
 
 /// What is known of a name.
@@ -233,6 +235,7 @@ impl Agent {
             match waiter {
                 Waiter::Registration(at) => self.server_resolved(at, answer.result),
                 Waiter::Call(id) => self.service_resolved(id, answer.result),
+                Waiter::Shortcuts => self.shortcuts_resolved(),
             }
         }
     }

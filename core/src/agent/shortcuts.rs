@@ -4,6 +4,7 @@
 
 use super::conn::Conn;
 use super::failure::Failure;
+use super::names::{Lookup, Waiter};
 use super::{Agent, Alarm};
 use crate::id::{Boot, ConnId};
 use crate::note::Why;
@@ -27,6 +28,8 @@ pub(super) struct Shortcut {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
+    /// It waits for the server's addresses: those of its tunnel may be days old.
+    Resolving,
     /// It waits for its turn to dial.
     Queued,
     /// From dialling to the answer.
@@ -44,7 +47,7 @@ impl Shortcut {
     const fn conn(&self) -> Option<ConnId> {
         match self.stage {
             Stage::Trying(conn) | Stage::Open { conn, .. } | Stage::Leaving(conn) => Some(conn),
-            Stage::Queued | Stage::Failed(_) => None,
+            Stage::Resolving | Stage::Queued | Stage::Failed(_) => None,
         }
     }
 }
@@ -69,10 +72,21 @@ impl Agent {
             }
         } else if wanted && known.is_none() && may_have_more && self.shortcuts.len() < SHORTCUTS_MAX
         {
-            let (field, stage) = (ShortcutField { first, holder, splice: false }, Stage::Queued);
+            let (field, stage) = (ShortcutField { first, holder, splice: false }, Stage::Resolving);
             self.shortcuts.push(Shortcut { tunnel, registration, field, dials: 0, stage });
-            self.shortcuts_changed = true;
+            self.names.leave(self.server, Waiter::Shortcuts);
+            if self.look(self.server, Waiter::Shortcuts) == Lookup::Known {
+                self.shortcuts_resolved();
+            }
         }
+    }
+
+    /// The server's addresses are as fresh as they can be had.
+    pub(super) fn shortcuts_resolved(&mut self) {
+        for one in self.shortcuts.iter_mut().filter(|one| one.stage == Stage::Resolving) {
+            one.stage = Stage::Queued;
+        }
+        self.shortcuts_changed = true;
     }
 
     /// What is asked for on this connection, if it is dialled for a shortcut.
@@ -94,9 +108,11 @@ impl Agent {
         let known = self.move_shortcut(conn, |stage| match stage {
             Stage::Trying(_) if failure.taken || unreached => Stage::Queued,
             Stage::Leaving(_) => Stage::Failed(now),
-            Stage::Queued | Stage::Trying(_) | Stage::Open { .. } | Stage::Failed(_) => {
-                Stage::Failed(now + KEPT.max(failure.after))
-            }
+            Stage::Resolving
+            | Stage::Queued
+            | Stage::Trying(_)
+            | Stage::Open { .. }
+            | Stage::Failed(_) => Stage::Failed(now + KEPT.max(failure.after)),
         });
         if known && failure.is_of_user() {
             self.leave_proxy_alone();
@@ -140,7 +156,8 @@ impl Agent {
                     let idle = tunnel.is_none_or(|tunnel| tunnel.calls() == 0);
                     useless.extend((idle && calls < before + CALLS_MIN).then_some(conn));
                 }
-                Stage::Queued
+                Stage::Resolving
+                | Stage::Queued
                 | Stage::Trying(_)
                 | Stage::Open { .. }
                 | Stage::Leaving(_)

@@ -221,6 +221,8 @@ pub(super) enum Action {
     Serves(EndpointId, u64, Option<Boot>),
     /// It takes no new calls for the endpoint from now on.
     Leaves(EndpointId, u64, Option<Boot>),
+    /// The agent should have said something by now.
+    Silent,
     /// The agent has answered although it was in doubt.
     Alive,
     /// Our link to this node is open, and the node is who it should be.

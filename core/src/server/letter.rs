@@ -158,7 +158,7 @@ pub enum Letter {
     /// What the node says to that: for the workers.
     Ruling(Ruling),
     /// Ask this tunnel whether it is still there, and avoid it until it has answered: for the
-    /// workers.
+    /// workers, and for the node if its own worker has the doubt.
     Suspect(Place),
     /// It has answered, or is gone: from its worker to the node, and from that to all workers.
     Trust(Place),

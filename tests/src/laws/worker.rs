@@ -187,6 +187,7 @@ impl Worker {
             | Letter::Busy(_)
             | Letter::Shortcut { .. }
             | Letter::OfferShortcut { .. }
+            | Letter::Suspect(_)
             | Letter::Trust(_) => {}
             Letter::Sought(_)
             | Letter::CertificateEnds(..)
@@ -203,7 +204,6 @@ impl Worker {
             | Letter::Consulted { .. }
             | Letter::Ready(_)
             | Letter::Shed(_)
-            | Letter::Suspect(_)
             | Letter::Drain
             | Letter::Part
             | Letter::Left => panic!("{letter:?} by a worker"),

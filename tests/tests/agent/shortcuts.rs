@@ -1,10 +1,10 @@
 //! When an agent opens a shortcut, and when it leaves it (`spec/shortcuts.md`).
 
 use crate::kit::{Node, Rig, SERVER, SERVICE, answered, settings};
-use pico_core::Reason;
 use pico_core::agent::Settings;
 use pico_core::id::Boot;
 use pico_core::rpc::{Input, Reset, Word};
+use pico_core::{Reason, host};
 use std::time::Duration;
 
 const FIRST: Boot = Boot(1);
@@ -44,6 +44,24 @@ fn it_tries_for_the_first_node_then_for_a_splice_and_then_not_for_a_minute() {
         holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
         assert_eq!(rig.dials.len(), dials);
     }
+}
+
+#[test]
+fn the_name_of_the_server_is_looked_up_anew_for_it() {
+    let mut named = settings(&["a"]);
+    named.server.host = "pico.example".into();
+    let mut rig = Rig::new(named);
+    let resolve = |rig: &mut Rig, last| {
+        let (ask, _) = rig.asks.pop_front().expect("a question");
+        let address = ([10, 0, 0, last], SERVER).into();
+        rig.input(host::Input::Resolved { ask, result: Ok(vec![address]) });
+        assert_eq!(rig.dials[0].1, address);
+    };
+    resolve(&mut rig, 1);
+    let mut holder = rig.reach(2);
+    rig.pass([&mut holder], 60);
+    holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
+    resolve(&mut rig, 2);
 }
 
 #[test]

@@ -207,6 +207,22 @@ fn one_that_may_be_dead_gets_no_call_before_it_has_answered() {
 }
 
 #[test]
+fn calls_go_by_the_link_while_it_is_silent() {
+    let (mut c, tunnel) = cluster();
+    let shortcut = shortcut(&mut c, 1);
+    c.blocked.insert(0);
+    for millis in [0, 499, 1] {
+        c.pass(Duration::from_millis(millis));
+        c.ask(0, 0, POST);
+        assert!(c.idle(tunnel));
+    }
+    serves(&mut c, tunnel);
+    c.blocked.clear();
+    (0..3).for_each(|_| drop(c.called(shortcut)));
+    serves(&mut c, shortcut);
+}
+
+#[test]
 fn what_is_lost_on_one_is_made_by_the_link_if_it_may_run_twice() {
     let (mut c, tunnel) = cluster();
     shortcut(&mut c, 1);

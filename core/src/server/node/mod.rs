@@ -364,6 +364,7 @@ impl Machine for Node {
             Letter::Quiet(worker) => self.quiet(worker),
             Letter::Parted(cut) => self.parted(cut),
             Letter::Seek(call) => self.seek(call),
+            Letter::Suspect(place) => self.suspect(place),
             Letter::Trust(place) => {
                 self.trust(place);
                 self.settle_claims();
@@ -391,7 +392,6 @@ impl Machine for Node {
             | Letter::Endpoints(_)
             | Letter::Ruling(_)
             | Letter::Shed(_)
-            | Letter::Suspect(_)
             | Letter::Part
             | Letter::Left => {}
         }

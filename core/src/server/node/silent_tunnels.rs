@@ -29,7 +29,8 @@ impl Node {
         }
     }
 
-    fn suspect(&mut self, place: Place) {
+    /// Has one tunnel asked, and avoided.
+    pub(super) fn suspect(&mut self, place: Place) {
         if self.suspected.insert(place) {
             self.tell_all(&Letter::Suspect(place));
         }

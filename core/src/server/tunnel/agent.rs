@@ -153,8 +153,8 @@ impl AgentConnection {
     /// Asks the agent whether it is there. It may have changed networks.
     pub(in crate::server) fn suspect(&mut self, now: Instant) {
         if let Some(registration) = &mut self.registration {
-            let round_trips = registration.rtt.unwrap_or_default().saturating_mul(2);
-            let due = *registration.suspected.insert(now + round_trips + SIGN_OF_LIFE);
+            let due = now + registration.patience();
+            registration.suspected = Some(due);
             self.streams.hasten(due);
             self.stage.rpc(now, rpc::Input::Ping);
         }
@@ -277,10 +277,9 @@ impl Connection for AgentConnection {
         if matches!((&self.stage, &event), (Stage::Opening(_), Event::Lost(_))) {
             return self.close(Reason::ConnectionLost);
         }
-        if let (Some(registration), Event::Received(_)) = (&mut self.registration, &event)
-            && registration.suspected.take().is_some()
-        {
-            self.actions.push_back(Action::Alive);
+        if let (Some(registration), Event::Received(_)) = (&mut self.registration, &event) {
+            registration.awaited = None;
+            self.actions.extend(registration.suspected.take().map(|_| Action::Alive));
         }
         self.stage.event(now, event);
         self.open(now);
@@ -416,6 +415,3 @@ impl Connection for AgentConnection {
         }
     }
 }
-
-/// How long an agent may take to show that it is there, beside its round trips.
-const SIGN_OF_LIFE: Duration = Duration::from_millis(500);

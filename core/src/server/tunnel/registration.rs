@@ -31,6 +31,8 @@ pub(super) struct Registration {
     pub(super) rtt: Option<Duration>,
     /// By when it should show that it is there, if it has yet to.
     pub(super) suspected: Option<Instant>,
+    /// By when a shortcut should say something, if it has not since a call was made.
+    pub(super) awaited: Option<Instant>,
     /// The token by which the tunnel is open, if one was asked for, and how long that lasts.
     pub(super) lease: Option<Box<(Token, Lease)>>,
     /// Another one, which is being verified.
@@ -41,6 +43,20 @@ impl Registration {
     /// Whom its token is for, if that is known.
     pub(super) fn subject(&self) -> &str {
         self.lease.as_deref().map_or("", |(_, lease)| lease.access().name())
+    }
+
+    /// How long its agent may take to show that it is there.
+    pub(super) fn patience(&self) -> Duration {
+        self.rtt.unwrap_or_default().saturating_mul(2).saturating_add(Duration::from_millis(500))
+    }
+
+    /// A call is made. Returns whether it is a shortcut that has been silent for long after an earlier one:
+    /// there is another way, so nobody need wait for its heartbeat to fail.
+    pub(super) fn called(&mut self, now: Instant) -> bool {
+        if self.holder.is_some() && self.awaited.is_none() {
+            self.awaited = Some(now + self.patience());
+        }
+        self.serves && self.awaited.take_if(|due| *due <= now).is_some()
     }
 
     /// What people are told when it begins to serve.

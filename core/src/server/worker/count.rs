@@ -239,6 +239,7 @@ impl Worker {
                 | connection::Action::Pass(..)
                 | connection::Action::Serves(..)
                 | connection::Action::Leaves(..)
+                | connection::Action::Silent
                 | connection::Action::Alive
                 | connection::Action::LinkUp(_)
                 | connection::Action::LinkLeaving(_)

@@ -283,6 +283,9 @@ impl Worker {
             connection::Action::Leaves(endpoint, number, holder) => {
                 self.leaves(conn, endpoint, number, holder);
             }
+            connection::Action::Silent => {
+                self.write_node(Letter::Suspect(Place::Tunnel { worker: self.id, conn }));
+            }
             connection::Action::Alive => {
                 let place = Place::Tunnel { worker: self.id, conn };
                 self.write_node(Letter::Trust(place));

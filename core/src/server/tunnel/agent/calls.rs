@@ -23,7 +23,10 @@ impl AgentConnection {
         routes: &Routes,
     ) {
         let now = self.clock.advance(now);
-        if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &self.registration) {
+        if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &mut self.registration) {
+            if matches!(word, Word::Request { .. }) && registration.called(now) {
+                self.actions.push_back(Action::Silent);
+            }
             let others = || routes.get(&registration.endpoint).len() > 1;
             let until = match (&word, registration.suspected) {
                 // Another node cannot know that this tunnel is drawn only if nothing else serves.

@@ -76,6 +76,7 @@ impl AgentConnection {
             agent,
             rtt,
             suspected: None,
+            awaited: None,
             lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
             fresh: None,
         }));
