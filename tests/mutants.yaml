@@ -1023,8 +1023,8 @@
   killed-by: { tests: [server::shortcuts] }
 - name: a-call-that-a-shortcut-refused-shuns-the-link
   file: core/src/call/retry.rs
-  find: is_its_own && self.is_refusal()
-  replace: is_its_own && self.is_lost()
+  find: if self.is_refusal() {
+  replace: if self.is_lost() {
   killed-by: { tests: [server::shortcuts] }
 - name: a-splice-reads-without-a-bound
   file: core/src/server/tunnel/splice.rs
@@ -1033,6 +1033,6 @@
   killed-by: { tests: [server::shortcuts] }
 - name: a-splice-outlives-a-dead-node
   file: core/src/server/worker/links.rs
-  find: if fewer {
-  replace: if !fewer {
+  find: any(|boot| !peers.contains_key(boot))
+  replace: all(|boot| peers.contains_key(boot))
   killed-by: { tests: [server::shortcuts] }

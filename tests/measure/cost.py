@@ -246,7 +246,7 @@ def cases():
     made = {"local": (holder, [holder.pid, agent])}
     made["remote"] = (other, [holder.pid, other.pid, agent])
     holder = Node(3)
-    other = Node(4, holder, ["--cluster.shortcut-requests", "0"])
+    other = Node(4, holder, ["--cluster.shortcut-requests", "off"])
     made["linked"] = (other, [holder.pid, other.pid, holder.agent("web")])
     if shutil.which("haproxy"):
         made["relayed"] = relayed()

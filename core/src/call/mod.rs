@@ -393,8 +393,10 @@ impl Call {
         if let Some((endpoint, mut head)) = again {
             // Another node was told the endpoint, and the next place may be none.
             head.fields.retain_of_hop(|name| name != HEADER.as_bytes());
-            self.refusals += u8::from(failed.is_refusal());
-            self.was_lost |= !failed.is_refusal();
+            if self.holder.is_none() || reset.started {
+                self.refusals += u8::from(failed.is_refusal());
+                self.was_lost |= !failed.is_refusal();
+            }
             let end = self.upload.restart();
             self.stage = Stage::Seeking(Some(failed));
             self.await_response(now);

@@ -41,8 +41,8 @@ impl Failed {
 
     /// The same, where the place is a shortcut that stands in for a tunnel of this node.
     pub(super) fn tried_by_shortcut(self, holder: Boot) -> Tried {
-        let is_its_own = matches!(self.reset.reason, Reason::Draining | Reason::StreamLimit);
-        let place = if is_its_own && self.is_refusal() { self.place } else { Place::Node(holder) };
+        // The holder knows nothing of a refusal, and has all its tries left.
+        let place = if self.is_refusal() { self.place } else { Place::Node(holder) };
         // It may be lost with its agent or its holder, or alone.
         Tried { place, failure: if self.is_lost() { Failure::Unreached } else { Failure::Lost } }
     }

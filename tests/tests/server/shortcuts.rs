@@ -244,6 +244,22 @@ fn what_is_lost_on_one_goes_to_another_node_rather_than_to_its_holder() {
 }
 
 #[test]
+fn a_refusal_on_one_uses_up_none_of_the_tries_at_the_holder() {
+    let (mut c, tunnel) = cluster();
+    let tunnels = [tunnel, c.online(1, 0, "a")];
+    c.route_with(0, "a", 1, 2);
+    let shortcuts = [0, 0].map(|node| shortcut(&mut c, node));
+    let client = c.ask(0, 0, POST);
+    for agents in [shortcuts, tunnels] {
+        let ((agent, stream), reason) = (called(&mut c, agents), Reason::Paused);
+        c.say(agent, stream, rpc::Word::Reset(rpc::Reset { reason, started: false }));
+    }
+    let (agent, stream) = called(&mut c, tunnels);
+    c.respond(agent, stream, &[], true);
+    assert_eq!(status(&mut c, client), 200);
+}
+
+#[test]
 fn what_the_service_has_failed_is_not_made_there_again() {
     let (mut c, tunnel) = cluster();
     let shortcut = shortcut(&mut c, 0);
@@ -264,7 +280,7 @@ fn an_operator_disconnects_one_that_is_being_left() {
 }
 
 #[test]
-fn a_splice_ends_at_both_nodes_when_they_hold_each_other_dead() {
+fn a_spliced_one_ends_when_its_holder_is_held_dead_and_not_when_the_first_node_is() {
     let (mut c, _) = cluster();
     shortcut(&mut c, 1);
     let client = c.ask(0, 0, GET);
@@ -273,7 +289,7 @@ fn a_splice_ends_at_both_nodes_when_they_hold_each_other_dead() {
     c.know(0, |peers| drop(peers.remove(&boot(1))));
     answers(&mut c, other, client);
     c.know(1, |peers| drop(peers.remove(&boot(0))));
-    assert_eq!(splices(&c), 0);
+    assert_eq!(splices(&c), 1, "that may only have stood still");
 }
 
 #[test]
@@ -344,6 +360,8 @@ fn a_holder_that_drains_waits_for_its_splices() {
     let client = c.ask(0, 0, POST);
     c.nodes[1].drain();
     c.pass(Duration::from_secs(25));
+    let late = c.ask(2, 0, POST);
+    assert_eq!(status(&mut c, late), 503, "no link opens any more");
     answers(&mut c, shortcut, client);
     c.nodes[1].lose(c.agents[shortcut].1.at);
     c.pass(Duration::from_secs(20));

@@ -92,10 +92,9 @@ impl InboundLink {
         self.first
     }
 
-    /// The agent for which the node has asked so, with this number among the worker's connections.
+    /// The agent for which the node has asked so.
     pub(in crate::server) fn switch_to_agent(
         &mut self,
-        number: u64,
         request: &Request,
     ) -> Option<AgentConnection> {
         let (now, handshake) = (self.clock.now(), self.stage.take_handshake()?);
@@ -103,7 +102,7 @@ impl InboundLink {
         let peer = told.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
         let (peer, seed) = (peer.unwrap_or(self.peer), self.seed.clone());
         let (full, settings) = (self.admission.is_full(), Arc::clone(&self.settings));
-        let mut agent = AgentConnection::new(now, number, peer, seed, full, settings);
+        let mut agent = AgentConnection::new(now, self.me.1.number(), peer, seed, full, settings);
         agent.take_over_splice(now, handshake, request);
         Some(agent)
     }

@@ -147,9 +147,11 @@ impl OutboundLink {
                     HandshakeEvent::Agreed(head) => self.agreed(now, &head),
                     // What is wrong with the node is not the service's fault.
                     HandshakeEvent::Refused(refusal) => {
-                        let is_full = refusal.code() == Reason::Overloaded.told().code;
-                        let reason =
-                            if is_full { Reason::Overloaded } else { Reason::UpstreamLost };
+                        let (code, mut told) =
+                            (refusal.code(), [Reason::Overloaded, Reason::Draining].into_iter());
+                        let reason = told
+                            .find(|reason| reason.told().code == code)
+                            .unwrap_or(Reason::UpstreamLost);
                         self.broken(Why::Status(refusal.status), reason);
                     }
                     HandshakeEvent::Failed(reason) => {

@@ -110,7 +110,7 @@ impl SpliceHalf {
     }
 
     /// Ends it, with what is under way.
-    pub(in crate::server) fn close(&mut self) {
+    fn close(&mut self) {
         if !self.is_closed() {
             self.stage = Stage::Closed;
             self.end();

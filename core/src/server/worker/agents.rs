@@ -16,9 +16,9 @@ impl Worker {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
         self.accepted += 1;
-        let (now, number) = (self.clock.now(), self.accepted);
+        let (now, number) = (self.clock.now(), conn.number());
         let (peer, http) = client.leave();
-        let seed = self.seed.fork_at("upstream", number);
+        let seed = self.seed.fork_at("upstream", self.accepted);
         let settings = Arc::clone(&self.settings);
         let mut agent = AgentConnection::new(now, number, peer, seed, false, settings);
         agent.take_over(now, http, admitted);
@@ -79,9 +79,14 @@ impl Worker {
 
     /// Closes the tunnels of an endpoint, also those that are being left. Its agents may connect anew.
     pub(super) fn disconnect(&mut self, endpoint: &EndpointId) {
+        self.disconnect_if(|agent| agent.is_for(endpoint));
+    }
+
+    /// Closes such tunnels, with what is under way.
+    pub(super) fn disconnect_if(&mut self, is_meant: impl Fn(&AgentConnection) -> bool) {
         for conn in self.conns.ids().collect::<Vec<_>>() {
             if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind)
-                && agent.is_for(endpoint)
+                && is_meant(agent)
             {
                 agent.disconnect(self.clock.now());
                 self.touch(conn);

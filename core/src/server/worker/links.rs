@@ -127,11 +127,10 @@ impl Worker {
         let gone = open.filter(|(boot, _)| !peers.contains_key(*boot)).map(|(_, conn)| *conn);
         let gone: Vec<ConnId> = gone.collect();
         let before = self.links.nodes();
-        let fewer = self.links.peers.keys().any(|boot| !peers.contains_key(boot));
-        self.links.peers = peers;
-        if fewer {
-            self.close_orphaned_splices();
+        if self.links.peers.keys().any(|boot| !peers.contains_key(boot)) {
+            self.close_orphaned_shortcuts(&peers);
         }
+        self.links.peers = peers;
         if self.links.nodes() != before {
             let tunnels: Vec<ConnId> = self.serving.values().copied().collect();
             for conn in tunnels {

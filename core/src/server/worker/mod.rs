@@ -166,7 +166,7 @@ impl Worker {
             }
             Port::Upstream => {
                 let seed = self.seed.fork_at("upstream", self.accepted);
-                let me = self.accepted;
+                let me = conn.number();
                 Kind::Agent(Box::new(AgentConnection::new(now, me, peer, seed, full, settings)))
             }
             Port::Admin => Kind::Admin(Box::new(AdminConnection::new(now, self.ready, settings))),

@@ -5,7 +5,7 @@ use crate::head::Fields;
 use crate::host::{Action, Address, Event};
 use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
-use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, PeerHealth, Place};
+use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, PeerHealth, Peers, Place};
 use crate::server::connection::{Admitted, Connection as _, Entry, Kind, Role};
 use crate::server::letter::Letter;
 use crate::server::tunnel::splice::{Passed, SpliceHalf};
@@ -17,7 +17,6 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// How many calls have come by a link for a tunnel in this period. The frequent pairs are found in bounded
@@ -131,10 +130,9 @@ impl Worker {
 
     /// What has come as another node is the splice of an agent.
     pub(super) fn accept_splice(&mut self, conn: ConnId, request: &Request) {
-        self.accepted += 1;
         if let Some(entry) = self.conns.get_mut(conn)
             && let Kind::Inbound(link) = &mut entry.kind
-            && let Some(agent) = link.switch_to_agent(self.accepted, request)
+            && let Some(agent) = link.switch_to_agent(request)
         {
             entry.kind = Kind::Agent(Box::new(agent));
             self.count(conn);
@@ -143,23 +141,9 @@ impl Worker {
         }
     }
 
-    /// Closes what is spliced to nodes that are no longer known, or by them.
-    pub(super) fn close_orphaned_splices(&mut self) {
-        let now = self.clock.now();
-        let other_node = |conn: &ConnId| match self.conns.get(*conn).map(|entry| &entry.kind) {
-            Some(Kind::Agent(agent)) => agent.spliced_by(),
-            Some(_) | None => self.splices.get(conn).map(|(first, _)| *first),
-        };
-        let is_gone = |node| self.links.standing(node, now).is_none();
-        let orphans = self.conns.ids().filter(|conn| other_node(conn).is_some_and(is_gone));
-        for conn in orphans.collect::<Vec<_>>() {
-            match self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-                Some(Kind::Agent(agent)) => agent.disconnect(now),
-                Some(Kind::Splice(half)) => half.close(),
-                Some(_) | None => {}
-            }
-            self.touch(conn);
-        }
+    /// Closes the shortcuts that run through nodes which are no longer known.
+    pub(super) fn close_orphaned_shortcuts(&mut self, peers: &Peers) {
+        self.disconnect_if(|agent| agent.spliced_by().is_some_and(|by| !peers.contains_key(&by)));
     }
 }
 

@@ -379,12 +379,13 @@ const CLUSTER: &[Key<Server>] = &[
     },
     Key {
         name: "cluster.shortcut-requests",
-        value: "NUMBER",
+        value: "NUMBER|off",
         default: "1000",
-        help: "So many in 10 s by one link give an agent a shortcut to that node; 0: never",
+        help: "So many in 10 s by one link give an agent a shortcut to that node",
         set: |s, text| {
-            let many = text.parse().map_err(|_| format!("expected a number, or 0, not {text:?}"));
-            many.map(|found| s.node.shortcut_requests = found)
+            let many = if matches!(text, "off" | "0") { 0 } else { count(text, 1_000_000_000)? };
+            s.node.shortcut_requests = u32::try_from(many).unwrap_or(u32::MAX);
+            Ok(())
         },
     },
     Key {
