@@ -420,17 +420,17 @@
 
 # The server
 - name: a-post-that-was-delivered-is-tried-again
-  file: core/src/call/mod.rs
+  file: core/src/call/retry.rs
   find: live && harmless && left
   replace: live && (harmless || left) && left
   killed-by: { tests: [server::calls] }
 - name: what-never-started-is-not-tried-again
-  file: core/src/call/mod.rs
+  file: core/src/call/retry.rs
   find: let harmless = !self.started || idempotent;
   replace: let harmless = idempotent;
   killed-by: { tests: [server::calls] }
 - name: a-second-try-goes-where-the-first-went
-  file: core/src/call/mod.rs
+  file: core/src/call/retry.rs
   find: "endpoint, tried: Some(tried), head"
   replace: "endpoint, tried: None, head"
   killed-by: { tests: [server::calls] }
@@ -666,8 +666,8 @@
 # Links between nodes
 - name: what-was-forwarded-is-forwarded-again
   file: core/src/server/worker/calls.rs
-  find: if forwarded { None } else { self.links.standing(boot, now) }
-  replace: self.links.standing(boot, now)
+  find: if forwarded { None }
+  replace: if false { None }
   killed-by: { tests: [server::links] }
 - name: another-node-at-an-address-is-taken-for-the-one
   file: core/src/server/tunnel/outbound.rs
@@ -710,7 +710,7 @@
   replace: let _ = taken;
   killed-by: { tests: [server::links] }
 - name: the-rest-of-an-answer-is-dropped-when-its-service-has-had-enough
-  file: core/src/call/mod.rs
+  file: core/src/call/retry.rs
   find: if whole && !self.download.is_over()
   replace: if !whole && !self.download.is_over()
   killed-by: { tests: [server::links] }

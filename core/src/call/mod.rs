@@ -18,7 +18,7 @@ use crate::http1::framing;
 use crate::id::Boot;
 use crate::prefetch::Prefetch;
 use crate::reason::Reason;
-use crate::routing::{EndpointId, Failure, HEADER, Place, Tried};
+use crate::routing::{EndpointId, Place, Tried};
 use crate::rpc::{Reset, Word};
 use crate::time::Instant;
 use crate::varint::wide;
@@ -377,60 +377,6 @@ impl Call {
         true
     }
 
-    /// The callee cut the call short.
-    fn failed(&mut self, now: Instant, place: Place, reset: Reset, out: &mut VecDeque<Action>) {
-        self.started |= reset.started;
-        let failed = Failed { place, reset };
-        let again = if self.may_retry(failed) { self.again.take() } else { None };
-        let tried = match self.holder {
-            Some(holder) => failed.tried_by_shortcut(holder),
-            None => failed.tried(self.caller, self.started),
-        };
-        let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
-        out.extend(avoided.then_some(Action::Avoid(place)));
-        self.refused_at.extend((avoided || tried.failure == Failure::Stale).then_some(tried));
-        self.leave(out);
-        if let Some((endpoint, mut head)) = again {
-            // Another node was told the endpoint, and the next place may be none.
-            head.fields.retain_of_hop(|name| name != HEADER.as_bytes());
-            if self.holder.is_none() || reset.started {
-                self.refusals += u8::from(failed.is_refusal());
-                self.was_lost |= !failed.is_refusal();
-            }
-            let end = self.upload.restart();
-            self.stage = Stage::Seeking(Some(failed));
-            self.await_response(now);
-            return out.push_back(Action::Seek { endpoint, tried: Some(tried), head, end });
-        }
-        if self.caller != Caller::Node {
-            if self.response < Response::Ended {
-                self.fail(reason_for_client(reset.reason, self.started), out);
-            } else if self.is_raw() {
-                // The service's FIN was passed on, but nobody takes the client's bytes any more.
-                out.push_back(Action::Tell(Word::Reset(reset)));
-            }
-            return;
-        }
-        let whole = self.download.has_ended();
-        if whole && !self.download.is_over() && reset.reason == Reason::Closed {
-            self.stop_sending = Some(reset);
-        } else {
-            out.extend([Action::Tell(Word::Reset(reset)), Action::Over(whole)]);
-        }
-    }
-
-    /// Whether a call that failed so may be tried again: nothing of its response was seen, its whole
-    /// body so far is held, and it never started, or running it twice does no harm. Where it was
-    /// lost and not refused, it is tried once more and no more often.
-    fn may_retry(&self, failed: Failed) -> bool {
-        let idempotent = self.caller != Caller::Node && self.record.is_idempotent();
-        let harmless = !self.started || idempotent;
-        let left = if failed.is_refusal() { self.refusals < REFUSALS_MAX } else { !self.was_lost };
-        let live = matches!(self.stage, Stage::Live(_));
-        let untold = self.upload.is_whole() && self.response == Response::None;
-        live && harmless && left && untold
-    }
-
     /// Tells the client that its request failed: by an answer if none has begun, else by a
     /// response that is visibly cut.
     fn fail(&mut self, reason: Reason, out: &mut VecDeque<Action>) {
@@ -497,6 +443,3 @@ fn length(word: &Word) -> usize {
 pub(crate) const BUSY_BYTES: u64 = 1 << 20;
 /// For how long it counts as busy then.
 pub(crate) const BUSY: Duration = Duration::from_secs(10);
-/// How often a call is tried again that was refused before anything of it had started: an agent may
-/// have several tunnels, each of which refuses what the others do.
-const REFUSALS_MAX: u8 = 3;

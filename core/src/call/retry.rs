@@ -1,10 +1,12 @@
 //! What a failed call comes to: a second try, or a reason for its client.
 
-use super::Caller;
+use super::{Action, Call, Caller, Response, Stage};
 use crate::id::Boot;
 use crate::reason::Reason;
-use crate::routing::{Failure, Place, Tried};
-use crate::rpc::Reset;
+use crate::routing::{Failure, HEADER, Place, Tried};
+use crate::rpc::{Reset, Word};
+use crate::time::Instant;
+use alloc::collections::VecDeque;
 
 /// How a call was cut short at a place.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,7 +17,7 @@ pub(super) struct Failed {
 
 impl Failed {
     /// Whether somebody has said no before anything of it had started there.
-    pub(super) fn is_refusal(self) -> bool {
+    fn is_refusal(self) -> bool {
         !self.reset.started && !self.is_lost()
     }
 
@@ -25,7 +27,7 @@ impl Failed {
 
     /// What matters of it to where the call may go next. `started` says whether any of the request
     /// may have reached a service by then.
-    pub(super) fn tried(self, caller: Caller, started: bool) -> Tried {
+    fn tried(self, caller: Caller, started: bool) -> Tried {
         let Self { place, reset: Reset { reason, .. } } = self;
         let failure = if caller == Caller::Node {
             Failure::Lost
@@ -40,11 +42,84 @@ impl Failed {
     }
 
     /// The same, where the place is a shortcut that stands in for a tunnel of this node.
-    pub(super) fn tried_by_shortcut(self, holder: Boot) -> Tried {
+    fn tried_by_shortcut(self, holder: Boot) -> Tried {
         // The holder knows nothing of a refusal, and has all its tries left.
         let place = if self.is_refusal() { self.place } else { Place::Node(holder) };
-        // It may be lost with its agent or its holder, or alone.
-        Tried { place, failure: if self.is_lost() { Failure::Unreached } else { Failure::Lost } }
+        Tried { place, failure: Failure::Lost }
+    }
+
+    /// Whether its tunnel broke under it, or fell silent.
+    fn is_cut_off(self) -> bool {
+        self.is_lost()
+            || matches!(self.reset.reason, Reason::HeartbeatTimeout | Reason::WriteTimeout)
+    }
+}
+
+impl Call {
+    /// The callee cut the call short.
+    pub(super) fn failed(
+        &mut self,
+        now: Instant,
+        place: Place,
+        reset: Reset,
+        out: &mut VecDeque<Action>,
+    ) {
+        self.started |= reset.started;
+        let failed = Failed { place, reset };
+        let again = if self.may_retry(failed) { self.again.take() } else { None };
+        let tried = match self.holder {
+            Some(holder) => failed.tried_by_shortcut(holder),
+            None => failed.tried(self.caller, self.started),
+        };
+        let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
+        out.extend(avoided.then_some(Action::Avoid(place)));
+        self.refused_at.extend((avoided || tried.failure == Failure::Stale).then_some(tried));
+        self.leave(out);
+        if let Some((endpoint, mut head)) = again {
+            // Another node was told the endpoint, and the next place may be none.
+            head.fields.retain_of_hop(|name| name != HEADER.as_bytes());
+            if self.holder.is_none() || reset.started {
+                self.refusals += u8::from(failed.is_refusal());
+                self.was_lost |= !failed.is_refusal();
+            }
+            let end = self.upload.restart();
+            self.stage = Stage::Seeking(Some(failed));
+            self.await_response(now);
+            return out.push_back(Action::Seek { endpoint, tried: Some(tried), head, end });
+        }
+        if self.caller != Caller::Node {
+            if self.response < Response::Ended {
+                self.fail(reason_for_client(reset.reason, self.started), out);
+            } else if self.is_raw() {
+                // The service's FIN was passed on, but nobody takes the client's bytes any more.
+                out.push_back(Action::Tell(Word::Reset(reset)));
+            }
+            return;
+        }
+        let whole = self.download.has_ended();
+        if whole && !self.download.is_over() && reset.reason == Reason::Closed {
+            self.stop_sending = Some(reset);
+        } else {
+            out.extend([Action::Tell(Word::Reset(reset)), Action::Over(whole)]);
+        }
+    }
+
+    /// Whether a call that failed so may be tried again: nothing of its response was seen, its whole
+    /// body so far is held, and it never started, or running it twice does no harm. Where it was
+    /// lost and not refused, it is tried once more and no more often.
+    fn may_retry(&self, failed: Failed) -> bool {
+        let idempotent = self.caller != Caller::Node && self.record.is_idempotent();
+        let harmless = !self.started || idempotent;
+        let left = if failed.is_refusal() { self.refusals < REFUSALS_MAX } else { !self.was_lost };
+        let live = matches!(self.stage, Stage::Live(_));
+        let untold = self.upload.is_whole() && self.response == Response::None;
+        live && harmless && left && untold
+    }
+
+    /// Whether a place is being looked for after a shortcut was lost: with its agent or its holder, or alone.
+    pub(crate) fn has_lost_shortcut(&self) -> bool {
+        self.holder.is_some()
+            && matches!(self.stage, Stage::Seeking(Some(failed)) if failed.is_cut_off())
     }
 }
 
@@ -77,6 +152,10 @@ pub(super) fn reason_for_client(reason: Reason, started: bool) -> Reason {
         Reason::NoUpstream
     }
 }
+
+/// How often a call is tried again that was refused before anything of it had started: an agent may
+/// have several tunnels, each of which refuses what the others do.
+const REFUSALS_MAX: u8 = 3;
 
 #[cfg(test)]
 mod tests {

@@ -11,7 +11,7 @@ use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
 use super::tunnel::splice::{Passed, SpliceHalf};
 use crate::auth::{Revocation, RevokedName, Token};
-use crate::call::{Outcome, Placement};
+use crate::call::{Call, Outcome, Placement};
 use crate::endpoints::EndpointRules;
 use crate::head::ResponseHead;
 use crate::host::{self, Event, Interest, Port};
@@ -22,7 +22,7 @@ use crate::outbox::Outbox;
 use crate::prefetch::Prefetch;
 use crate::quotas::{Claim, Quota};
 use crate::reason::Reason;
-use crate::routing::{EndpointId, Place, Tried};
+use crate::routing::{EndpointId, Place};
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::time::Instant;
@@ -105,9 +105,9 @@ pub(super) trait Connection {
         false
     }
 
-    /// Where the call of this number was refused, and would be again.
-    fn refused_at(&self, _serial: u64) -> &[Tried] {
-        &[]
+    /// The call of this number, if it came by this connection and is not over.
+    fn call(&self, _serial: u64) -> Option<&Call> {
+        None
     }
 
     /// The callee's word in the call of this number.

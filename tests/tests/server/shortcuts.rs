@@ -211,26 +211,36 @@ fn calls_go_by_the_link_while_it_is_silent() {
     let (mut c, tunnel) = cluster();
     let shortcut = shortcut(&mut c, 1);
     c.blocked.insert(0);
-    for millis in [0, 499, 1] {
+    for millis in [0, 499] {
         c.pass(Duration::from_millis(millis));
         c.ask(0, 0, POST);
         assert!(c.idle(tunnel));
     }
-    serves(&mut c, tunnel);
+    c.pass(Duration::from_millis(1));
+    (0..2).for_each(|_| serves(&mut c, tunnel));
     c.blocked.clear();
-    (0..3).for_each(|_| drop(c.called(shortcut)));
+    (0..2).for_each(|_| drop(c.called(shortcut)));
     serves(&mut c, shortcut);
 }
 
 #[test]
 fn what_is_lost_on_one_is_made_by_the_link_if_it_may_run_twice() {
-    let (mut c, tunnel) = cluster();
-    shortcut(&mut c, 1);
-    let (get, post) = (c.ask(0, 0, GET), c.ask(0, 0, POST));
-    c.cut(0);
-    answers(&mut c, tunnel, get);
-    assert_eq!(status(&mut c, post), 502);
-    assert!(c.idle(tunnel));
+    for silently in [false, true] {
+        let (mut c, tunnel) = cluster();
+        shortcut(&mut c, 1);
+        let (get, post) = (c.ask(0, 0, GET), c.ask(0, 0, POST));
+        c.agent(2, 0, "a");
+        c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
+        if silently {
+            c.blocked.insert(0);
+        } else {
+            c.cut(0);
+        }
+        c.pass(Duration::from_secs(21));
+        answers(&mut c, tunnel, get);
+        assert_eq!(status(&mut c, post), 502);
+        assert!(c.idle(tunnel));
+    }
 }
 
 #[test]

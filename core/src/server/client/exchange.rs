@@ -15,7 +15,7 @@ use crate::note::Note;
 use crate::prefetch::Prefetch;
 use crate::quotas::Quota;
 use crate::reason::Reason;
-use crate::routing::{EndpointId, Tried};
+use crate::routing::EndpointId;
 use crate::rpc::{Reset, Word};
 use crate::server::admit::{Asked, Credentials, Refusal};
 use crate::server::answer::{self, Reply};
@@ -318,10 +318,9 @@ impl Exchange {
         call.is_some_and(|call| call.placed(client.clock.now(), found, &mut client.asked))
     }
 
-    /// Where the call of this number was refused, and would be again.
-    pub(super) fn refused_at(&self, serial: u64) -> &[Tried] {
-        let call = self.call.as_ref().filter(|_| serial == self.serial);
-        call.map_or(&[], |call| call.refused_at())
+    /// Its call, if that has this number.
+    pub(super) fn call(&self, serial: u64) -> Option<&Call> {
+        self.call.as_deref().filter(|_| serial == self.serial)
     }
 
     /// The callee's word in the call of this number, for a client that is `full` or not.

@@ -5,7 +5,7 @@ use super::chunked_offer::ChunkedOffer;
 use super::exchange::{Exchange, Reuse};
 use super::http2::Http2Connection;
 use crate::auth::{Revocation, Token};
-use crate::call::Placement;
+use crate::call::{Call, Placement};
 use crate::endpoints::EndpointRules;
 use crate::host::{Event, Port};
 use crate::http1::server as http1;
@@ -15,7 +15,6 @@ use crate::outbox::Outbox;
 use crate::prefetch::Prefetch;
 use crate::quotas::Quota;
 use crate::reason::Reason;
-use crate::routing::Tried;
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::server::access::Access;
@@ -299,8 +298,8 @@ impl Connection for Http1Connection {
         goes
     }
 
-    fn refused_at(&self, serial: u64) -> &[Tried] {
-        self.exchange.refused_at(serial)
+    fn call(&self, serial: u64) -> Option<&Call> {
+        self.exchange.call(serial)
     }
 
     fn answered(&mut self, now: Instant, serial: u64, word: Word) {

@@ -3,7 +3,7 @@
 use super::Client;
 use super::exchange::{Exchange, Reuse, Shown};
 use crate::auth::{Revocation, Token};
-use crate::call::Placement;
+use crate::call::{Call, Placement};
 use crate::endpoints::EndpointRules;
 use crate::host::{Event, Port};
 use crate::http1::server::Request;
@@ -12,7 +12,6 @@ use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
 use crate::reason::Reason;
-use crate::routing::Tried;
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::server::access::Access;
@@ -315,8 +314,8 @@ impl Connection for Http2Connection {
         goes
     }
 
-    fn refused_at(&self, serial: u64) -> &[Tried] {
-        self.streams.get(&stream_of(serial)).map_or(&[], |exchange| exchange.refused_at(serial))
+    fn call(&self, serial: u64) -> Option<&Call> {
+        self.streams.get(&stream_of(serial))?.call(serial)
     }
 
     fn answered(&mut self, now: Instant, serial: u64, word: Word) {

@@ -12,7 +12,6 @@ use crate::machine::{Machine as _, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
-use crate::routing::Tried;
 use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
 use crate::server::admit::{Admission, Question};
@@ -363,8 +362,8 @@ impl Connection for InboundLink {
         goes
     }
 
-    fn refused_at(&self, serial: u64) -> &[Tried] {
-        self.calls.get(StreamId(serial)).map_or(&[], |call| call.refused_at())
+    fn call(&self, serial: u64) -> Option<&Call> {
+        self.calls.get(StreamId(serial)).map(|call| &**call)
     }
 
     fn answered(&mut self, now: Instant, serial: u64, word: Word) {

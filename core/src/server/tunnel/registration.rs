@@ -50,13 +50,13 @@ impl Registration {
         self.rtt.unwrap_or_default().saturating_mul(2).saturating_add(Duration::from_millis(500))
     }
 
-    /// A call is made. Returns whether it is a shortcut that has been silent for long after an earlier one:
-    /// there is another way, so nobody need wait for its heartbeat to fail.
+    /// A call is to be made. Returns whether it is a shortcut that has been silent for long after an earlier
+    /// one: there is another way, so nobody need wait for its heartbeat to fail.
     pub(super) fn called(&mut self, now: Instant) -> bool {
         if self.holder.is_some() && self.awaited.is_none() {
             self.awaited = Some(now + self.patience());
         }
-        self.serves && self.awaited.take_if(|due| *due <= now).is_some()
+        self.serves && self.awaited.is_some_and(|due| due <= now)
     }
 
     /// What people are told when it begins to serve.

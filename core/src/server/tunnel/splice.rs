@@ -168,7 +168,7 @@ impl Connection for SpliceHalf {
             }
             (Stage::Open, Event::Sent(count)) => {
                 self.outbox.advance(count);
-                if self.ended.1 {
+                if self.ended != (false, false) {
                     self.due = now + self.limits.linger_timeout;
                 }
                 self.sent = self.sent.saturating_add(count);

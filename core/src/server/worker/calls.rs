@@ -2,7 +2,7 @@
 
 use super::Worker;
 use crate::auth::RevokedName;
-use crate::call::Placement;
+use crate::call::{Call, Placement};
 use crate::host::{Action, Address};
 use crate::http1::rules;
 use crate::id::ConnId;
@@ -40,7 +40,12 @@ impl Worker {
         let asks = |caller: &&dyn Connection| !caller.is_closed() && caller.role() != Role::Agent;
         let Some(caller) = caller.filter(asks) else { return };
         let forwarded = caller.role() != Role::Client;
-        let mut refused_at = caller.refused_at(sought.call.serial).to_vec();
+        let known = caller.call(sought.call.serial);
+        let mut refused_at = known.map_or(&[][..], Call::refused_at).to_vec();
+        // Others that are well are best then; and once it has waited for news, the holder is as good.
+        let lost_shortcut = known.is_some_and(Call::has_lost_shortcut);
+        let tried = sought.tried.filter(|_| !(lost_shortcut && node_asked));
+        let suits = |health: &_| *health == PeerHealth::Alive || !lost_shortcut || node_asked;
         if !forwarded {
             self.linger_on();
         }
@@ -50,9 +55,10 @@ impl Worker {
         let now = self.clock.now();
         self.loads.pass(now);
         let upstreams = self.routes.get(&sought.endpoint);
-        let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
+        let standing =
+            |boot| if forwarded { None } else { self.links.standing(boot, now).filter(suits) };
         // Who has signed in on a connection is served by the same agent for as long as it is there.
-        let (client, tried) = (sought.head.fields.get(rules::CONNECTION), sought.tried);
+        let client = sought.head.fields.get(rules::CONNECTION);
         let mut find = |refused_at: &[Tried]| {
             let others = (!refused_at.is_empty()).then(|| without(upstreams, refused_at));
             let upstreams = others.as_deref().unwrap_or(upstreams);
@@ -70,7 +76,18 @@ impl Worker {
             return self.write_node(Letter::Seek(sought));
         }
         let may_shortcut = client.is_none() && tried.is_none() && !node_asked;
-        let PendingCall { call, mut head, end, endpoint, .. } = *sought;
+        self.send(*sought, found, forwarded, may_shortcut);
+    }
+
+    /// Sends a call to the upstream that was chosen, if any was, or by a shortcut to that.
+    fn send(
+        &mut self,
+        sought: PendingCall,
+        found: Option<Upstream>,
+        forwarded: bool,
+        may_shortcut: bool,
+    ) {
+        let PendingCall { call, mut head, end, endpoint, .. } = sought;
         let Some(chosen) = found else {
             self.placed(call, None);
             return;
@@ -80,7 +97,7 @@ impl Worker {
             && may_shortcut
             && let Some(shortcut) =
                 self.routes.shortcuts.choose(&endpoint, chosen, &self.loads, &mut self.dice)
-            && standing(boot) == Some(PeerHealth::Alive)
+            && self.links.standing(boot, self.clock.now()) == Some(PeerHealth::Alive)
         {
             (place, holder) = (shortcut, Some(boot));
         }

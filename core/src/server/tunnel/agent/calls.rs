@@ -26,6 +26,7 @@ impl AgentConnection {
         if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &mut self.registration) {
             if matches!(word, Word::Request { .. }) && registration.called(now) {
                 self.actions.push_back(Action::Silent);
+                return self.bounce(call, Reason::NotMine);
             }
             let others = || routes.get(&registration.endpoint).len() > 1;
             let until = match (&word, registration.suspected) {
