@@ -24,6 +24,7 @@ use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::note::Distrust;
 use pico_core::throttle::Throttle;
 use pico_core::{Instant, Turn, Wall};
+use read_write::Burst;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,6 +70,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     batch: Vec<ConnId>,
     /// Those for which the machine had no room in this turn.
     paused: Vec<ConnId>,
+    burst: Burst,
     names: Names<P>,
     known: VecDeque<Input<L>>,
     buffer: ReadBuffer,
@@ -119,6 +121,7 @@ impl<P: Platform, L> Sockets<P, L> {
             unwritten: VecDeque::new(),
             batch: Vec::new(),
             paused: Vec::new(),
+            burst: Burst::default(),
             names: Names::new(),
             known: VecDeque::new(),
             buffer: ReadBuffer::default(),
@@ -142,6 +145,7 @@ impl<P: Platform, L> Sockets<P, L> {
             }
         }
         self.paused.clear();
+        self.burst.bytes = 0;
         self.handshake_steps = 0;
         // The machine has been polled to its end since it heard that these are gone.
         for conn in self.freed.drain(..) {
@@ -288,23 +292,28 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
     fn next(&mut self, host: &H) -> Option<Input<H::Letter>> {
         loop {
             let known = self.known.pop_front();
-            if let Some(input) = known.or_else(|| self.letters.next().map(Input::Letter)) {
-                return Some(input);
-            }
-            let found = if let Some(token) = self.todo.front() {
-                self.poll_source(*token, host)
-            } else if self.waiting {
-                self.deliver();
-                None
-            } else if !self.unwritten.is_empty() {
-                self.write_batch(host);
-                None
-            } else if self.resume(host) {
-                None
-            } else {
-                return None;
-            };
+            let found =
+                if let Some(input) = known.or_else(|| self.letters.next().map(Input::Letter)) {
+                    Some(input)
+                } else if let Some(token) = self.todo.front() {
+                    self.poll_source(*token, host)
+                } else if self.waiting {
+                    self.deliver();
+                    None
+                } else if !self.unwritten.is_empty() {
+                    self.write_batch(host);
+                    None
+                } else if self.resume(host) {
+                    None
+                } else if mem::take(&mut self.burst.unpolled) || self.burst.deferred.is_empty() {
+                    return None;
+                } else {
+                    self.burst.bytes = 0;
+                    self.todo.extend(self.burst.deferred.drain(..).map(Token::Read));
+                    None
+                };
             if found.is_some() {
+                self.burst.unpolled = true;
                 return found;
             }
         }

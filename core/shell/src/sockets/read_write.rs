@@ -12,6 +12,16 @@ use pico_core::id::ConnId;
 use pico_core::{Outbox, prefetch};
 use std::{iter, mem};
 
+/// What is read before anything is written. A turn with large bodies has several.
+#[derive(Default)]
+pub(super) struct Burst {
+    pub(super) bytes: usize,
+    /// Connections that are read on in the next one.
+    pub(super) deferred: Vec<ConnId>,
+    /// Whether the machine has had input since it was last polled, and so may have more to write.
+    pub(super) unpolled: bool,
+}
+
 impl<P: Platform, L> Sockets<P, L> {
     /// Reads once from each of the first of `todo`. Those that had something stay there.
     pub(super) fn read_batch(&mut self, host: &impl Host) {
@@ -23,12 +33,17 @@ impl<P: Platform, L> Sockets<P, L> {
         {
             self.prefetch(host, self.todo.iter().map_while(Token::read));
             self.todo.pop_front();
+            if self.burst.bytes >= BURST && self.is_bulk(conn) {
+                self.burst.deferred.push(conn);
+                continue;
+            }
             // In front of what follows from it.
             let place = self.known.len();
             match self.read(conn, host.room(conn)) {
                 Ok(input) => {
                     // What is no bytes may change what the machine wants of the others.
                     bytes += if let Input::Received { bytes, .. } = &input {
+                        self.burst.bytes += bytes.len();
                         bytes.len()
                     } else {
                         READ_MAX
@@ -52,6 +67,12 @@ impl<P: Platform, L> Sockets<P, L> {
                 self.todo.push_front(Token::Read(conn));
             }
         }
+    }
+
+    /// Whether it has brought much in this turn. All others are read before anything is written: a request
+    /// must not go to a peer whose FIN has come.
+    fn is_bulk(&self, conn: ConnId) -> bool {
+        self.connections.get(conn).is_some_and(|one| one.read_in(self.turn) >= READ_MAX)
     }
 
     /// While the system serves the first of these, the cache fetches what the next ones need.
@@ -180,6 +201,9 @@ impl<P: Platform, L> Sockets<P, L> {
     }
 }
 
+/// Bytes of large bodies that are read before they are written: so many are still in the processor's cache
+/// then. With fewer, the writes are too short.
+pub(super) const BURST: usize = 512 * 1024;
 /// Sockets of one batch.
 const BATCH: usize = prefetch::CACHED;
 /// Steps of handshakes by TLS in one turn: one takes up to a millisecond, in which nobody else is

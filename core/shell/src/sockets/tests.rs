@@ -6,7 +6,7 @@ use super::*;
 use crate::listen;
 use crate::tls::TlsPort;
 use bytes::Buf as _;
-use mock_platform::MockPlatform;
+use mock_platform::{ARRIVED, MockPlatform, READ};
 use pico_core::id::WorkerId;
 use pico_core::{Machine, Outbox, settle};
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -103,6 +103,22 @@ fn an_outbox_goes_out_once_however_often_it_is_said_to_wait() {
     let mut text = String::new();
     client.read_to_string(&mut text).unwrap();
     assert_eq!(text, "once");
+}
+
+#[test]
+fn a_large_body_is_passed_on_in_bursts_of_one_turn_once_all_others_are_read() {
+    let mut node = Node::new(1, &Wires::plain());
+    let peers = [PROXY; 2].map(|port| node.connect(port));
+    let [large, small] = peers.each_ref().map(|peer| peer.local_addr().unwrap());
+    let burst = read_write::BURST / READ;
+    ARRIVED.set([(large, 3 * burst), (small, 1)].into());
+    let worker = &mut node.workers[0];
+    let [large, small] = [0, 1].map(|nth| Token::Read(worker.host.accepted[nth]));
+    // What is no read keeps them out of one batch.
+    worker.sockets.todo.extend([large, Token::Alarm, small]);
+    worker.turn();
+    worker.host.polled_after.dedup();
+    assert_eq!(worker.host.polled_after, [0, burst + 1, 2 * burst + 1, 3 * burst + 1]);
 }
 
 /// The workers of a node, of which the first has the port for operators.
@@ -205,6 +221,8 @@ struct RecordingHost {
     port_events: Vec<PortEvent>,
     accepted: Vec<ConnId>,
     received: Vec<ConnId>,
+    /// How many those were, each time that it was polled.
+    polled_after: Vec<usize>,
     /// Places in `accepted`.
     expiring: Vec<usize>,
     /// So many of the first that were accepted are tunnels.
@@ -241,6 +259,7 @@ impl Machine for RecordingHost {
     fn tick(&mut self, _: Instant) {}
 
     fn poll(&mut self) -> Option<Action<()>> {
+        self.polled_after.push(self.received.len());
         None
     }
 

@@ -5,6 +5,7 @@ use crate::platform::{self, Platform, SockRef};
 use bytes::BytesMut;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::future::{Future, pending};
 use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -87,8 +88,13 @@ fn or_wait<T>(
     Poll::Pending
 }
 
+/// Bytes of a full read.
+pub(super) const READ: usize = 4096;
+
 thread_local! {
     static WAITING: RefCell<Vec<(Weak<dyn AsFd>, Waker)>> = const { RefCell::new(Vec::new()) };
+    /// How many full reads seem to have come from a peer, whatever the system's buffers hold.
+    pub(super) static ARRIVED: RefCell<BTreeMap<SocketAddr, usize>> = RefCell::default();
 }
 
 impl platform::Stream for Rc<TcpStream> {
@@ -97,8 +103,16 @@ impl platform::Stream for Rc<TcpStream> {
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
-        let mut bytes = [0; 4096];
-        let read = (&**self).read(&mut bytes);
+        let mut bytes = [0; READ];
+        let read = ARRIVED.with_borrow_mut(|arrived| {
+            match self.peer_addr().ok().and_then(|peer| arrived.get_mut(&peer)) {
+                Some(left @ 1..) => {
+                    *left -= 1;
+                    Ok(READ)
+                }
+                _ => (&**self).read(&mut bytes),
+            }
+        });
         or_wait(self, cx, read.inspect(|count| into.extend_from_slice(&bytes[..*count])))
     }
 
