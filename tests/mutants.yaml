@@ -1023,8 +1023,8 @@
   killed-by: { tests: [server::shortcuts] }
 - name: a-call-that-a-shortcut-refused-shuns-the-link
   file: core/src/call/retry.rs
-  find: if self.is_refusal() {
-  replace: if self.is_lost() {
+  find: self.is_refusal() && !shared
+  replace: self.is_lost() && !shared
   killed-by: { tests: [server::shortcuts] }
 - name: a-splice-reads-without-a-bound
   file: core/src/server/tunnel/splice.rs
@@ -1035,4 +1035,14 @@
   file: core/src/server/worker/links.rs
   find: any(|boot| !peers.contains_key(boot))
   replace: all(|boot| peers.contains_key(boot))
+  killed-by: { tests: [server::shortcuts] }
+- name: what-a-shortcut-has-lost-does-not-wait-for-news
+  file: core/src/server/worker/shortcuts.rs
+  find: others.any(|one| is_well(one.place))
+  replace: others.any(|one| is_well(one.place)) || !waited
+  killed-by: { tests: [server::shortcuts] }
+- name: what-a-shortcut-has-lost-goes-to-its-dead-holder
+  file: core/src/server/worker/shortcuts.rs
+  find: (!is_well(place)).then_some
+  replace: false.then_some
   killed-by: { tests: [server::shortcuts] }

@@ -43,8 +43,9 @@ impl Failed {
 
     /// The same, where the place is a shortcut that stands in for a tunnel of this node.
     fn tried_by_shortcut(self, holder: Boot) -> Tried {
-        // The holder knows nothing of a refusal, and has all its tries left.
-        let place = if self.is_refusal() { self.place } else { Place::Node(holder) };
+        // The holder has the same service, and may be what has broken the shortcut.
+        let shared = self.is_cut_off() || self.reset.reason == Reason::ServiceUnreachable;
+        let place = if self.is_refusal() && !shared { self.place } else { Place::Node(holder) };
         Tried { place, failure: Failure::Lost }
     }
 
@@ -73,7 +74,8 @@ impl Call {
         };
         let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
         out.extend(avoided.then_some(Action::Avoid(place)));
-        self.refused_at.extend((avoided || tried.failure == Failure::Stale).then_some(tried));
+        let refused = avoided || tried.failure == Failure::Stale;
+        self.refused_at.extend(refused.then_some(Tried { place, ..tried }));
         self.leave(out);
         if let Some((endpoint, mut head)) = again {
             // Another node was told the endpoint, and the next place may be none.
@@ -116,10 +118,11 @@ impl Call {
         live && harmless && left && untold
     }
 
-    /// Whether a place is being looked for after a shortcut was lost: with its agent or its holder, or alone.
-    pub(crate) fn has_lost_shortcut(&self) -> bool {
-        self.holder.is_some()
-            && matches!(self.stage, Stage::Seeking(Some(failed)) if failed.is_cut_off())
+    /// The holder, while a place is being looked for after a shortcut was lost: with its agent or with that
+    /// node, or alone.
+    pub(crate) fn holder_of_lost_shortcut(&self) -> Option<Boot> {
+        self.holder
+            .filter(|_| matches!(self.stage, Stage::Seeking(Some(failed)) if failed.is_cut_off()))
     }
 }
 

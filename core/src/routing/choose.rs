@@ -63,7 +63,7 @@ impl Loads {
     }
 
     /// Whether others are better than this tunnel.
-    pub(super) fn is_doubtful(&self, place: Place) -> bool {
+    pub(crate) fn is_doubtful(&self, place: Place) -> bool {
         self.suspected.contains(&place) || self.avoided.iter().any(|(_, other)| *other == place)
     }
 

@@ -7,7 +7,7 @@ use crate::kit::{Agent, At, Cluster, Rig, boot, data};
 use pico_core::host::{Address, Input, Port};
 use pico_core::id::WorkerId;
 use pico_core::quotas::{Quota, Quotas};
-use pico_core::routing::PeerHealth;
+use pico_core::routing::{Failure, PeerHealth};
 use pico_core::server::{Letter, Settings};
 use pico_core::{Limits, Reason, rpc};
 use pico_sim::table;
@@ -66,6 +66,20 @@ fn answers(c: &mut Cluster, agent: usize, client: (usize, At)) {
 fn serves(c: &mut Cluster, agent: usize) {
     let client = c.ask(0, 0, POST);
     answers(c, agent, client);
+}
+
+/// Has the first node hear its letters again. Says how those calls had failed that were to wait for news.
+fn end_waits(c: &mut Cluster) -> Vec<Failure> {
+    let mut failures = Vec::new();
+    c.nodes[0].deaf.clear();
+    for letter in std::mem::take(&mut c.nodes[0].unheard) {
+        if let Letter::Seek(call) = &letter {
+            failures.extend(call.tried.map(|tried| tried.failure));
+        }
+        c.nodes[0].write_to(Address::Node, letter);
+    }
+    c.settle();
+    failures
 }
 
 fn splices(c: &Cluster) -> u64 {
@@ -254,6 +268,40 @@ fn what_is_lost_on_one_goes_to_another_node_rather_than_to_its_holder() {
 }
 
 #[test]
+fn what_is_lost_on_one_waits_for_news_before_it_goes_to_the_holder() {
+    for (weight, beside_a_suspect) in [(1, false), (1, true), (2, false), (2, true)] {
+        let (mut c, tunnel) = cluster();
+        shortcut(&mut c, 1);
+        let client = c.ask(0, 0, GET);
+        c.route_with(0, "a", 1, weight);
+        if beside_a_suspect {
+            c.agent(2, 0, "a");
+            c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
+        }
+        c.nodes[0].deaf.insert(2);
+        c.cut(0);
+        assert!(c.idle(tunnel), "{weight}, {beside_a_suspect}");
+        // Where it knows of another, a node has only such calls wait.
+        assert_eq!(end_waits(&mut c) == [Failure::Stale], beside_a_suspect);
+        answers(&mut c, tunnel, client);
+    }
+}
+
+#[test]
+fn what_is_lost_with_its_holder_goes_to_a_node_that_leaves() {
+    let (mut c, _) = cluster();
+    shortcut(&mut c, 1);
+    c.asks(20, GET);
+    let other = c.agent(2, 0, "a");
+    c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Leaving);
+    c.nodes[0].deaf.insert(2);
+    c.kill(1);
+    c.know(0, |peers| peers.get_mut(&boot(1)).unwrap().standing = PeerHealth::Suspect);
+    end_waits(&mut c);
+    assert_eq!(c.agents[other].1.called.len(), 20);
+}
+
+#[test]
 fn a_refusal_on_one_uses_up_none_of_the_tries_at_the_holder() {
     let (mut c, tunnel) = cluster();
     let tunnels = [tunnel, c.online(1, 0, "a")];
@@ -271,12 +319,15 @@ fn a_refusal_on_one_uses_up_none_of_the_tries_at_the_holder() {
 
 #[test]
 fn what_the_service_has_failed_is_not_made_there_again() {
-    let (mut c, tunnel) = cluster();
-    let shortcut = shortcut(&mut c, 0);
-    let client = c.ask(0, 0, GET);
-    let ((stream, _), reason) = (c.called(shortcut), Reason::BadResponse);
-    c.say(shortcut, stream, rpc::Word::Reset(rpc::Reset { reason, started: true }));
-    assert!(status(&mut c, client) == 502 && c.idle(tunnel));
+    for (reason, started) in [(Reason::BadResponse, true), (Reason::ServiceUnreachable, false)] {
+        let (mut c, tunnel) = cluster();
+        let shortcut = shortcut(&mut c, 0);
+        let client = c.ask(0, 0, GET);
+        let (stream, _) = c.called(shortcut);
+        c.say(shortcut, stream, rpc::Word::Reset(rpc::Reset { reason, started }));
+        assert!(c.idle(tunnel), "{reason:?}");
+        assert_eq!(status(&mut c, client), 502);
+    }
 }
 
 #[test]

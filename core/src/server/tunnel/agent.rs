@@ -288,8 +288,8 @@ impl Connection for AgentConnection {
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         self.stage.tick(now);
-        let reason =
-            if self.is_suspected() { Reason::ServiceUnreachable } else { Reason::StreamLimit };
+        let unreachable = self.is_suspected() && self.holder().is_none();
+        let reason = if unreachable { Reason::ServiceUnreachable } else { Reason::StreamLimit };
         while let Some(call) = self.streams.late(now) {
             self.bounce(call, reason);
         }

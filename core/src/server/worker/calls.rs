@@ -34,7 +34,7 @@ impl Worker {
     /// Begins a call at the best upstream. One that is not found here is sought at the node,
     /// which hears of new upstreams first: an agent that is online can be reached from every
     /// worker. What another node forwarded goes to a tunnel of this one or nowhere.
-    pub(super) fn begin(&mut self, sought: Box<PendingCall>, node_asked: bool) {
+    pub(super) fn begin(&mut self, mut sought: Box<PendingCall>, node_asked: bool) {
         let caller = self.conns.get(sought.call.conn).map(Entry::connection);
         // Who is an agent by now has no use for what it asked before.
         let asks = |caller: &&dyn Connection| !caller.is_closed() && caller.role() != Role::Agent;
@@ -42,10 +42,7 @@ impl Worker {
         let forwarded = caller.role() != Role::Client;
         let known = caller.call(sought.call.serial);
         let mut refused_at = known.map_or(&[][..], Call::refused_at).to_vec();
-        // Others that are well are best then; and once it has waited for news, the holder is as good.
-        let lost_shortcut = known.is_some_and(Call::has_lost_shortcut);
-        let tried = sought.tried.filter(|_| !(lost_shortcut && node_asked));
-        let suits = |health: &_| *health == PeerHealth::Alive || !lost_shortcut || node_asked;
+        let holder = known.and_then(Call::holder_of_lost_shortcut);
         if !forwarded {
             self.linger_on();
         }
@@ -54,9 +51,12 @@ impl Worker {
         }
         let now = self.clock.now();
         self.loads.pass(now);
+        if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut sought, node_asked)) {
+            return self.write_node(Letter::Seek(sought));
+        }
+        let tried = sought.tried;
         let upstreams = self.routes.get(&sought.endpoint);
-        let standing =
-            |boot| if forwarded { None } else { self.links.standing(boot, now).filter(suits) };
+        let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
         // Who has signed in on a connection is served by the same agent for as long as it is there.
         let client = sought.head.fields.get(rules::CONNECTION);
         let mut find = |refused_at: &[Tried]| {

@@ -1,13 +1,13 @@
-//! Shortcuts, as a worker offers them and splices them (`spec/shortcuts.md`).
+//! Shortcuts, as a worker offers them, splices them and makes up for their loss (`spec/shortcuts.md`).
 
 use super::Worker;
 use crate::head::Fields;
 use crate::host::{Action, Address, Event};
 use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
-use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, PeerHealth, Peers, Place};
+use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, Failure, PeerHealth, Peers, Place, Tried};
 use crate::server::connection::{Admitted, Connection as _, Entry, Kind, Role};
-use crate::server::letter::Letter;
+use crate::server::letter::{Letter, PendingCall};
 use crate::server::tunnel::splice::{Passed, SpliceHalf};
 use crate::time::Instant;
 use crate::tunnel::ClientHandshake;
@@ -139,6 +139,28 @@ impl Worker {
             self.recount(Role::Peer);
             self.tell_step(conn);
         }
+    }
+
+    /// A call was lost on a shortcut, and so may its holder be. Notes in the call what to make of that node,
+    /// and says whether it goes on now. If not, it waits for news.
+    pub(super) fn reroute_lost(&self, holder: Boot, call: &mut PendingCall, waited: bool) -> bool {
+        let is_well = |place| match place {
+            Place::Node(boot) => {
+                self.links.standing(boot, self.clock.now()) == Some(PeerHealth::Alive)
+            }
+            Place::Tunnel { .. } => !self.loads.is_doubtful(place),
+        };
+        let place = Place::Node(holder);
+        if waited {
+            call.tried = (!is_well(place)).then_some(Tried { place, failure: Failure::Unreached });
+            return true;
+        }
+        let mut others = self.routes.get(&call.endpoint).iter().filter(|one| one.place != place);
+        if others.clone().next().is_some() {
+            // By that it waits although others are known.
+            call.tried = Some(Tried { place, failure: Failure::Stale });
+        }
+        others.any(|one| is_well(one.place))
     }
 
     /// Closes the shortcuts that run through nodes which are no longer known.
