@@ -26,6 +26,8 @@ pub(crate) struct Connection<P: Platform> {
     writer: Waker,
     /// Whether it was read or written in the present batch.
     pub(crate) in_batch: bool,
+    /// Whether it is read on in a later burst. Until then nothing is written to it: its FIN may have come.
+    pub(crate) deferred: bool,
     spent: Spent,
     lowat: NotSentLowat,
 }
@@ -67,6 +69,7 @@ impl<P: Platform> Connection<P> {
             reader: ready.waker(Token::Read(conn)),
             writer: ready.waker(Token::Write(conn)),
             in_batch: false,
+            deferred: false,
             spent: Spent::default(),
             lowat: NotSentLowat::default(),
         }

@@ -297,6 +297,8 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
                     Some(input)
                 } else if let Some(token) = self.todo.front() {
                     self.poll_source(*token, host)
+                } else if self.read_deferred() {
+                    None
                 } else if self.waiting {
                     self.deliver();
                     None
@@ -309,7 +311,6 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
                     return None;
                 } else {
                     self.burst.bytes = 0;
-                    self.todo.extend(self.burst.deferred.drain(..).map(Token::Read));
                     None
                 };
             if found.is_some() {

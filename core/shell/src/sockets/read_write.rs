@@ -10,14 +10,15 @@ use crate::wire::{Event, Stop};
 use pico_core::host::{Fault, Host, Input};
 use pico_core::id::ConnId;
 use pico_core::{Outbox, prefetch};
+use std::collections::VecDeque;
 use std::{iter, mem};
 
 /// What is read before anything is written. A turn with large bodies has several.
 #[derive(Default)]
 pub(super) struct Burst {
     pub(super) bytes: usize,
-    /// Connections that are read on in the next one.
-    pub(super) deferred: Vec<ConnId>,
+    /// Connections that are read on in a later one.
+    pub(super) deferred: VecDeque<ConnId>,
     /// Whether the machine has had input since it was last polled, and so may have more to write.
     pub(super) unpolled: bool,
 }
@@ -33,8 +34,7 @@ impl<P: Platform, L> Sockets<P, L> {
         {
             self.prefetch(host, self.todo.iter().map_while(Token::read));
             self.todo.pop_front();
-            if self.burst.bytes >= BURST && self.is_bulk(conn) {
-                self.burst.deferred.push(conn);
+            if self.burst.bytes >= BURST && self.defer(conn) {
                 continue;
             }
             // In front of what follows from it.
@@ -69,10 +69,25 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Whether it has brought much in this turn. All others are read before anything is written: a request
-    /// must not go to a peer whose FIN has come.
-    fn is_bulk(&self, conn: ConnId) -> bool {
-        self.connections.get(conn).is_some_and(|one| one.read_in(self.turn) >= READ_MAX)
+    /// Leaves it for a later burst if it has brought much in this turn, and says so. All others are read before
+    /// anything is written: a request must not go to a peer whose FIN has come.
+    fn defer(&mut self, conn: ConnId) -> bool {
+        let Some(connection) = self.connections.get_mut(conn) else { return false };
+        connection.deferred = connection.read_in(self.turn) >= READ_MAX;
+        self.burst.deferred.extend(connection.deferred.then_some(conn));
+        connection.deferred
+    }
+
+    /// Turns to the next of those, if this burst has room for it.
+    pub(super) fn read_deferred(&mut self) -> bool {
+        let Burst { bytes, deferred, .. } = &mut self.burst;
+        let Some(conn) = deferred.pop_front_if(|_| *bytes < BURST) else { return false };
+        if let Some(connection) = self.connections.get_mut(conn) {
+            connection.deferred = false;
+            self.todo.push_back(Token::Read(conn));
+            self.unwritten.push_back(conn);
+        }
+        true
     }
 
     /// While the system serves the first of these, the cache fetches what the next ones need.
@@ -154,7 +169,8 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Offers an outbox to its socket, and returns how much that took, if anything.
     fn write(&mut self, conn: ConnId, host: &impl Host) -> Option<usize> {
         // The machine has yet to hear what it took: its outbox would go out twice.
-        let connection = self.connections.get_mut(conn).filter(|one| !one.in_batch)?;
+        let connection =
+            self.connections.get_mut(conn).filter(|one| !one.in_batch && !one.deferred)?;
         let outbox = host.outbox(conn);
         let written = connection.write(self.turn, outbox, &mut self.buffer);
         if let Ok(count) = written {
@@ -191,7 +207,9 @@ impl<P: Platform, L> Sockets<P, L> {
         if outbox.is_none_or(Outbox::is_empty) {
             // At once: should the machine close it now, or have let go of it, then all was said.
             let written = connection.write(self.turn, None, &mut self.buffer);
-            if let Err(Stop::Broken(fault)) = written {
+            if let Err(Stop::Broken(fault)) = written
+                && !connection.deferred
+            {
                 return self.lose(conn, fault);
             }
         } else {

@@ -121,6 +121,20 @@ fn a_large_body_is_passed_on_in_bursts_of_one_turn_once_all_others_are_read() {
     assert_eq!(worker.host.polled_after, [0, burst + 1, 2 * burst + 1, 3 * burst + 1]);
 }
 
+#[test]
+fn nothing_is_written_to_a_peer_before_all_is_read_that_has_come_of_it() {
+    let mut node = Node::new(1, &Wires::plain());
+    let peer = node.connect(PROXY);
+    let reads = 3 * read_write::BURST / READ;
+    ARRIVED.set([(peer.local_addr().unwrap(), reads)].into());
+    let Worker { sockets, host } = &mut node.workers[0];
+    host.outbox.put(b"request");
+    sockets.act(host, Action::Write(host.accepted[0]));
+    sockets.todo.push_back(Token::Read(host.accepted[0]));
+    node.workers[0].turn();
+    assert_eq!(node.workers[0].host.sent_after, [reads]);
+}
+
 /// The workers of a node, of which the first has the port for operators.
 struct Node {
     ports: [(Port, TcpListener); 3],
@@ -221,8 +235,9 @@ struct RecordingHost {
     port_events: Vec<PortEvent>,
     accepted: Vec<ConnId>,
     received: Vec<ConnId>,
-    /// How many those were, each time that it was polled.
+    /// How many those were, each time that it was polled, and that something was written.
     polled_after: Vec<usize>,
+    sent_after: Vec<usize>,
     /// Places in `accepted`.
     expiring: Vec<usize>,
     /// So many of the first that were accepted are tunnels.
@@ -251,6 +266,7 @@ impl Machine for RecordingHost {
             self.received.push(conn);
         } else if let Input::Sent { count, .. } = input {
             self.outbox.advance(count);
+            self.sent_after.push(self.received.len());
         } else if let Input::Expiring { conn } = input {
             self.expiring.extend(self.accepted.iter().position(|one| *one == conn));
         }
