@@ -1038,11 +1038,11 @@
   killed-by: { tests: [server::shortcuts] }
 - name: what-a-shortcut-has-lost-does-not-wait-for-news
   file: core/src/server/worker/shortcuts.rs
-  find: others.any(|one| is_well(one.place))
-  replace: others.any(|one| is_well(one.place)) || !waited
+  find: waited || better
+  replace: "true"
   killed-by: { tests: [server::shortcuts] }
 - name: what-a-shortcut-has-lost-goes-to-its-dead-holder
   file: core/src/server/worker/shortcuts.rs
-  find: (!is_well(place)).then_some
-  replace: false.then_some
+  find: (better || !is_well(place))
+  replace: better
   killed-by: { tests: [server::shortcuts] }

@@ -259,12 +259,18 @@ fn what_is_lost_on_one_is_made_by_the_link_if_it_may_run_twice() {
 
 #[test]
 fn what_is_lost_on_one_goes_to_another_node_rather_than_to_its_holder() {
-    let (mut c, tunnel) = cluster();
-    shortcut(&mut c, 1);
-    c.asks(20, GET);
-    let other = c.agent(2, 0, "a");
-    c.cut(0);
-    (0..20).for_each(|_| assert_eq!(called(&mut c, [tunnel, other]).0, other));
+    for comes_later in [false, true] {
+        let (mut c, tunnel) = cluster();
+        shortcut(&mut c, 1);
+        c.asks(20, GET);
+        let other = if comes_later { c.online(2, 0, "a") } else { c.agent(2, 0, "a") };
+        c.nodes[0].deaf.insert(2);
+        c.cut(0);
+        c.nodes[0].deaf.clear();
+        c.route(0, "a", 2);
+        assert_eq!(end_waits(&mut c).is_empty(), !comes_later);
+        (0..20).for_each(|_| assert_eq!(called(&mut c, [tunnel, other]).0, other));
+    }
 }
 
 #[test]

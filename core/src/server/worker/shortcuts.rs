@@ -151,16 +151,16 @@ impl Worker {
             Place::Tunnel { .. } => !self.loads.is_doubtful(place),
         };
         let place = Place::Node(holder);
-        if waited {
-            call.tried = (!is_well(place)).then_some(Tried { place, failure: Failure::Unreached });
-            return true;
-        }
         let mut others = self.routes.get(&call.endpoint).iter().filter(|one| one.place != place);
-        if others.clone().next().is_some() {
+        let better = others.clone().any(|one| is_well(one.place));
+        if waited {
+            let last = Tried { place, failure: Failure::Unreached };
+            call.tried = (better || !is_well(place)).then_some(last);
+        } else if others.next().is_some() {
             // By that it waits although others are known.
             call.tried = Some(Tried { place, failure: Failure::Stale });
         }
-        others.any(|one| is_well(one.place))
+        waited || better
     }
 
     /// Closes the shortcuts that run through nodes which are no longer known.
