@@ -26,11 +26,11 @@ impl Hash {
     /// Adds bytes, however long, with their length.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
-        let mut words = bytes.chunks_exact(8);
-        for word in &mut words {
-            self.number(u64::from_le_bytes(word.try_into().expect("a chunk of eight")));
+        let (words, rest) = bytes.as_chunks();
+        for word in words {
+            self.number(u64::from_le_bytes(*word));
         }
-        for byte in words.remainder() {
+        for byte in rest {
             self.number(u64::from(*byte));
         }
     }
