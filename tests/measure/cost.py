@@ -99,6 +99,9 @@ def answers(port, path, endpoint="-"):
 def wait(what, holds):
     end = time.time() + PATIENCE
     while not holds():
+        for process in PROCESSES:
+            if (process.poll() or 0) > 0:
+                sys.exit(f"cost.py: ended with {process.returncode}: {' '.join(process.args)}")
         if time.time() > end:
             sys.exit(f"cost.py: not in {PATIENCE} s: {what}")
         time.sleep(0.1)
