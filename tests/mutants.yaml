@@ -342,7 +342,7 @@
   replace: "[StatusCode::SWITCHING_PROTOCOLS].contains(&status)"
   killed-by: { tests: [http1::rules::a_101_and_a_426_say_by_upgrade_what_they_mean] }
 - name: a-service-that-is-done-with-is-reset
-  file: core/src/agent/mod.rs
+  file: core/src/agent/conn_events.rs
   find: if held.is_idle() {
   replace: if held.is_idle() && held.was_cut() {
   killed-by: { tests: [agent::forward::a_connection_to_a_service_that_is_done_with_ends_by_fin] }

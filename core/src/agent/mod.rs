@@ -13,6 +13,7 @@ mod backlog;
 mod backoff;
 mod call;
 mod conn;
+mod conn_events;
 mod dials;
 mod drain;
 mod extra_tunnel;
@@ -41,7 +42,7 @@ pub use settings::{
 };
 pub use token::Token;
 
-use crate::host::{self, Action, Event, Fault, Host, Input, Wire};
+use crate::host::{self, Action, Event, Host, Input, Wire};
 use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::limits::Limits;
 use crate::machine::{Machine, next_action};
@@ -251,87 +252,8 @@ impl Agent {
         self.calls.len()
     }
 
-    fn connected(&mut self, conn: ConnId) {
-        match self.conns.get(conn).map(|held| &held.kind) {
-            Some(Kind::Uplink(uplink)) if uplink.is_dialing() => {
-                self.ask_for_tunnel(conn);
-                self.way_is_open();
-            }
-            Some(Kind::Uplink(_)) | None => {}
-            Some(Kind::Service(_)) => self.local_connected(conn),
-            Some(Kind::Shared(_)) => self.shared_connected(conn),
-        }
-    }
-
-    fn unreachable(&mut self, conn: ConnId, fault: Fault) {
-        let Some(held) = self.conns.get_mut(conn) else { return };
-        held.lost = Some(fault);
-        match &held.kind {
-            Kind::Uplink(uplink) => {
-                let at = uplink.registration;
-                self.remove(conn);
-                self.undialed(at, conn, fault.into());
-            }
-            Kind::Service(_) | Kind::Shared(_) => self.local_undialed(conn, fault),
-        }
-    }
-
-    fn feed(&mut self, conn: ConnId, event: Event) {
-        let now = self.clock.now();
-        if let Some(held) = self.conns.get_mut(conn) {
-            held.feed(now, event);
-            held.tell(conn, &mut self.actions);
-            self.mark(conn);
-        }
-    }
-
-    /// The keys of a connection will be used up.
-    fn expire(&mut self, conn: ConnId) {
-        match self.conns.get_mut(conn).map(|held| &mut held.kind) {
-            Some(Kind::Uplink(_)) => self.move_away(conn),
-            Some(Kind::Service(service)) => service.expires = true,
-            Some(Kind::Shared(_)) => self.leave_shared(conn),
-            None => {}
-        }
-    }
-
-    fn lost(&mut self, conn: ConnId, fault: Fault) {
-        if self.conns.get(conn).is_some_and(Conn::is_dialing) {
-            return self.unreachable(conn, fault);
-        }
-        match self.conns.get(conn).map(|held| &held.kind) {
-            Some(Kind::Uplink(_)) => self.uplink_lost(conn, fault),
-            Some(Kind::Service(_)) => self.local_lost(conn, fault),
-            Some(Kind::Shared(_)) => self.shared_lost(conn, fault),
-            None => {}
-        }
-    }
-
     fn endpoint(&self, listener: usize) -> String {
         self.listeners.get(listener).map(|l| l.endpoint.as_str().into()).unwrap_or_default()
-    }
-
-    /// Forgets a connection, and has the driver drop it unless it has done so.
-    fn remove(&mut self, conn: ConnId) {
-        let Some(held) = self.conns.remove(conn) else { return };
-        self.agenda.forget(Alarm::Conn(conn));
-        self.ids.release(conn);
-        if held.lost.is_none() {
-            if held.is_idle() {
-                // A service that is done with takes a reset for a fault.
-                self.actions.push_back(Action::Finish(conn));
-            }
-            host::close(conn, held.was_cut(), &mut self.actions);
-        }
-        match held.kind {
-            Kind::Uplink(_) => self.uplinks = self.uplinks.saturating_sub(1),
-            Kind::Service(service) => self.forget_pooled(conn, &service),
-            Kind::Shared(shared) => {
-                if let Some(listener) = self.listeners.get_mut(shared.listener) {
-                    listener.sharing.forget(conn);
-                }
-            }
-        }
     }
 
     /// Has the children of `conn` drained before the agent is done with its step.
