@@ -35,6 +35,18 @@ pub fn bind_both(address: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
     }
 }
 
+/// Keeps the system from choosing a TCP port for anybody else while the socket lives. Connections
+/// to it are refused, and it can still be [bound](bind) by its number. Linux only.
+pub fn reserve(address: SocketAddr) -> io::Result<Socket> {
+    if !cfg!(target_os = "linux") {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    let socket = open(address, Type::STREAM)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&address.into())?;
+    Ok(socket)
+}
+
 fn bind_datagrams(address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = open(address, Type::DGRAM)?;
     socket.bind(&address.into())?;

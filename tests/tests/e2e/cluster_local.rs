@@ -4,8 +4,9 @@
 use pico_sim::e2e::{
     Agent, Client, Load, Local, PATIENCE, Pace, Pair, Runtime, Service, Tally, until,
 };
+use socket2::{Domain, Socket, Type};
 use std::fs;
-use std::io::Read as _;
+use std::io::{ErrorKind, Read as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 
@@ -18,6 +19,7 @@ pico_sim::on_each_pair!(
 );
 
 pico_sim::on_each_runtime!(
+    a_node_that_is_down_keeps_its_ports,
     of_ten_nodes_three_are_killed_and_the_rest_serves,
     what_is_typed_wrongly_is_one_line_and_changes_nothing,
     nodes_end_with_the_process_that_holds_them,
@@ -175,6 +177,25 @@ fn a_node_that_was_paused_comes_back_and_no_answer_was_wrong(on: Pair) {
     load.wait_for_more(20);
     let tally = load.stop();
     assert!(tally.failed.is_empty(), "{tally:?}");
+}
+
+fn a_node_that_is_down_keeps_its_ports(on: &'static Runtime) {
+    if !cfg!(target_os = "linux") {
+        return pico_sim::e2e::skip_without("reserved ports");
+    }
+    let mut local = Local::start(on, 1);
+    let proxy = local.row(1).proxy;
+    local.tell("kill 1");
+    until("end of the node", || local.row(1).state == "killed");
+    let other = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    assert_eq!(other.bind(&proxy.into()).expect_err("it is taken").kind(), ErrorKind::AddrInUse);
+    assert_eq!(
+        TcpStream::connect(proxy).expect_err("nobody listens").kind(),
+        ErrorKind::ConnectionRefused
+    );
+    local.tell("restart 1");
+    local.wait_for(1, "ready");
+    assert_eq!(Client::connect(proxy).call("GET", "/", "web", "").code(), "no_upstream");
 }
 
 fn of_ten_nodes_three_are_killed_and_the_rest_serves(on: &'static Runtime) {

@@ -2,10 +2,12 @@
 
 use crate::balancer::Backend;
 use crate::config::Cluster;
+use crate::listen;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
+use socket2::Socket;
 use std::io::{self, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::Duration;
@@ -19,6 +21,8 @@ pub(super) struct Node {
     /// Where it listens, in the order of [`PORTS`], as its first life found out and every later
     /// one repeats.
     ports: [Option<SocketAddr>; 4],
+    /// Keeps them for it between two lives.
+    reserved: Vec<Socket>,
     /// Which of them speak TLS.
     tls: [bool; 4],
     /// Whether it has been ready in any of its lives.
@@ -59,7 +63,15 @@ impl Node {
     /// A node that was not started, counted from 0.
     pub(super) fn new(at: usize) -> Self {
         let (name, process) = (format!("node-{}", at + 1), Err("not started".into()));
-        Self { name, life: 0, process, ports: [None; 4], tls: [false; 4], readied: false }
+        Self {
+            name,
+            life: 0,
+            process,
+            ports: [None; 4],
+            reserved: Vec::new(),
+            tls: [false; 4],
+            readied: false,
+        }
     }
 
     /// Starts its next life, which joins those at `join`. Returns the life and its log.
@@ -71,8 +83,8 @@ impl Node {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("server").args(["--parent", &std::process::id().to_string()]);
         for (port, address) in PORTS.iter().zip(self.ports) {
-            let address = address.map_or_else(|| "127.0.0.1:0".into(), |at| at.to_string());
-            command.args([format!("--{port}.bind-addr"), address]);
+            let address = address.or_else(|| self.reserve_port().ok()).unwrap_or(ANY_PORT);
+            command.args([format!("--{port}.bind-addr"), address.to_string()]);
         }
         command.args(["--cluster.node-id", &self.name, "--cluster.join", &join.join(",")]);
         command.args(["--drain-delay", &format!("{}ms", settings.drain_delay.as_millis())]);
@@ -90,6 +102,12 @@ impl Node {
         self.life += 1;
         self.process = Ok(Process { child, state: State::Running });
         Ok((self.life, log))
+    }
+
+    fn reserve_port(&mut self) -> io::Result<SocketAddr> {
+        let free = listen::bind_both(ANY_PORT)?.0.local_addr()?;
+        self.reserved.push(listen::reserve(free)?);
+        Ok(free)
     }
 
     /// Reads a line of its log, and learns its ports from it. Returns what is worth telling.
@@ -267,6 +285,7 @@ fn ask_ready(admin: SocketAddr) -> &'static str {
 
 /// The ports of a node, as its flags and its log name them.
 const PORTS: [&str; 4] = ["proxy", "upstream", "admin", "gossip"];
+const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 pub(super) const COLUMNS: &[&str] =
     &["NODE", "STATE", "SAYS", "PROCESS", "CLIENTS AT", "AGENTS AT", "OPERATORS AT", "NODES AT"];
