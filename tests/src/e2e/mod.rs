@@ -7,6 +7,7 @@
 mod load;
 mod local;
 mod pattern;
+mod ports;
 mod process;
 mod proxy;
 mod relay;
@@ -16,17 +17,17 @@ mod wire;
 pub use load::{Load, Pace, Tally};
 pub use local::{Local, Row};
 pub use pattern::{Check, Pattern};
+pub use ports::{dead_address, reserved_address};
 pub use process::{Ended, Process};
 pub use proxy::{Answer, ConnectProxy};
 pub use relay::Relay;
 pub use service::{Scripted, Service, Upgrades};
 pub use wire::{Client, Head, Response, closing_answer};
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 /// How long a single wait may take before the test fails. Far more than is ever needed: what is
@@ -139,7 +140,7 @@ pub struct Server {
 impl Server {
     /// Starts a node with these further arguments, and waits until its ports are bound.
     pub fn start(runtime: &Runtime, args: &[&str]) -> Self {
-        Self::start_at(runtime, "127.0.0.1:0", args)
+        Self::start_as(runtime.command(), args)
     }
 
     /// The same, with its gossip port at this address.
@@ -149,13 +150,15 @@ impl Server {
 
     /// The same of a command that has its environment already.
     pub fn start_as(command: Command, args: &[&str]) -> Self {
-        Self::begin(command, "127.0.0.1:0", args)
+        // A reserved port might not be free for datagrams.
+        Self::begin(command, &format!("{}:0", ports::unique_loopback()), args)
     }
 
     fn begin(mut command: Command, gossip: &str, args: &[&str]) -> Self {
         let mut all = vec!["server", "--gossip.bind-addr", gossip];
-        let ports = ["proxy", "upstream", "admin"].map(|port| format!("--{port}.bind-addr"));
-        all.extend(ports.iter().flat_map(|port| [port.as_str(), "127.0.0.1:0"]));
+        let ports = ["proxy", "upstream", "admin"]
+            .map(|port| format!("--{port}.bind-addr={}", reserved_address()));
+        all.extend(ports.iter().map(String::as_str));
         all.extend(args);
         let mut process = Process::start(&all.join(" "), command.args(&all));
         let proxy = process.wait_for("the proxy port", |line| listening(line, "proxy"));
@@ -260,19 +263,6 @@ pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
         assert!(clock.now() < end, "no {what} in time");
         std::thread::yield_now();
     }
-}
-
-/// An address at which nobody listens and which no other test is given.
-pub fn dead_address() -> SocketAddr {
-    // An address of its own, where the platform has more than one for loopback: another test may
-    // be given the same port.
-    static SO_FAR: AtomicU16 = AtomicU16::new(1);
-    let [high, low] = SO_FAR.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-    let process = u8::try_from(std::process::id() % 251).expect("it is below 251");
-    let own = Ipv4Addr::new(127, 1 + process, high, low);
-    let bound = TcpListener::bind((own, 0)).or_else(|_| TcpListener::bind("127.0.0.1:0"));
-    let address = bound.and_then(|listener| listener.local_addr());
-    address.expect("a loopback port can be bound")
 }
 
 /// Says that a test is skipped because this machine lacks something. Where `PICO_HAS` names it,

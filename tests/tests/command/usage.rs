@@ -140,7 +140,8 @@ fn a_key_is_made_that_a_server_takes(on: &'static Runtime) {
     let address = taken.local_addr().unwrap().to_string();
     let keys = ["server", "--cluster.keys", &one, "--cluster.keys", &other];
     let rest = ["--gossip.bind-addr", "0.0.0.0:0", "--proxy.bind-addr", &address];
-    let output = pico(on, &keys).args(rest).output().unwrap();
+    let free = ["--upstream.bind-addr", "127.0.0.1:0", "--admin.bind-addr", "127.0.0.1:0"];
+    let output = pico(on, &keys).args(rest).args(free).output().unwrap();
     // It came as far as its ports.
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(told.starts_with("pico: proxy.bind-addr: cannot listen at"), "{told}");

@@ -141,9 +141,10 @@ fn a_response_that_is_cut_does_not_look_complete(on: Pair) {
 fn a_port_in_use_is_one_line_and_status_2(on: &'static Runtime) {
     let holder = TcpListener::bind("127.0.0.1:0").expect("a loopback port can be bound");
     let taken = holder.local_addr().expect("it is bound").to_string();
-    for port in ["proxy", "upstream", "admin"] {
+    let ports = ["proxy", "upstream", "admin", "gossip"];
+    for port in ports {
         let mut args = vec!["server".to_owned()];
-        for other in ["proxy", "upstream", "admin"] {
+        for other in ports {
             let address = if other == port { &taken } else { "127.0.0.1:0" };
             args.extend([format!("--{other}.bind-addr"), address.to_owned()]);
         }

@@ -5,7 +5,7 @@
 use crate::lost::answered;
 use pico_sim::e2e::{
     Answer, Client, ConnectProxy, PATIENCE, Pair, Process, Runtime, Server, Service, dead_address,
-    skip_without, until,
+    reserved_address, skip_without, until,
 };
 use std::collections::BTreeSet;
 use std::fs;
@@ -129,7 +129,7 @@ fn a_port_at_a_name_without_an_address_is_told_so(on: &'static Runtime) {
 fn a_node_joins_by_a_name_that_failed_at_first(on: &'static Runtime) {
     let Some(hosts) = Hosts::new(&format!("{}-join", on.name)) else { return };
     let service = Service::start("one");
-    let first = Server::start(on, &[]);
+    let first = Server::start_at(on, "127.0.0.1:0", &[]);
     let join = format!("nodes.test:{}", first.gossip.port());
     let ports = ["proxy", "upstream", "admin", "gossip"].map(|port| format!("--{port}.bind-addr"));
     let mut args = vec!["server", "--cluster.join", &join, "--cluster.join-timeout", "1s"];
@@ -153,7 +153,7 @@ fn a_node_joins_by_a_service_that_failed_at_first(on: &'static Runtime) {
         join(on, &hosts, ip, |port| {
             // At one of both nobody is.
             *ports.lock().expect("no panic") =
-                vec![(target, dead_address().port()), (target, port)];
+                vec![(target, reserved_address().port()), (target, port)];
         });
     }
 }
@@ -161,7 +161,7 @@ fn a_node_joins_by_a_service_that_failed_at_first(on: &'static Runtime) {
 /// Has a node join another, whose port is made known only when it has found nobody.
 fn join(on: &'static Runtime, hosts: &Hosts, ip: &str, publish: impl Fn(u16)) {
     let service = Service::start("one");
-    let first = Server::start(on, &[]);
+    let first = Server::start_at(on, "127.0.0.1:0", &[]);
     let mut args = vec!["server", "--cluster.join", "_pico._tcp.test"];
     args.extend(["--cluster.join-timeout", "1s"]);
     let flags = ["proxy", "upstream", "admin", "gossip"].map(|port| format!("--{port}.bind-addr"));

@@ -3,9 +3,11 @@
 #![cfg(unix)]
 
 use crate::kit::Authority;
-use pico_sim::e2e::{Head, Process, Runtime, Server, Service, skip_without, until};
+use pico_sim::e2e::{
+    Head, Process, Runtime, Server, Service, reserved_address, skip_without, until,
+};
 use std::io::{BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
@@ -127,20 +129,11 @@ fn around(on: &'static Runtime, program: &str, options: &[&str], write: fn(&Rig,
         return skip_without(program);
     }
     let mut rig = Rig::start(on, program);
-    let (at, _program) = loop {
-        // Somebody else may be faster: then it ends, and the next port is as good.
-        let at = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        std::fs::write(rig.file("configuration"), write(&rig, at.port())).unwrap();
-        let mut command = Command::new(program);
-        command.args(options).arg(rig.file("configuration"));
-        let mut program = Program(command.spawn().unwrap());
-        until("open port or end of the program", || {
-            program.0.try_wait().unwrap().is_some() || TcpStream::connect(at).is_ok()
-        });
-        if program.0.try_wait().unwrap().is_none() {
-            break (at, program);
-        }
-    };
+    let at = reserved_address();
+    std::fs::write(rig.file("configuration"), write(&rig, at.port())).unwrap();
+    let mut command = Command::new(program);
+    let _program = Program(command.args(options).arg(rig.file("configuration")).spawn().unwrap());
+    until("open port of the program", || TcpStream::connect(at).is_ok());
     rig.serve(on, &format!("https://{at}"));
     for _ in 0..3 {
         let mut client = BufReader::new(rig.ca.connect(at).unwrap());
