@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use socket2::Socket;
 use std::io::{self, Read as _, Write as _};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::Duration;
@@ -83,7 +83,7 @@ impl Node {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("server").args(["--parent", &std::process::id().to_string()]);
         for (port, address) in PORTS.iter().zip(self.ports) {
-            let address = address.or_else(|| self.reserve_port().ok()).unwrap_or(ANY_PORT);
+            let address = address.or_else(|| self.reserve_port()).unwrap_or(ANY_PORT);
             command.args([format!("--{port}.bind-addr"), address.to_string()]);
         }
         command.args(["--cluster.node-id", &self.name, "--cluster.join", &join.join(",")]);
@@ -104,10 +104,13 @@ impl Node {
         Ok((self.life, log))
     }
 
-    fn reserve_port(&mut self) -> io::Result<SocketAddr> {
-        let free = listen::bind_both(ANY_PORT)?.0.local_addr()?;
-        self.reserved.push(listen::reserve(free)?);
-        Ok(free)
+    /// One that is free for datagrams too. Without it the node finds a port itself.
+    fn reserve_port(&mut self) -> Option<SocketAddr> {
+        let socket = listen::reserve(ANY_PORT).ok()?;
+        let address = socket.local_addr().ok()?.as_socket()?;
+        UdpSocket::bind(address).ok()?;
+        self.reserved.push(socket);
+        Some(address)
     }
 
     /// Reads a line of its log, and learns its ports from it. Returns what is worth telling.
