@@ -2,7 +2,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{Pair, Runtime, behind_time, until, until_some};
+use pico_sim::e2e::{Pair, Runtime, behind_time, reserved_address, until, until_some};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -213,11 +213,18 @@ fn a_node_that_drains_closes_its_ports_before_it_ends(on: Pair) {
     assert!(agent.line().contains(" online "));
     // The worker that a client comes to may hear of the upstream a moment later.
     service.set_nonblocking(true).unwrap();
-    let mut clients = Vec::new();
-    let (mut call, _) = until_some("call", || {
+    let ask = || {
         let mut client = TcpStream::connect(&proxy).unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\nx-pico-endpoint: web\r\n\r\n").unwrap();
-        clients.push(client);
+        client.set_nonblocking(true).unwrap();
+        client
+    };
+    let mut client = ask();
+    let (mut call, _) = until_some("call", || {
+        let refused = client.peek(&mut [0]).is_ok();
+        if refused {
+            client = ask();
+        }
         service.accept().ok()
     });
     call.set_nonblocking(false).unwrap();
@@ -348,12 +355,12 @@ impl Process {
     }
 
     fn server(on: &Runtime) -> Self {
-        let any = "127.0.0.1:0";
+        let ports = ["proxy", "upstream", "admin"]
+            .map(|port| format!("--{port}.bind-addr={}", reserved_address()));
         let mut arguments = vec!["server", "--workers", "2", "--drain-delay", "0s"];
         arguments.extend(["--cluster.node-id", "n1", "--log.format", "json"]);
-        for port in ["proxy", "upstream", "admin", "gossip"] {
-            arguments.extend([&*format!("--{port}.bind-addr").leak(), any]);
-        }
+        arguments.extend(["--gossip.bind-addr", "127.0.0.1:0"]);
+        arguments.extend(ports.iter().map(String::as_str));
         Self::start(on, &arguments)
     }
 

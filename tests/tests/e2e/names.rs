@@ -3,6 +3,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::lost::answered;
+use pico_shell::listen;
 use pico_sim::e2e::{
     Answer, Client, ConnectProxy, PATIENCE, Pair, Process, Runtime, Server, Service, dead_address,
     reserved_address, skip_without, until,
@@ -10,7 +11,7 @@ use pico_sim::e2e::{
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::mpsc::channel;
@@ -52,7 +53,7 @@ fn a_service_whose_name_fails_and_changes_is_found(on: Pair) {
     let Some(hosts) = Hosts::new(&format!("{}-{}-service", on.server.name, on.agent.name)) else {
         return;
     };
-    let port = serve("127.0.0.1:0", "old").port();
+    let port = serve(&reserved_address().to_string(), "old").port();
     serve(&format!("127.0.0.98:{port}"), "new");
     let server = Server::start(on.server, &[]);
     let (url, to) = (format!("http://{}", server.upstream), format!("service.test:{port}"));
@@ -82,9 +83,15 @@ fn of_addresses_of_both_families_one_that_answers_is_taken(on: Pair) {
     }
     hosts.say("::1 both.test\n127.0.0.1 both.test\n");
     let ports = ["proxy", "admin", "gossip"].map(|port| format!("--{port}.bind-addr"));
-    for (server_at, service_at) in [("127.0.0.1:0", "[::1]:0"), ("[::1]:0", "127.0.0.1:0")] {
-        let service = serve(service_at, "both");
-        let mut args = vec!["server", "--upstream.bind-addr", server_at];
+    for ips in [["127.0.0.1", "[::1]"], ["[::1]", "127.0.0.1"]] {
+        // In both families: no other test may answer at the address that is to be dead.
+        let [(server_at, _server_port), (service_at, _service_port)] = ips.map(|ip| {
+            let reserved = listen::reserve((Ipv6Addr::UNSPECIFIED, 0).into()).expect("a port");
+            let address = reserved.local_addr().ok().and_then(|address| address.as_socket());
+            (format!("{ip}:{}", address.expect("it is bound").port()), reserved)
+        });
+        let service = serve(&service_at, "both");
+        let mut args = vec!["server", "--upstream.bind-addr", &server_at];
         args.extend(ports.iter().flat_map(|port| [port.as_str(), "127.0.0.1:0"]));
         let mut server = on.server.run(&args);
         let url = format!("http://both.test:{}", port(&mut server, "upstream").port());

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
-use pico_sim::e2e::{Client, Runtime, Server, dead_address, listening};
+use pico_sim::e2e::{Client, Runtime, Server, dead_address, listening, reserved_address};
 use std::path::PathBuf;
 
 pico_sim::on_each_runtime!(
@@ -20,7 +20,8 @@ fn certificate(on: &Runtime, test: &str) -> String {
 
 fn who_comes_by_http_is_sent_to_the_port_with_tls(on: &'static Runtime) {
     let both = certificate(on, "redirects");
-    let redirect = ["--proxy.redirect-addr", "127.0.0.1:0", "--drain-delay", "0s"];
+    let address = reserved_address().to_string();
+    let redirect = ["--proxy.redirect-addr", &address, "--drain-delay", "0s"];
     let tls = ["--proxy.tls.cert", &both];
     let mut server = Server::start(on, &[&redirect[..], &tls].concat());
     let port = server.process.wait_for("the port", |line| listening(line, "redirect"));

@@ -132,8 +132,12 @@ fn around(on: &'static Runtime, program: &str, options: &[&str], write: fn(&Rig,
     let at = reserved_address();
     std::fs::write(rig.file("configuration"), write(&rig, at.port())).unwrap();
     let mut command = Command::new(program);
-    let _program = Program(command.args(options).arg(rig.file("configuration")).spawn().unwrap());
-    until("open port of the program", || TcpStream::connect(at).is_ok());
+    let mut program =
+        Program(command.args(options).arg(rig.file("configuration")).spawn().unwrap());
+    until("open port of the program", || {
+        assert_eq!(program.0.try_wait().unwrap(), None, "it has ended");
+        TcpStream::connect(at).is_ok()
+    });
     rig.serve(on, &format!("https://{at}"));
     for _ in 0..3 {
         let mut client = BufReader::new(rig.ca.connect(at).unwrap());

@@ -14,7 +14,7 @@ use pico_shell::wire::Wires;
 use pico_shell::{Clock, Driver, Platform, Post, Wiring, listen};
 use script::{End, Order, Saw, Script};
 use std::collections::VecDeque;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
@@ -242,7 +242,7 @@ where
     H::Letter: Send,
     F: FnOnce(Clock) -> H + Send + 'static,
 {
-    let bound = listen::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let bound = listen::bind(pico_sim::e2e::reserved_address()).unwrap();
     drive_at::<P, _, _>(&[(Port::Proxy, bound)], hosts, stop)
 }
 

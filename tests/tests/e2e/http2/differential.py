@@ -415,6 +415,9 @@ for client, service in [(H2, H1), (H1, H2), (H2, H2)] * EXCHANGES:
         answers[number] = ask(client, request)
     except Exception as error:
         sys.exit(f"{client.name}->{service.name}: {error!r} for {request}, {response}; {faults}")
+    # The test takes a long silence for a hang, and a busy machine needs long for all of them.
+    if len(exchanges) % 100 == 0:
+        print(len(exchanges), "exchanges", flush=True)
 
 # Only now, so that what reached a service after its client was refused counts too.
 outcomes = collections.Counter()
