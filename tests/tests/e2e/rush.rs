@@ -5,6 +5,7 @@ use crate::cluster::wait_until_served;
 use pico_sim::e2e::{
     Agent, Client, Load, Pace, Pair, Process, Server, Service, behind_time, dead_address,
 };
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 pico_sim::on_each_pair!(a_thousand_tunnels_that_come_back_cost_no_request);
@@ -16,28 +17,34 @@ fn a_thousand_tunnels_that_come_back_cost_no_request(on: Pair) {
     let join = other.gossip.to_string();
     let ports = [(); 4].map(|()| dead_address());
     let [proxy, upstream, ..] = ports;
-    let start = || {
+    let start = |id| {
         let names = ["proxy", "upstream", "admin", "gossip"].iter().zip(ports);
         let ports: Vec<_> = names.map(|(port, at)| format!("--{port}.bind-addr={at}")).collect();
         let ports = ports.iter().map(String::as_str);
-        let args: Vec<_> = ["server", "--cluster.join", &join].into_iter().chain(ports).collect();
+        let args: Vec<_> = ["server", "--cluster.node-id", id, "--cluster.join", &join]
+            .into_iter()
+            .chain(ports)
+            .collect();
         on.server.run(&args)
     };
-    let server = start();
+    let server = start("node-1");
     let _there = Agent::start(on.agent, &other, "there", &there.target());
     let mut steady = Agent::towards(on.agent, upstream, "here", &here.target());
     let mut crowd = crowd(on, upstream, &many.target());
-    all_online(&mut crowd);
+    all_online(&mut crowd, "node-1");
     let pace = Pace { per_second: 100, clients: 4, method: "POST" };
     let elsewhere = Load::start(other.proxy, "there", &["there"], pace);
     elsewhere.wait_for_more(10);
 
     drop(server);
-    let _again = start();
-    steady.wait_until_online();
+    let _again = start("node-2");
+    // One that was asked to move has said more than once that it is online at the first.
+    while steady.node() != 2 {
+        steady.wait_until_online();
+    }
     wait_until_served(proxy, "here");
     let load = Load::start(proxy, "here", &["here"], pace);
-    all_online(&mut crowd);
+    all_online(&mut crowd, "node-2");
     load.wait_for_more(10);
     for (load, name) in [(load, "here"), (elsewhere, "there")] {
         let tally = load.stop();
@@ -58,12 +65,14 @@ fn crowd(on: Pair, to: SocketAddr, service: &str) -> Process {
     on.agent.run(&["agent", "start", "--config", &file])
 }
 
-fn all_online(crowd: &mut Process) {
-    for _ in 0..MANY {
-        crowd.wait_for_next("word that it is online", |line| {
-            let said = behind_time(line)?;
-            (said.starts_with("Status ") && said.contains(" online ")).then_some(())
-        });
+fn all_online(crowd: &mut Process, node: &str) {
+    let mut online = BTreeSet::new();
+    while online.len() < MANY {
+        online.insert(crowd.wait_for_next("word that it is online", |line| {
+            let words: Vec<_> = behind_time(line)?.split_whitespace().collect();
+            let ["Status", endpoint, "online", "node", at, ..] = words[..] else { return None };
+            (at == node).then(|| endpoint.to_owned())
+        }));
     }
 }
 
