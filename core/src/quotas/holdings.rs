@@ -1,22 +1,25 @@
-//! What connections have of the quotas that bound how much there is at once.
+//! Accounting for quotas on concurrent resources: connections, tunnels and endpoints.
 
 use super::{Claim, Exceeded, Owner, Quota, Quotas};
 use crate::id::{ConnId, WorkerId};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// What the connections of a node have. It is as large as they are many.
+/// The quota claims held by the connections of a node. Memory use is proportional to the number of
+/// connections.
 #[derive(Default, Debug)]
 pub(crate) struct Holdings {
     held: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
-    /// What those have who do not say that they are there. It does not count.
+    /// The claims of unresponsive tunnels, which do not count against quotas.
     silent: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
     counts: BTreeMap<Claim, u32>,
 }
 
 impl Holdings {
-    /// Gives a connection all that it claims, or nothing. Only connections themselves are there even if
-    /// they are too many.
+    /// Grants a connection either all of its claims or none.
+    ///
+    /// Claims on connection quotas are recorded even if they exceed the quota, because the
+    /// connection already exists.
     pub(crate) fn claim(
         &mut self,
         who: (WorkerId, ConnId),
@@ -41,7 +44,7 @@ impl Holdings {
         exceeded.map_or(Ok(()), Err)
     }
 
-    /// A connection does not say that it is there: what it has is free for others.
+    /// Stops counting the claims of an unresponsive connection, which frees them for others.
     pub(crate) fn pass_over(&mut self, who: (WorkerId, ConnId)) {
         if let Some(claims) = self.held.remove(&who) {
             for claim in &claims {
@@ -51,7 +54,7 @@ impl Holdings {
         }
     }
 
-    /// It is there after all, and has what it had, be that too much.
+    /// Counts a connection's claims again after it has responded, even if that exceeds a quota.
     pub(crate) fn count_again(&mut self, who: (WorkerId, ConnId)) {
         if let Some(claims) = self.silent.remove(&who) {
             for claim in &claims {
@@ -61,7 +64,7 @@ impl Holdings {
         }
     }
 
-    /// A connection is gone.
+    /// Releases all claims of a closed connection.
     pub(crate) fn release(&mut self, who: (WorkerId, ConnId)) {
         self.silent.remove(&who);
         for claim in self.held.remove(&who).into_iter().flatten() {
@@ -73,7 +76,8 @@ impl Holdings {
         self.counts.get(claim).copied().unwrap_or(0)
     }
 
-    /// Of what there has to be one more for this claim: of a token's endpoints, unless it is one already.
+    /// Returns the counter that granting `claim` would increase. A claim on a token's endpoints
+    /// increases nothing if the token already serves that endpoint.
     fn missing(&self, claim: &Claim) -> Option<Claim> {
         match whole(claim) {
             Some(_) if self.count(claim) > 0 => None,
@@ -101,7 +105,8 @@ impl Holdings {
     }
 }
 
-/// What is counted once for all claims like this one.
+/// For a claim on one endpoint of a token, returns the per-token claim that counts the token's
+/// distinct endpoints.
 fn whole(claim: &Claim) -> Option<Claim> {
     let Owner::TokenAt(subject, _) = &claim.owner else { return None };
     Some(Claim { quota: claim.quota, owner: Owner::Token(subject.clone()) })

@@ -1,8 +1,9 @@
-//! How much one address, token or endpoint may have of a node (`spec/access.md`).
+//! Quotas and rate limits per address, token and endpoint, enforced per node (`spec/access.md`).
 //!
-//! What is there at once, such as tunnels, is counted by the node (`Holdings`), which is asked before
-//! somebody gets more of it. Requests are too many for that: each worker counts those that come by it
-//! (`Rates`), and hears of the others' when somebody has asked for a notable part of what he may.
+//! The control plane counts concurrent resources such as tunnels (`Holdings`), and a worker asks it
+//! before granting another one. Requests are too frequent for that. Each worker applies rate limits
+//! locally (`Rates`), and synchronizes with the other workers once a client has used a significant
+//! part of its limit.
 
 mod holdings;
 mod rates;
@@ -22,29 +23,30 @@ use core::fmt;
 use core::net::{IpAddr, Ipv6Addr};
 use core::time::Duration;
 
-/// Something of which each may have only so much.
+/// A resource that can be limited per address, token or endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[doc(alias = "RateLimit")]
 pub enum Quota {
-    /// Connections of an address to the port for clients.
+    /// Concurrent connections from one address to the proxy port.
     ClientConnections,
-    /// Requests of an address, in a second.
+    /// Requests per second from one address.
     AddressRequests,
-    /// Requests by a token, in a second.
+    /// Requests per second with one token.
     TokenRequests,
-    /// Requests for an endpoint, in a second.
+    /// Requests per second to one endpoint.
     EndpointRequests,
-    /// Connections of an address to the port for agents.
+    /// Concurrent connections from one address to the upstream port.
     AgentConnections,
-    /// Tunnels by a token.
+    /// Concurrent tunnels opened with one token.
     TokenTunnels,
-    /// Endpoints that are served by a token.
+    /// Distinct endpoints served with one token.
     TokenEndpoints,
-    /// Tunnels of an endpoint.
+    /// Concurrent tunnels of one endpoint.
     EndpointTunnels,
 }
 
 impl Quota {
-    /// The key by which it is configured, and told.
+    /// Returns the quota's configuration key, which also identifies it in errors and logs.
     pub const fn key(self) -> &'static str {
         match self {
             Self::ClientConnections => "proxy.quota.address.connections",
@@ -58,7 +60,7 @@ impl Quota {
         }
     }
 
-    /// What those are told who want more.
+    /// Returns the error message for a client or agent that exceeds the quota.
     const fn told(self) -> &'static str {
         match self {
             Self::ClientConnections | Self::AgentConnections => {
@@ -75,7 +77,7 @@ impl Quota {
         }
     }
 
-    /// That of the connections of an address to this port.
+    /// Returns the quota that limits connections per address on `port`, if there is one.
     pub(crate) const fn of_port(port: Port) -> Option<Self> {
         match port {
             Port::Proxy | Port::Redirect => Some(Self::ClientConnections),
@@ -91,27 +93,28 @@ impl fmt::Display for Quota {
     }
 }
 
-/// How much each may have of a node. By default there is no bound.
+/// The quotas and rate limits of a node. By default, nothing is limited.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Quotas {
-    /// What is bounded, and by how much.
+    /// The limit for each configured quota.
     pub most: BTreeMap<Quota, u32>,
-    /// Workers that share it.
+    /// The number of workers that share the limits.
     pub workers: u16,
 }
 
 impl Quotas {
-    /// How much of it each may have, if that is bounded.
+    /// Returns the limit for `quota`, if one is configured.
     pub fn get(&self, quota: Quota) -> Option<u32> {
         self.most.get(&quota).copied()
     }
 
-    /// Whether it matters by whose token a tunnel is open.
+    /// Returns whether any quota counts tunnels per token.
     pub(crate) fn counts_tunnels_by_token(&self) -> bool {
         [Quota::TokenTunnels, Quota::TokenEndpoints].iter().any(|one| self.get(*one).is_some())
     }
 
-    /// What a tunnel for this endpoint takes of them, by a token of this subject.
+    /// Returns the claims that a tunnel for `endpoint` needs. `token` is the subject of the agent's
+    /// token.
     pub(crate) fn tunnel(&self, endpoint: &EndpointId, token: Option<&RevokedName>) -> Vec<Claim> {
         let by_token = |quota, owner| Some(Claim { quota, owner });
         let all = [
@@ -126,21 +129,21 @@ impl Quotas {
     }
 }
 
-/// Who has something of a quota.
+/// The address, token or endpoint whose usage a quota counts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Owner {
-    /// Somebody with this address, or with one of its network.
+    /// An IPv4 address, or the /64 network of an IPv6 address.
     Address(IpAddr),
-    /// Whose token it is: all of one subject are as one.
+    /// A token's subject. All tokens with the same subject share their quotas.
     Token(RevokedName),
-    /// The same, for this endpoint alone.
+    /// A token's subject combined with one endpoint.
     TokenAt(RevokedName, EndpointId),
     /// An endpoint.
     Endpoint(EndpointId),
 }
 
 impl Owner {
-    /// Who has this address: one of IPv6 comes with a whole /64.
+    /// Returns the owner for an IP address. All IPv6 addresses in one /64 network share an owner.
     pub(crate) fn at(address: IpAddr) -> Self {
         Self::Address(match address.to_canonical() {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -148,7 +151,7 @@ impl Owner {
         })
     }
 
-    /// For people.
+    /// Formats the owner for logs.
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Address(address) => address.to_string(),
@@ -158,42 +161,44 @@ impl Owner {
     }
 }
 
-/// What somebody has of a quota, or would like to.
+/// One unit of a quota that an owner holds or requests.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Claim {
-    /// Which one.
+    /// The quota that is claimed.
     pub quota: Quota,
-    /// Who.
+    /// The address, token or endpoint that the claim counts against.
     pub owner: Owner,
 }
 
-/// What a worker tells its node of what is used.
+/// A quota message from a worker to the control plane.
 #[derive(Clone, Debug)]
 pub enum Usage {
-    /// Somebody has used so much of what he may have in a second.
+    /// Rate limit usage since the last report. Each duration is the time that the token bucket
+    /// needs to refill that usage.
     Spent(Vec<(Claim, Duration)>),
-    /// This connection wants to have this, for a tunnel of this endpoint if it is to be one. The node
-    /// answers by [`Ruling::Claimed`].
+    /// A connection requests these claims. The endpoint is set if the claims are for a tunnel. The
+    /// control plane replies with [`Ruling::Claimed`].
     Claimed(WorkerId, ConnId, Option<EndpointId>, Vec<Claim>),
-    /// This connection is gone, with all that it had.
+    /// A connection has closed, which releases all its claims.
     Released(WorkerId, ConnId),
 }
 
-/// What a node tells its workers of that.
+/// A quota decision that the control plane sends to workers.
 #[derive(Clone, Debug)]
+#[doc(alias = "QuotaDecision")]
 pub enum Ruling {
-    /// All workers together have let so much through that it takes so long until nothing of it counts
-    /// any more.
+    /// Rate limits that the workers have exceeded together. Each duration is the time until the
+    /// token bucket is full again.
     Spent(Arc<Vec<(Claim, Duration)>>),
-    /// Whether this connection may have what it wanted, or which quota it exceeds.
+    /// The reply to [`Usage::Claimed`]: the claims are granted, or a quota is exceeded.
     Claimed(ConnId, Result<(), Exceeded>),
 }
 
-/// A quota that is used up.
+/// The error for a claim that exceeds its quota.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Exceeded {
-    /// Whose, and which.
+    /// The claim that was refused.
     pub claim: Claim,
-    /// How much more there is than there may be.
+    /// By how much the claim exceeds the limit.
     pub excess: u32,
 }

@@ -1,10 +1,12 @@
-//! How fast somebody asks.
+//! Request rate limiting with token buckets.
 //!
-//! Whoever may ask for so much in a second has a bucket that a second fills, and each request takes
-//! its part of it. What was taken is told as the time in which the bucket is full again (the
-//! theoretical arrival time of GCRA, ITU-T I.371). A node and its workers keep such buckets, and the
-//! worker's has what came by it. When that is notable it tells the node, which knows what all have
-//! let through, and tells them when that is too much.
+//! Each rate limit has a bucket that refills in one second, and each request takes an equal part of
+//! it. A bucket is stored as the time at which it is full again (the theoretical arrival time of
+//! GCRA, ITU-T I.371).
+//!
+//! Each worker has its own buckets for the requests that it handles, and reports significant usage
+//! to the control plane. The control plane sums the reports in its own buckets, and notifies all
+//! workers when the total exceeds the limit.
 
 use super::Claim;
 use crate::time::Instant;
@@ -12,27 +14,27 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// What was asked for of late, by so many at most.
+/// A bounded set of token buckets, one for each recently active owner and rate limit.
 #[derive(Default, Debug)]
 pub(crate) struct Rates {
     buckets: BTreeMap<Claim, Bucket>,
-    /// What others are to be told.
+    /// Updates that have yet to be sent to the control plane or the workers.
     news: Vec<(Claim, Duration)>,
-    /// When those with full buckets were forgotten last.
+    /// When full buckets were last removed.
     swept: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
 struct Bucket {
-    /// When it is full again.
+    /// When the bucket is full again.
     full: Instant,
-    /// What was taken of it since others were told.
+    /// The usage since the last report, as refill time.
     untold: Duration,
 }
 
 impl Rates {
-    /// Takes a request's part of a bucket at one of so many workers, if it is there: `most` requests
-    /// take a second.
+    /// Takes one request from a worker's bucket, and returns whether the request is allowed. `most`
+    /// is the limit in requests per second, which `workers` workers share.
     pub(crate) fn take(&mut self, now: Instant, claim: &Claim, most: u32, workers: u16) -> bool {
         let part = SECOND / most.max(1);
         let bucket = self.bucket(now, claim);
@@ -42,7 +44,8 @@ impl Rates {
         }
         bucket.full = full;
         bucket.untold += part;
-        // Together, the workers keep to themselves a quarter of what fills the bucket.
+        // Report early enough that all workers together have at most a quarter of a bucket
+        // unreported.
         if workers > 1 && bucket.untold * u32::from(workers) * 4 >= SECOND {
             let untold = core::mem::take(&mut bucket.untold);
             self.news.push((claim.clone(), untold));
@@ -50,8 +53,9 @@ impl Rates {
         true
     }
 
-    /// A worker has let so much through. If all together have let too much through, they are to be told
-    /// how long it takes until the bucket is full; not each time.
+    /// Adds a worker's reported usage to the control plane's bucket. If the total exceeds the
+    /// limit, queues an update for the workers, at most once per eighth of a bucket of reported
+    /// usage.
     pub(crate) fn add(&mut self, now: Instant, claim: &Claim, spent: Duration) {
         let bucket = self.bucket(now, claim);
         bucket.full = bucket.full.max(now) + spent;
@@ -63,13 +67,14 @@ impl Rates {
         }
     }
 
-    /// It takes so long until this bucket is full, whatever was taken of it here.
+    /// Applies an update from the control plane: the bucket needs at least `filled` to be full
+    /// again.
     pub(crate) fn hear(&mut self, now: Instant, claim: &Claim, filled: Duration) {
         let bucket = self.bucket(now, claim);
         bucket.full = bucket.full.max(now + filled);
     }
 
-    /// What others are to be told, if anything is.
+    /// Takes the queued updates, if there are any.
     pub(crate) fn news(&mut self) -> Option<Vec<(Claim, Duration)>> {
         (!self.news.is_empty()).then(|| core::mem::take(&mut self.news))
     }
@@ -81,8 +86,11 @@ impl Rates {
         self.buckets.entry(claim.clone()).or_default()
     }
 
-    /// Forgets full buckets, which say nothing; that takes long, so it is done now and then. In between
-    /// somebody has to go who is not likely to be the one who asks for much.
+    /// Frees a slot for a new bucket.
+    ///
+    /// Full buckets hold no information and are removed first, but the scan is slow, so it runs at
+    /// most eight times per second. Otherwise the bucket that follows `claim` in key order is
+    /// evicted, which is unlikely to belong to a heavy user.
     fn make_room(&mut self, now: Instant, claim: &Claim) {
         if self.swept.is_none_or(|last| last + SECOND / 8 <= now) {
             self.swept = Some(now);
@@ -98,7 +106,7 @@ impl Rates {
 }
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Those whose requests are counted at once, by each worker and by the node.
+/// The maximum number of buckets in each worker and in the control plane.
 const BUCKETS_MAX: usize = 16_384;
 
 #[cfg(test)]
@@ -131,7 +139,7 @@ mod tests {
         }
     }
 
-    /// Clients ask any workers, as fast as they like.
+    /// Sends requests to random workers, faster than the limit allows.
     #[test]
     fn workers_together_let_through_what_one_would_and_half_of_a_second_more() {
         for (workers, most) in [(2, 10), (2, 100), (8, 100), (16, 1_000), (64, 50)] {

@@ -1,4 +1,4 @@
-//! What a connection may do by the token that it has shown, and until when.
+//! The access that a verified token grants to a connection, and when that access expires.
 
 use crate::auth::{Grant, RevokedName};
 use crate::reason::Reason;
@@ -7,46 +7,50 @@ use crate::time::Instant;
 use alloc::sync::Arc;
 use core::time::Duration;
 
-/// What a token allows. The time of day may jump; what it said when the token was verified holds.
+/// The permissions and expiry of a verified token.
+///
+/// The expiry is converted to monotonic time at verification, so later jumps of the wall clock do
+/// not affect it.
 #[derive(Clone, Debug)]
 pub(super) struct Access {
     grant: Arc<Grant>,
-    /// When the token ends.
+    /// When the token expires.
     ends: Instant,
-    /// When it is not taken any more, and how much later that is.
+    /// When the node stops accepting the token: its expiry plus `leeway`, the allowance for clock
+    /// skew.
     over: Instant,
     leeway: Duration,
 }
 
 impl Access {
-    /// By a token that was verified just now.
+    /// Creates the access for a token that was verified at `now`.
     pub(super) fn new(now: Instant, grant: Arc<Grant>) -> Self {
         let ends = now + grant.lasts;
         let leeway = grant.leeway;
         Self { grant, ends, over: ends + leeway, leeway }
     }
 
-    /// Whether the token is not taken any more.
+    /// Returns whether the token has expired and the leeway for clock skew has passed too.
     pub(super) fn is_over(&self, now: Instant) -> bool {
         self.over <= now
     }
 
-    /// Whose token it is.
+    /// Returns the token's subject, which identifies its owner for quotas and revocation.
     pub(super) fn subject(&self) -> Option<&RevokedName> {
         self.grant.subject.as_ref()
     }
 
-    /// Whom the token is for.
+    /// Returns the name of the token's owner as set by the issuer, or an empty string.
     pub(super) fn name(&self) -> &str {
         &self.grant.name
     }
 
-    /// All that is known of the token.
+    /// Returns the verified claims of the token.
     pub(super) fn grant(&self) -> &Grant {
         &self.grant
     }
 
-    /// When a tunnel that is so far comes to its next stage.
+    /// Returns when a tunnel's lease moves on from `stage` to the next stage.
     fn ends_of(&self, stage: Stage) -> Instant {
         let last = self.leeway.saturating_sub(LAST_CALL);
         match stage {
@@ -56,13 +60,13 @@ impl Access {
         }
     }
 
-    /// Refuses what the token does not cover.
+    /// Checks that the token covers `endpoint`, and fails with `Forbidden` otherwise.
     pub(super) fn to(self, endpoint: &EndpointId) -> Result<Self, Reason> {
         if self.grant.covers(endpoint) { Ok(self) } else { Err(Reason::Forbidden) }
     }
 }
 
-/// How long the tunnel lasts that a token has opened.
+/// The lifetime of a tunnel, which is bound to the expiry of the token that opened it.
 #[derive(Debug)]
 pub(super) struct Lease {
     access: Access,
@@ -71,54 +75,57 @@ pub(super) struct Lease {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// The token is valid.
+    /// The token has not expired.
     Valid,
-    /// It has ended, and its agent was asked to come with another.
+    /// The token has expired, and the agent was asked to reconnect with a new token.
     Renewing,
-    /// It was asked once more, because it came back too soon.
+    /// The leeway is almost over, and the agent was asked again, in case it reconnected too early
+    /// to have a new token.
     Last,
-    /// It is not taken any more: calls under way may end until then.
+    /// The token is no longer accepted. Calls in flight may finish until the given time.
     Over(Instant),
-    /// All of that is over.
+    /// The grace period is over, and the tunnel is closed.
     Closed,
 }
 
-/// What has become due.
+/// The action that a tunnel must take when its lease enters a new stage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Due {
-    /// Ask the agent to connect anew.
+    /// Ask the agent to reconnect.
     Renew,
-    /// Send it no new calls.
+    /// Stop routing new calls to the tunnel.
     Leave,
     /// Close the tunnel.
     Close,
 }
 
 impl Lease {
-    /// Of a tunnel that opens now.
+    /// Starts the lease of a tunnel that opens at `now`.
     pub(super) fn new(now: Instant, access: Access) -> Self {
-        // Who comes with a token that has ended has no other yet: asked at once, it would only come again.
+        // Skip the stages that have passed. An agent that presents an expired token has no new one
+        // yet, so asking it to reconnect immediately would only bring it back with the same token.
         let stage =
             [Stage::Valid, Stage::Renewing].into_iter().find(|stage| access.ends_of(*stage) > now);
         Self { access, stage: stage.unwrap_or(Stage::Last) }
     }
 
-    /// The token was verified again.
+    /// Updates the lease after its token was verified again.
     pub(super) fn renew(&mut self, access: Access) {
         self.access = access;
     }
 
-    /// By what the tunnel is open.
+    /// Returns the access granted by the tunnel's token.
     pub(super) const fn access(&self) -> &Access {
         &self.access
     }
 
-    /// Whether people are to be told that the token ends.
+    /// Returns whether the token expires soon enough to warn the operator.
     pub(super) fn ends_soon(&self, now: Instant) -> bool {
         self.access.ends <= now + self.access.grant.notice
     }
 
-    /// What is due next, if anything is. Calls under way may take for so long.
+    /// Advances the lease, and returns the action that is due, if any. Calls in flight get `grace`
+    /// to finish once the token is no longer accepted.
     pub(super) fn tick(&mut self, now: Instant, grace: Duration) -> Option<Due> {
         if self.deadline()? > now {
             return None;
@@ -134,12 +141,12 @@ impl Lease {
         Some(due)
     }
 
-    /// Whether the tunnel is only there for calls under way.
+    /// Returns whether the tunnel remains open only to finish its calls in flight.
     pub(super) const fn is_over(&self) -> bool {
         matches!(self.stage, Stage::Over(_))
     }
 
-    /// When something is due.
+    /// Returns when the lease enters its next stage.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.stage {
             Stage::Valid | Stage::Renewing | Stage::Last => Some(self.access.ends_of(self.stage)),
@@ -149,7 +156,7 @@ impl Lease {
     }
 }
 
-/// How long before a token is not taken any more its agent is asked once more for another.
+/// How long before the end of the leeway the agent is asked one last time for a new token.
 const LAST_CALL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

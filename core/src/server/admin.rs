@@ -1,4 +1,4 @@
-//! An operator's connection: health, readiness, and what is known of the node.
+//! Connections to the admin port: health, readiness, metrics, the status API and revocation.
 
 use super::access::Access;
 use super::admit::Admission;
@@ -19,21 +19,21 @@ use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
 
-/// An operator's connection.
+/// An HTTP/1 connection to the admin port.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct AdminConnection {
     http: http1::Machine,
     actions: VecDeque<Action>,
     clock: Monotonic,
-    /// When anything last happened on its socket.
+    /// The time of the last socket event.
     active: Instant,
-    /// Whether any request on it was answered.
+    /// Whether any request on this connection has been answered.
     answered: bool,
     ready: bool,
-    /// Whether something is being found out.
+    /// Whether the current request is waiting for the result of a status query.
     waiting: bool,
-    /// What is shown if this token allows that.
+    /// The request that is waiting for its token to be verified.
     wanted: Option<(Token, RequestHead)>,
     wall: Option<Wall>,
     closed: bool,
@@ -42,7 +42,7 @@ pub(super) struct AdminConnection {
 }
 
 impl AdminConnection {
-    /// A connection that was just accepted.
+    /// Creates the state for a newly accepted connection.
     pub(super) fn new(now: Instant, ready: bool, settings: Arc<Settings>) -> Self {
         let mut clock = Monotonic::default();
         clock.advance(now);
@@ -62,7 +62,7 @@ impl AdminConnection {
         }
     }
 
-    /// Whether the node is ready.
+    /// Sets the readiness that `/ready` reports.
     pub(super) fn ready(&mut self, ready: bool) {
         self.ready = ready;
     }
@@ -84,7 +84,8 @@ impl AdminConnection {
         }
     }
 
-    /// What is known of the node is told to who may know it. Pages without any of it are everybody's.
+    /// Authorizes a request. Metrics, status and revocation require a token if the admin port is
+    /// configured for tokens. Routes that expose no node data are always public.
     fn requested(&mut self, head: RequestHead) {
         let (tells, acts) = match route(&head) {
             Ok(Route::Metrics(_) | Route::Status(..)) => (true, false),
@@ -92,7 +93,7 @@ impl AdminConnection {
             Ok(_) | Err(_) => (false, false),
         };
         match self.admission.token(Port::Admin, &head.fields, None) {
-            // Whoever reaches the port can look, and no more.
+            // Without authentication the admin port is read-only.
             Ok(None) if acts => {
                 self.answer(answer::explained(Reason::Unauthenticated, &NO_TOKENS, ""));
             }
@@ -130,7 +131,7 @@ impl AdminConnection {
         self.answer(answer::page(&write(page)));
     }
 
-    /// What needs nobody to write it.
+    /// Answers the routes that need no renderer (`Settings::write`): health and readiness.
     fn asked_plainly(&mut self, head: &RequestHead) {
         self.answer(match route(head) {
             Ok(Route::Health) => answer::plain(200, "ok\n"),
@@ -269,11 +270,11 @@ impl Connection for AdminConnection {
     }
 }
 
-/// Why nobody ends anything at a port that anybody may look at.
+/// The error message for a revoke or disconnect request to an admin port without authentication.
 const NO_TOKENS: &str = "this port asks for no tokens, so that nobody can end anything here: \
     admin.auth.keys-file or admin.auth.rules-file has to say which are valid";
 
-/// Why there is no page, and which methods it takes.
+/// Builds an error response, with an `Allow` header if the method is not allowed.
 fn refusal(reason: Reason, asked: &RequestHead) -> Reply {
     let (mut head, bytes) = answer::refusal(reason, "");
     if reason == Reason::MethodNotAllowed {

@@ -1,9 +1,8 @@
-//! Who is let in: whether a connection, a request, a registration, or another node's link, call or
-//! question is taken, or for which reason it is refused.
+//! Admission control: decides whether to accept a connection, a client request, an agent
+//! registration, or another node's link, call or query, and gives the reason for a refusal.
 //!
-//! Whoever asks has said all that decides by the head of a request. The connection holds the
-//! answer back until it knows the decision, so one that has to be waited for changes nothing here
-//! but when it comes.
+//! Every decision depends only on the request head. The connection holds back its response until
+//! the decision is made, so an asynchronous decision changes only the timing of the response.
 
 mod endpoint;
 
@@ -29,53 +28,54 @@ use bytes::Bytes;
 pub(super) use endpoint::{Asked, Credentials, Refusal};
 use http::Method;
 
-/// What decides for one connection.
+/// The admission state of one connection.
 #[derive(Debug)]
 pub(super) struct Admission {
-    /// Why this connection is one too many, if it is.
+    /// The refusal reason, if this connection exceeds the connection limit or a quota.
     full: Option<Reason>,
-    /// Whether the node drains.
+    /// Whether the node is draining.
     draining: bool,
-    /// Whether other nodes ask more than they should.
+    /// Whether the worker has reached its limit of concurrent queries from other nodes.
     pub(super) crowded: bool,
-    /// What is said of endpoints now.
+    /// The current endpoint rules.
     endpoints: Arc<EndpointRules>,
     settings: Arc<Settings>,
 }
 
-/// What another node asks.
+/// A one-off query from another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Question {
-    /// Its gossip consults ours.
+    /// A gossip sync request.
     Gossip,
-    /// An operator of it wants to know something of this node: the path, and the query.
+    /// A status query forwarded on behalf of an operator. Holds the path and query string.
     Status(Bytes),
 }
 
 impl Admission {
-    /// For a connection that was just accepted; one too many, if the node is `full`.
+    /// Creates the state for a newly accepted connection. `full` means that the connection exceeds
+    /// the connection limit.
     pub(super) fn new(full: bool, settings: Arc<Settings>) -> Self {
         let endpoints = Arc::clone(&settings.endpoints);
         let full = full.then_some(Reason::Overloaded);
         Self { full, draining: false, crowded: false, endpoints, settings }
     }
 
-    /// There are too many connections of its address.
+    /// Marks the connection as exceeding the per-address connection quota.
     pub(super) fn exceed(&mut self) {
         self.full.get_or_insert(Reason::QuotaExceeded);
     }
 
-    /// The node drains from now on. Returns whether that is news.
+    /// Marks the node as draining. Returns `true` on the first call only.
     pub(super) const fn drain(&mut self) -> bool {
         !core::mem::replace(&mut self.draining, true)
     }
 
-    /// Whether the node drains.
+    /// Returns whether the node is draining.
     pub(super) const fn is_draining(&self) -> bool {
         self.draining
     }
 
-    /// A client's request for this endpoint, if it names one.
+    /// Admits a client request, given the result of determining its endpoint.
     pub(super) fn request(
         &self,
         endpoint: Result<EndpointId, Reason>,
@@ -83,20 +83,20 @@ impl Admission {
         self.full.map_or_else(|| endpoint.and_then(public), Err)
     }
 
-    /// Why a client's request goes nowhere for which there is no upstream.
+    /// Returns the refusal reason for a client request whose endpoint has no upstream.
     pub(super) const fn nobody(&self) -> Reason {
         if self.draining { Reason::Draining } else { Reason::NoUpstream }
     }
 
-    /// Whether what came by the port for clients is an agent's request to serve an endpoint. Who
-    /// names an endpoint asks that one, whatever for.
+    /// Returns whether a request on the proxy port is an agent registration. A request with the
+    /// endpoint header is always proxied to that endpoint, whatever its path.
     pub(super) fn is_registration(&self, head: &RequestHead) -> bool {
         self.settings.agents_at_proxy
             && head.target().starts_with(LISTENER_PATH)
             && head.fields.get(HEADER).is_none()
     }
 
-    /// An agent's request to serve an endpoint, whatever token it has.
+    /// Validates an agent's registration request. The token is checked separately.
     pub(super) fn registration(&self, request: &Request) -> Result<Admitted, Reason> {
         let path = request.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
         let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
@@ -112,25 +112,29 @@ impl Admission {
         Ok(Admitted { endpoint, answer, token: None, shortcut })
     }
 
-    /// The shortcut that is asked for, if it may end at this node or run through it.
+    /// Returns the shortcut that a registration requests, if the shortcut may end at this node or
+    /// be spliced through it.
     fn shortcut(&self, head: &RequestHead) -> Option<ShortcutField> {
         let (asked, me) = (ShortcutField::read(&head.fields)?, self.settings.boot);
         let is_meant = asked.first == me || asked.holder == me && asked.splice;
         (is_meant && self.settings.has_shortcuts()).then_some(asked)
     }
 
-    /// Whether what came by the port for nodes is a shortcut that one of them has spliced.
+    /// Returns whether a request on the gossip port is a shortcut that another node has spliced to
+    /// this node.
     pub(super) fn is_splice(&self, head: &RequestHead) -> bool {
         self.shortcut(head).is_some_and(|asked| asked.first == self.settings.boot)
     }
 
-    /// Whether the connection is one too many.
+    /// Returns whether the connection exceeds the connection limit or a quota.
     pub(super) const fn is_full(&self) -> bool {
         self.full.is_some()
     }
 
-    /// The token by which something is asked for at this port, if it asks for tokens. Most connections
-    /// show one again and again: one that is `known` is not copied.
+    /// Extracts the bearer token from a request, or returns `None` if `port` requires no token.
+    ///
+    /// Most connections present the same token on every request, so a token that equals `known` is
+    /// shared instead of copied.
     pub(super) fn token(
         &self,
         port: Port,
@@ -147,7 +151,7 @@ impl Admission {
         Ok(Some(known.cloned().unwrap_or_else(|| Token::new(text))))
     }
 
-    /// Another node's request to call by this connection. Returns the answer that opens the link.
+    /// Validates another node's request to open a link. Returns the response that accepts the link.
     pub(super) fn link(&self, request: &Request) -> Result<ResponseHead, Reason> {
         if self.is_alone() || request.head.target() != LINK_PATH.as_bytes() {
             return Err(Reason::NotFound);
@@ -156,8 +160,8 @@ impl Admission {
         self.tunnel(request)
     }
 
-    /// What another node asks, if it asks anything. A node that drains is a member until it is
-    /// gone, and answers like one.
+    /// Admits a query from another node, or returns `None` if the request is not a query. A
+    /// draining node is still a cluster member, so it keeps answering queries.
     pub(super) fn question(&self, head: &RequestHead) -> Option<Result<Question, Reason>> {
         let question = if head.method == Method::POST && head.target() == CONSULT_PATH.as_bytes() {
             Question::Gossip
@@ -171,8 +175,8 @@ impl Admission {
         Some(allowed).filter(|_| !self.is_alone())
     }
 
-    /// A call that another node forwards beside so many others. It names the endpoint once, since
-    /// it added the field itself.
+    /// Admits a call forwarded by another node on a link that already carries `others` calls. The
+    /// endpoint header must appear exactly once, because the forwarding node adds it itself.
     pub(super) fn call(&self, head: &RequestHead, others: usize) -> Result<EndpointId, Reason> {
         let mut values = head.fields.all(HEADER);
         let endpoint = match (values.next(), values.next()) {
@@ -180,15 +184,17 @@ impl Admission {
             (Some(_), Some(_)) => return Err(Reason::InvalidEndpoint),
             (None, _) => return Err(Reason::MissingEndpoint),
         };
-        // Those that are over for the other node and not here are few, or are no more.
+        // Allow twice the stream limit: the peer may have finished calls that this node still
+        // counts.
         let crowded = others >= self.settings.limits.streams.saturating_mul(2);
         if crowded { Err(Reason::StreamLimit) } else { Ok(endpoint) }
     }
 
-    /// The answer that opens a tunnel, to whoever asks for one as it should be.
+    /// Validates a WebSocket upgrade request, and returns the response that opens the tunnel.
     fn tunnel(&self, request: &Request) -> Result<ResponseHead, Reason> {
         let fields = &request.head.fields;
-        // A page in somebody's browser may reach what only friends should, and says where it is from.
+        // Reject browsers, which always send `Origin`: a web page could otherwise reach a port that
+        // is meant only for a trusted network.
         if fields.get("origin").is_some() {
             return Err(Reason::Forbidden);
         }
@@ -204,20 +210,23 @@ impl Admission {
         }
     }
 
-    /// Whether the node is in no cluster.
+    /// Returns whether the node runs without a cluster.
     fn is_alone(&self) -> bool {
         self.settings.boot == Boot(0)
     }
 }
 
-/// Refuses names that are kept.
+/// Rejects reserved endpoint names.
 fn public(endpoint: EndpointId) -> Result<EndpointId, Reason> {
     if endpoint.is_public() { Ok(endpoint) } else { Err(Reason::InvalidEndpoint) }
 }
 
-/// Whether a connection by this port is taken beside so many others. Returns whether it is one too
-/// many, and so to be told that. Operators always get in, to see why nobody else does; and some
-/// agents and other nodes do where `callers` have taken all, whom nobody might serve else.
+/// Admits a new connection on `port`, given that the worker already has `others` connections.
+///
+/// Returns `Ok(true)` if the connection exceeds the limit and gets an error response, and `Err` if
+/// it must be dropped without a response. Admin connections are never dropped, so that operators
+/// can diagnose the overload. If `callers` have taken all connections, a few agents and nodes are
+/// still served, because otherwise those callers might have no upstream.
 pub(super) fn connection(
     others: usize,
     callers: usize,
@@ -235,12 +244,12 @@ pub(super) fn connection(
     Ok(others >= limits.connections.saturating_add(callers.min(served)))
 }
 
-/// Connections above the limit that are told so instead of being dropped without a word. Half of them
-/// are kept for agents and other nodes, and a quarter for agents alone.
+/// The number of connections above the limit that get an error response instead of being dropped.
+/// Half are reserved for agents and other nodes, and a quarter for agents alone.
 pub(super) const RESERVE: usize = 64;
 
-/// Where clients show a token that is for Pico, and `Authorization` for the service.
+/// The header that carries a client's Pico token when `Authorization` is meant for the service.
 const TOKEN_FIELD: &str = "x-pico-authorization";
 
-/// Where agents connect to; the endpoint ID follows.
+/// The path prefix that agents connect to. The endpoint ID follows it.
 const LISTENER_PATH: &[u8] = b"/pico/v1/listener/";

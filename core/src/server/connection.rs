@@ -1,4 +1,4 @@
-//! What a worker needs of a connection, whatever is spoken on it.
+//! The interface between a worker and its connections, independent of their protocol.
 
 use super::access::Access;
 use super::admin::AdminConnection;
@@ -37,322 +37,341 @@ use bytes::Bytes;
 use core::net::IpAddr;
 use core::time::Duration;
 
-/// One connection of a worker: a further kind is one more type that implements this, and one more
-/// variant of [`Kind`].
+/// One connection of a worker. To add a kind of connection, implement this trait and add a variant
+/// to [`Kind`].
 ///
-/// It is told things in any order, and is polled until it asks for nothing more before the worker
-/// waits. What it has no use for it ignores, as the methods do that have a body here.
+/// The worker may deliver inputs in any order, and polls the connection until it has no more
+/// actions before going idle. A connection ignores inputs that do not apply to it, as the default
+/// methods do.
 pub(super) trait Connection {
-    /// Something happened on its socket.
+    /// Handles a socket event.
     fn event(&mut self, now: Instant, event: Event);
 
-    /// It is there, if it was dialled.
+    /// Handles the completion of an outgoing connection attempt.
     fn connected(&mut self, _now: Instant) {}
 
-    /// What is said on it is protected by TLS, and this certificate was shown. Told before any bytes.
+    /// Records that the connection uses TLS, and the client certificate, if any. Called before any
+    /// data is delivered.
     fn negotiated(&mut self, _certificate: Option<Bytes>) {}
 
-    /// Fires what is due.
+    /// Fires the timers that have expired.
     fn tick(&mut self, now: Instant);
 
-    /// The next thing that it asks of its worker. Tunnels frame here what the turn produced, so
-    /// that it shares a message: do not poll before the turn's other inputs were handled.
+    /// Returns the next action for the worker.
+    ///
+    /// Tunnels encode their pending frames here, so that the frames of one event loop turn share a
+    /// WebSocket message. Handle all other inputs of the turn before polling.
     fn poll(&mut self) -> Option<Action>;
 
-    /// When it wants to be ticked.
+    /// Returns when `tick` must next be called.
     fn deadline(&self) -> Option<Instant>;
 
-    /// What waits to be written.
+    /// Returns the bytes that are waiting to be written to the socket.
     fn outbox(&self) -> Option<&Outbox>;
 
-    /// How many bytes would be taken now.
+    /// Returns the read capacity: how many bytes the connection can accept now.
     fn room(&self) -> usize;
 
-    /// The shortest round trip, if it is a tunnel and has measured one.
+    /// Returns the minimum round-trip time, if the connection is a tunnel that has measured it.
     fn min_rtt(&self) -> Option<Duration> {
         None
     }
 
-    /// Whose word it will pass on after so many others, if it is a tunnel that has heard as many.
+    /// Returns the call whose stream event a tunnel will emit after `others` further actions, if
+    /// that many are queued. Used for prefetching.
     fn upcoming(&self, _others: usize) -> Option<CallId> {
         None
     }
 
-    /// What it is for, as far as that is known.
+    /// Returns the connection's current role.
     fn role(&self) -> Role;
 
-    /// Another step of the node's drain has begun.
+    /// Handles the start of the next step of the node's graceful shutdown.
     fn drain(&mut self, now: Instant, step: Step);
 
-    /// Whoever is at its other end is to go on by another one, and nothing is cut off.
+    /// Asks the peer to move to a new connection, without interrupting calls in flight.
     fn expire(&mut self, _now: Instant) {}
 
-    /// Whether it is over: it begins no call any more.
+    /// Returns whether the connection is closed and will start no more calls.
     fn is_closed(&self) -> bool;
 
-    /// Whether it was closed before all was written that had been said. Frames, and answers with a
-    /// length, say themselves where they end.
+    /// Returns whether the connection was closed before all its output was written. Connections
+    /// that send only frames or responses with a length need not report this: the peer detects it.
     fn was_cut(&self) -> bool {
         false
     }
 
-    /// What time of day it is: who dates answers wants to know.
+    /// Sets the wall-clock time, which is used for the `Date` header of responses.
     fn wall(&mut self, _now: Instant, _wall: Wall) {}
 
-    /// Where the call of this number goes, if anywhere: the answer to [`Action::Begin`]. Returns whether
-    /// it is to go there; if not, nobody waits for it any more.
+    /// Delivers the result of [`Action::Begin`]: the target chosen for call `serial`, if any.
+    /// Returns `false` if the caller no longer waits for the call, which must then not be sent.
     fn placed(&mut self, _now: Instant, _serial: u64, _place: Option<Placement>) -> bool {
         false
     }
 
-    /// The call of this number, if it came by this connection and is not over.
+    /// Returns the call with this serial number, if it arrived on this connection and is in flight.
     fn call(&self, _serial: u64) -> Option<&Call> {
         None
     }
 
-    /// The callee's word in the call of this number.
+    /// Handles a stream event from the callee of call `serial`.
     fn answered(&mut self, _now: Instant, _serial: u64, _word: Word) {}
 
-    /// The answer to [`Action::Inquire`] or [`Action::Consult`].
+    /// Delivers the response to [`Action::Inquire`] or [`Action::Consult`].
     fn replied(&mut self, _now: Instant, _reply: Reply) {}
 
-    /// What its token allows, or why it is not valid: the answer to [`Action::Verify`], and to what
-    /// [`tokens`](Self::tokens) returned.
+    /// Delivers the result of verifying a token, either for [`Action::Verify`] or for a token
+    /// returned by [`tokens`](Self::tokens).
     fn verified(&mut self, _now: Instant, _at: &(Port, Token), _access: Result<Access, Reason>) {}
 
-    /// Operators have ended this.
+    /// Handles a revocation by an operator.
     fn revoked(&mut self, _now: Instant, _revocation: &Revocation) {}
 
-    /// What made tokens valid has changed: returns those by which something is under way.
+    /// Returns the tokens in use, which must be verified again because keys or rules have changed.
     fn tokens(&mut self) -> Vec<(Port, Token)> {
         Vec::new()
     }
 
-    /// Whether a quota allows what it wanted, or which does not: the answer to [`Action::Charge`], [`Action::Begin`] and
-    /// [`Action::Claim`], with the number that was said there. A call that may begin is told nothing.
+    /// Delivers the result of the quota check for [`Action::Charge`], [`Action::Begin`] or
+    /// [`Action::Claim`], with the serial number given in that action. For `Begin`, only a refusal
+    /// is delivered.
     fn ruled(&mut self, _now: Instant, _serial: u64, _ruling: Result<(), Quota>) {}
 
-    /// There are more connections of its address than there may be: it is to be told so, and to go.
+    /// Marks the connection as exceeding the per-address connection quota. It then responds with an
+    /// error and closes.
     fn exceed(&mut self) {}
 
-    /// These rules for endpoints hold for what comes from now on: told when it was accepted, and when
-    /// they change.
+    /// Sets the endpoint rules for future requests. Called on accept and whenever the rules change.
     fn obey(&mut self, _rules: &Arc<EndpointRules>) {}
 
-    /// Its worker drops it, and what is under way is over. Returns all that it has yet to say, of
-    /// which only what is to be counted or told matters.
+    /// Aborts all calls in flight because the worker is dropping the connection. Returns the
+    /// remaining actions, of which the worker uses only those for metrics and logging.
     fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
         VecDeque::new()
     }
 
-    /// Whether it is a client's that does nothing with it.
+    /// Returns how the peer is inactive, if it is. Inactive connections are candidates for
+    /// eviction.
     fn inactivity(&self) -> Option<Inactivity> {
         None
     }
 
-    /// Closes one that is [inactive](Self::inactivity), to make room.
+    /// Closes an [inactive](Self::inactivity) connection to free a slot for a new one.
     fn evict(&mut self, _now: Instant) {}
 
-    /// Calls that came by it and are not over.
+    /// Returns the number of calls in flight that arrived on this connection.
     fn under_way(&self) -> usize {
         0
     }
 }
 
-/// In which way a client does nothing, and since when.
+/// The way in which a connection's peer is inactive, and since when.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Inactivity {
-    /// It asks for nothing: its connection could be closed without a loss.
+    /// No request is in flight, so closing the connection loses nothing.
     Idle(Instant),
-    /// An agent or an operator has yet to say anything, and is not sent away for that at once.
+    /// An agent or operator has not sent its first request yet. It gets a short time to do so
+    /// before it can be evicted.
     Silent(Instant),
-    /// All waits for it, to send more or to read.
+    /// All requests are blocked until the peer sends or reads more data.
     Stalled(Instant),
 }
 
-/// What a connection asks of its worker.
+/// An action that a connection requests from its worker.
 #[derive(Debug)]
 pub(super) enum Action {
-    /// Choose a place for this call, say it by [`Connection::placed`], and begin the call there. It is
-    /// made by a token of this subject, if that matters.
+    /// Choose a target for this call, report it with [`Connection::placed`], and start the call
+    /// there. The second field is the subject of the caller's token, if tokens are rate limited.
     Begin(Box<PendingCall>, Option<RevokedName>),
-    /// Count a request of this address, and say by [`Connection::ruled`] whether it may go on.
+    /// Count a request against this address's rate limit, and report the result with
+    /// [`Connection::ruled`].
     Charge(u64, IpAddr),
-    /// Find out whether a tunnel of this endpoint may have this, and say it by [`Connection::ruled`].
+    /// Claim these quotas for a tunnel of this endpoint, and report the result with
+    /// [`Connection::ruled`].
     Claim(EndpointId, Vec<Claim>),
-    /// Say the next word of a call to its callee.
+    /// Send a stream event of a call to the callee.
     Ask(Place, CallId, Word),
-    /// Say the next word of a call to its caller.
+    /// Send a stream event of a call to the caller.
     Answer(CallId, Word),
-    /// A call that was placed there is over.
+    /// A call to this target has ended, so the target's load decreases.
     Leave(Place),
-    /// The agent at that place cannot reach its service: others are better for a while.
+    /// The agent at this target cannot reach its service. Prefer other targets for a while.
     Avoid(Place),
-    /// So much of a body has gone by this place that others wait behind it.
+    /// Large bodies keep this target busy, so other calls would queue behind them.
     Busy(Place),
-    /// A request has come. Each is over with [`Ended`](Self::Ended) or [`Relayed`](Self::Relayed).
+    /// A request has arrived. A matching [`Ended`](Self::Ended) or [`Relayed`](Self::Relayed)
+    /// follows.
     Begun,
-    /// A client's request is over.
+    /// A client request has ended.
     Ended(Outcome),
-    /// A call that another node forwarded is over.
+    /// A call forwarded by another node has ended.
     Relayed {
-        /// Whether it was answered in full.
+        /// Whether the response was complete.
         answered: bool,
-        /// Times that a body of it had used up its credit.
+        /// How often a body of the call ran out of flow-control credit.
         stalls: u64,
     },
-    /// Find this out, of another node if one is named, and say it by [`Connection::replied`].
+    /// Run this status query, on another node if one is named, and deliver the response with
+    /// [`Connection::replied`].
     Inquire(Query, Option<String>, Format),
-    /// Another node's gossip consults ours: answer by [`Connection::replied`].
+    /// Pass this gossip sync request to the node, and deliver the response with
+    /// [`Connection::replied`].
     Consult(Bytes),
-    /// Find out what this token allows at this port, and say it by [`Connection::verified`].
+    /// Verify this token for this port, and deliver the result with [`Connection::verified`].
     Verify(Port, Token),
-    /// This client is an agent, which registers for this endpoint and is answered so: go on with it
-    /// as with one.
+    /// Convert this client connection into an agent connection: an agent has registered on the
+    /// proxy port.
     Register(Box<Admitted>),
-    /// This agent is let in, and its shortcut is to run through this node.
+    /// Splice this admitted agent's shortcut through this node.
     Splice(Box<Admitted>),
-    /// This node asks so for an agent whose shortcut it splices: go on with it as with that agent.
+    /// Convert this inbound link into an agent connection: the request comes from a node that
+    /// splices an agent's shortcut.
     AcceptSplice(Box<Request>),
-    /// Say this to the other half of a splice.
+    /// Send this message to the other half of a splice.
     Pass(ConnId, Passed),
-    /// An agent's connection of this number serves this endpoint from now on, as a shortcut if it stands in
-    /// for that node.
+    /// The agent connection with this number now serves this endpoint. For a shortcut, the last
+    /// field is the node whose tunnel the shortcut stands in for.
     Serves(EndpointId, u64, Option<Boot>),
-    /// It takes no new calls for the endpoint from now on.
+    /// The agent connection with this number no longer accepts calls for this endpoint.
     Leaves(EndpointId, u64, Option<Boot>),
-    /// The agent should have said something by now.
+    /// The agent has not responded in time, so its tunnel may be dead.
     Silent,
-    /// The agent has answered although it was in doubt.
+    /// The agent has responded after its tunnel was suspected to be dead.
     Alive,
-    /// Our link to this node is open, and the node is who it should be.
+    /// The outbound link to this node is open, and the peer has the expected instance ID.
     LinkUp(Boot),
-    /// The node wants no new calls.
+    /// The linked node is draining and accepts no new calls.
     LinkLeaving(Boot),
-    /// No call can be made by our link any more. Says what broke, unless one of the sides meant it
-    /// to end.
+    /// The outbound link can carry no more calls. Holds the error, unless either side closed the
+    /// link on purpose.
     LinkDown(Boot, Option<Why>),
-    /// Tell people.
+    /// Log this event.
     Note(Box<Note>),
-    /// Send FIN when the outbox is empty.
+    /// Send FIN once the outbox is empty.
     Finish,
     /// Drop the connection.
     Closed,
 }
 
 impl Action {
-    /// Has people told this.
+    /// Creates the action that logs `note`.
     pub(super) fn note(note: Note) -> Self {
         Self::Note(Box::new(note))
     }
 }
 
-// Up to this size the compiler moves one without a call, as it does a dozen times for each request.
+// Up to this size, the compiler moves an `Action` inline instead of calling `memcpy`. Each request
+// moves about a dozen.
 const _: () = assert!(size_of::<Action>() <= 128);
 
-/// An agent's request to serve an endpoint, which is granted.
+/// An agent registration that has passed admission.
 #[derive(Debug)]
 pub(super) struct Admitted {
     pub(super) endpoint: EndpointId,
-    /// What opens the tunnel.
+    /// The handshake response that opens the tunnel.
     pub(super) answer: ResponseHead,
-    /// By which token, if one was asked for.
+    /// The agent's token and its permissions, if the port requires a token.
     pub(super) token: Option<(Token, Access)>,
-    /// As which shortcut, if it is one.
+    /// The shortcut parameters, if the tunnel is a shortcut.
     pub(super) shortcut: Option<ShortcutField>,
 }
 
-/// What a connection is for, which says as what it is counted and when its turn comes.
+/// The purpose of a connection, which determines how it is counted and in which order it is served.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Role {
-    /// A client calls by it.
+    /// A client's connection.
     Client,
-    /// An agent is called by it, or will be.
+    /// An agent's connection, during or after its handshake.
     Agent,
-    /// An operator asks.
+    /// An operator's connection to the admin port.
     Operator,
-    /// Another node has connected, and has yet to say what it wants.
+    /// A connection from another node that has not sent its request yet.
     Peer,
-    /// Another node calls by it.
+    /// A link on which another node forwards calls to this node.
     InboundLink,
-    /// Another node asks something, and nothing else.
+    /// A connection on which another node sends a single gossip sync request or status query.
     Consultation,
-    /// Another node is called by it.
+    /// A link on which this node forwards calls to another node.
     OutboundLink,
-    /// Another node calls an agent by it, unread.
+    /// The node-facing half of a splice, which relays another node's calls to an agent without
+    /// parsing them.
     Splice,
 }
 
-/// A step of a node's drain. Who was accepted since hears of the last one that has begun.
+/// A step of a node's graceful shutdown. A connection accepted during shutdown receives only the
+/// latest step.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Step {
-    /// The node will stop: agents, and clients who ask again, are to do so elsewhere.
+    /// The node will stop. Agents should reconnect elsewhere, and clients should send further
+    /// requests elsewhere.
     Announce,
-    /// Clients and other nodes finish what is under way.
+    /// Clients and other nodes finish their calls in flight.
     Finish,
-    /// Nobody calls any more: tunnels close.
+    /// No callers remain, so the tunnels close.
     Close,
-    /// The other nodes know that this one is gone.
+    /// The other nodes have learned that this node has left.
     Leave,
 }
 
-/// The connections that there are.
+/// A connection of any kind.
 #[derive(Debug)]
 pub(super) enum Kind {
-    /// A client's, by HTTP/1.
+    /// A client connection that uses HTTP/1.
     Http1(Box<Http1Connection>),
-    /// A client's, by HTTP/2.
+    /// A client connection that uses HTTP/2.
     Http2(Box<Http2Connection>),
-    /// An agent's.
+    /// An agent connection.
     Agent(Box<AgentConnection>),
-    /// An operator's.
+    /// A connection to the admin port.
     Admin(Box<AdminConnection>),
-    /// Ours to another node.
+    /// A link from this node to another node.
     Outbound(Box<OutboundLink>),
-    /// Another node's to us.
+    /// A connection from another node to this node.
     Inbound(Box<InboundLink>),
-    /// Either of the two by which a shortcut runs through this node.
+    /// One of the two connections of a shortcut that is spliced through this node.
     Splice(Box<SpliceHalf>),
 }
 
-/// A connection and what its worker has noted of it.
+/// A connection together with the worker's bookkeeping for it.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) kind: Kind,
-    /// What the driver knows of it.
+    /// The read and write interest last reported to the driver.
     told: Interest,
-    /// Whether it stands in one of the lists of touched ones.
+    /// Whether the connection is in one of the worker's queues of connections to poll.
     pub(super) touched: bool,
-    /// As what the worker has counted it.
+    /// The role under which the worker currently counts the connection.
     pub(super) counted: Option<Role>,
-    /// What time of day it was told last.
+    /// The wall-clock time last passed to the connection.
     wall: Option<Wall>,
-    /// The earliest tick that the agenda holds for it.
+    /// The earliest deadline that the timer queue holds for the connection.
     pub(super) due: Option<Instant>,
-    /// Whether its node counts it.
+    /// Whether the node counts the connection against a quota.
     pub(super) standing: Standing,
 }
 
-/// Whether a node counts a connection, because of a quota.
+/// Whether the node counts a connection against a quota.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) enum Standing {
-    /// It does not.
+    /// No quota applies to the connection.
     #[default]
     Uncounted,
-    /// It has yet to say whether there are too many of that address. Nothing is read until then.
+    /// The node has not yet checked the per-address connection quota. The socket is not read until
+    /// it has.
     Asked,
-    /// It does.
+    /// The node counts the connection, and must be notified when it closes.
     Counted,
 }
 
 impl Entry {
-    /// A connection of which the driver knows nothing yet.
+    /// Wraps a new connection, for which no interest has been reported to the driver yet.
     pub(super) fn new(kind: Kind) -> Self {
         let (told, standing) = (Interest::default(), Standing::default());
         Self { kind, told, touched: false, counted: None, wall: None, due: None, standing }
     }
 
-    /// The same client, who turns out to speak HTTP/2.
+    /// Converts an HTTP/1 client connection to HTTP/2 after the HTTP/2 preface was detected.
     pub(super) fn into_http2(self, seed: Seed) -> Self {
         let kind = match self.kind {
             Kind::Http1(client) => Kind::Http2(Box::new(client.into_http2(seed))),
@@ -366,7 +385,7 @@ impl Entry {
         Self { kind, wall: None, ..self }
     }
 
-    /// The connection, to look at.
+    /// Returns the connection as a trait object.
     pub(super) fn connection(&self) -> &dyn Connection {
         match &self.kind {
             Kind::Http1(client) => &**client,
@@ -379,7 +398,7 @@ impl Entry {
         }
     }
 
-    /// The connection, to tell it something.
+    /// Returns the connection as a mutable trait object.
     pub(super) fn connection_mut(&mut self) -> &mut dyn Connection {
         match &mut self.kind {
             Kind::Http1(client) => &mut **client,
@@ -392,8 +411,8 @@ impl Entry {
         }
     }
 
-    /// The connection, which has been told what time of day it is, if it may have to date an
-    /// answer.
+    /// Returns the connection after updating its wall-clock time. Use this for inputs that may
+    /// produce a response with a `Date` header.
     pub(super) fn dated(&mut self, now: Instant, wall: Option<Wall>) -> &mut dyn Connection {
         let news = wall.filter(|_| core::mem::replace(&mut self.wall, wall) != wall);
         let connection = self.connection_mut();
@@ -403,12 +422,12 @@ impl Entry {
         connection
     }
 
-    /// How many bytes would be taken now.
+    /// Returns the read capacity, which is 0 while the connection's quota check is pending.
     pub(super) fn room(&self) -> usize {
         if self.standing == Standing::Asked { 0 } else { self.connection().room() }
     }
 
-    /// Tells the driver what has changed.
+    /// Reports changes of the connection's read and write interest to the driver.
     pub(super) fn tell<L>(&mut self, conn: ConnId, actions: &mut VecDeque<host::Action<L>>) {
         let mut told = self.told;
         let connection = self.connection();
@@ -420,7 +439,7 @@ impl Entry {
 impl Prefetch for Entry {
     #[inline]
     fn prefetch(&self, depth: usize) {
-        // Others carry many calls each, and stay in the cache.
+        // Other kinds of connection carry many calls each, so they stay in the CPU cache.
         if let Kind::Http1(client) = &self.kind {
             client.prefetch(depth);
         }

@@ -1,15 +1,14 @@
-//! What became of requests, in numbers.
+//! Request counts by outcome.
 
-/// Requests of one worker since it began. What has begun was answered, has failed, or is under
-/// way.
+/// Request counts of one worker since it started. `begun` is the sum of the other three fields.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Counts {
-    /// Heads that came, and what was refused before it was one.
+    /// Requests received, including those rejected before their head could be parsed.
     pub begun: u64,
-    /// Those whose response came from a service, complete.
+    /// Requests that received a complete response from a service.
     pub answered: u64,
-    /// Those that were refused, or cut, or given up by their client.
+    /// Requests that were refused, interrupted, or canceled by the client.
     pub failed: u64,
-    /// Those that are neither yet.
+    /// Requests in flight.
     pub under_way: u64,
 }

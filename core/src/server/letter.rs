@@ -1,4 +1,4 @@
-//! What the machines of one node write to each other.
+//! Messages between the state machines of one node: its workers, control plane and token verifier.
 
 use super::status::{Inquiry, Part};
 use crate::auth::{Grant, Revocation, Token};
@@ -15,174 +15,185 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use bytes::Bytes;
 
-/// A call as its caller names it: unique for as long as the process lives.
+/// Identifies a call by its caller. Unique for the lifetime of the process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct CallId {
-    /// The caller's worker.
+    /// The worker that owns the caller's connection.
     pub worker: WorkerId,
-    /// The client's connection, or another node's link to us.
+    /// The caller's connection: a client connection or an inbound link.
     pub conn: ConnId,
-    /// The number of the call: on a client's connection from 1, on a link that of its stream.
+    /// The call's serial number: counted from 1 on a client connection, and the stream ID on a
+    /// link.
     pub serial: u64,
 }
 
-/// A call whose upstream is being looked for.
+/// A call for which an upstream has yet to be chosen.
 #[derive(Clone, Debug)]
 pub struct PendingCall {
-    /// The call.
+    /// The call's ID.
     pub call: CallId,
-    /// Whose upstream.
+    /// The endpoint that the call is for.
     pub endpoint: EndpointId,
-    /// Where it has failed before.
+    /// The target at which the previous attempt failed, if this is a retry.
     pub tried: Option<Tried>,
-    /// The request.
+    /// The request head.
     pub head: RequestHead,
-    /// Whether no body follows.
+    /// Whether the request has no body.
     pub end: bool,
 }
 
-/// A message between the machines of one node.
+/// A message between the state machines of one node.
+///
+/// The driver delivers messages between the [`Worker`](super::Worker)s, the [`Node`](super::Node)
+/// and the token verifier.
 #[derive(Clone, Debug)]
+#[doc(alias = "Message")]
 pub enum Letter {
-    /// A caller's word, for a tunnel.
+    /// Carries a caller's stream event to the worker that owns the tunnel.
     Ask {
-        /// The tunnel.
+        /// The tunnel's connection.
         to: ConnId,
-        /// The call.
+        /// The call that the event belongs to.
         call: CallId,
-        /// The word.
+        /// The stream event.
         word: Word,
     },
-    /// Another node's request, for a tunnel that takes it at once or not at all.
+    /// Carries a request forwarded by another node to the worker that owns the tunnel. Unlike
+    /// `Ask`, the request is not queued if the tunnel is at its stream limit.
     Relay {
-        /// The tunnel.
+        /// The tunnel's connection.
         to: ConnId,
-        /// The call.
+        /// The call that the request starts.
         call: CallId,
-        /// The request.
+        /// The stream event that holds the request head.
         word: Word,
     },
-    /// A callee's word, for the call's worker.
+    /// Carries a callee's stream event to the caller's worker.
     Answer {
-        /// The call.
+        /// The call that the event belongs to.
         call: CallId,
-        /// The word.
+        /// The stream event.
         word: Word,
     },
-    /// A call for which a worker knows no upstream: for the node, which may know more.
+    /// Worker to node: the worker has no upstream for this call, and the node may have newer
+    /// routes.
     Seek(Box<PendingCall>),
-    /// The same, once the worker has the routes that the node had when it was asked.
+    /// Node to worker: returns the call from `Seek`. The worker receives the node's latest routes
+    /// first.
     Sought(Box<PendingCall>),
-    /// A worker's upstream came or went: for the node.
+    /// Worker to node: a local upstream was added or removed.
     Changed(Change),
-    /// A worker's shortcut came or went: for the node.
+    /// Worker to node: a shortcut was added or removed.
     Shortcut {
-        /// What it serves.
+        /// The endpoint that the shortcut serves.
         endpoint: EndpointId,
-        /// Where it is.
+        /// The shortcut's tunnel.
         place: Place,
-        /// For which node it stands in, unless it is gone.
+        /// The node whose tunnel the shortcut stands in for, or `None` if the shortcut was removed.
         holder: Option<Boot>,
     },
-    /// Tell an agent whether it should have a shortcut: for the worker of its tunnel.
+    /// Asks the worker that owns a tunnel to offer a shortcut to the agent, or to withdraw the
+    /// offer.
     OfferShortcut {
-        /// The tunnel.
+        /// The agent's tunnel.
         tunnel: Place,
-        /// To which node.
+        /// The entry node at which the shortcut would end.
         first: Boot,
-        /// Whether it should.
+        /// `true` to offer the shortcut, `false` to withdraw it.
         wanted: bool,
     },
-    /// Who serves what from now on: for the workers.
+    /// Node to workers: the new routing table.
     Routes(Arc<Routes>),
-    /// Who the other nodes are from now on: for the workers.
+    /// Node to workers: the new list of the other nodes.
     Peers(Arc<Peers>),
-    /// A worker could not dial this node, or its link to it broke: for the node, which tells the
-    /// workers.
+    /// Worker to node, then node to all workers: connecting to this peer failed, or the link to it
+    /// broke.
     LinkLost(Boot),
-    /// The first of the certificates that this port shows ends then, in seconds since 1970: for one
-    /// worker, which counts it.
+    /// To one worker, for metrics: the earliest expiry of this port's certificates, in seconds
+    /// since the Unix epoch.
     CertificateEnds(Port, u64),
-    /// So many of what was configured have files that cannot be used, and hold what those said before:
-    /// for one worker, which counts it.
+    /// To one worker, for metrics: the number of settings whose files failed to reload and that
+    /// keep their previous values.
     UnusableFiles(u64),
-    /// Another node consults this one, on this connection of this worker: for the node.
+    /// Worker to node: a gossip sync request has arrived from another node.
     Asked {
-        /// The worker.
+        /// The worker that received the request.
         worker: WorkerId,
-        /// The connection.
+        /// The connection on which the request arrived.
         conn: ConnId,
-        /// What it says.
+        /// The request body.
         bytes: Bytes,
     },
-    /// The node's answer to that: for the worker.
+    /// Node to worker: the response to the gossip sync request in `Asked`.
     Consulted {
-        /// The connection.
+        /// The connection on which the request arrived.
         to: ConnId,
-        /// What the node says.
+        /// The response body.
         bytes: Bytes,
     },
-    /// Is this token valid at this port, and what does it allow? For the verifier, which always
-    /// answers.
+    /// Worker to verifier: verify a token. The verifier always replies with `Verified`.
     Verify {
-        /// Who asks.
+        /// The worker to reply to.
         worker: WorkerId,
-        /// The port where it was shown.
+        /// The port on which the token was presented.
         port: Port,
-        /// The token.
+        /// The token to verify.
         token: Token,
-        /// Whether it was valid, and may not be any more.
+        /// Whether the token was valid before and is being verified again.
         again: bool,
     },
-    /// The verifier's answer to that: for the worker.
+    /// Verifier to worker: the reply to `Verify`.
     Verified {
-        /// The port.
+        /// The port on which the token was presented.
         port: Port,
-        /// The token.
+        /// The token that was checked.
         token: Token,
-        /// What it allows, or why it is not valid.
+        /// The token's permissions, or the reason why it was rejected.
         found: Result<Arc<Grant>, Reason>,
     },
-    /// The verifier would answer otherwise now: for the workers, which ask again.
+    /// Shell to verifier, and verifier to workers: keys, rules or revocations have changed, so all
+    /// tokens in use must be verified again.
     VerifyAgain,
-    /// This was ended: for the node, if it was in an earlier run, and from the node for the workers.
+    /// A revocation. Sent to the node to restore it from an earlier run, and from the node to the
+    /// workers to enforce it.
     Revoked(Revocation),
-    /// All that was ended: for the verifier.
+    /// Node to verifier: the complete set of revocations.
     Revocations(Arc<BTreeSet<Revocation>>),
-    /// Close the tunnels of this endpoint: for the workers.
+    /// Node to workers: close all tunnels of this endpoint.
     Disconnect(EndpointId),
-    /// What is said of endpoints at the port for clients from now on: for the workers.
+    /// To the workers: the new endpoint rules for the proxy port.
     Endpoints(Arc<EndpointRules>),
-    /// What is used of quotas: for the node.
+    /// Worker to node: a quota usage report or request.
     Usage(Usage),
-    /// What the node says to that: for the workers.
+    /// Node to workers: a quota decision or rate limit update.
     Ruling(Ruling),
-    /// Ask this tunnel whether it is still there, and avoid it until it has answered: for the
-    /// workers, and for the node if its own worker has the doubt.
+    /// This tunnel may be dead: ping it, and avoid it until it responds. Sent from the node to all
+    /// workers, and to the node if the tunnel's own worker raises the suspicion.
     Suspect(Place),
-    /// It has answered, or is gone: from its worker to the node, and from that to all workers.
+    /// Worker to node, then node to all workers: this suspected tunnel has responded or has closed.
     Trust(Place),
-    /// Large bodies keep this place busy: from a worker to the node, and from that to all workers.
+    /// Worker to node, then node to all workers: large bodies keep this target busy.
     Busy(Place),
-    /// Have so many agents move to other nodes: for a worker.
+    /// Node to worker: ask this many agents to reconnect, to rebalance the cluster.
     Shed(u64),
-    /// An operator asks: for the node, and from it for its other workers.
+    /// Worker to node, then node to the other workers: an operator's status query.
     Inquire(Box<Inquiry>),
-    /// A part of the answer: for the worker that was asked.
+    /// To the worker that received a status query: one part of the result.
     Reported(AskId, Box<Part>),
-    /// Be ready, or not: for the workers, whose admin port says so.
+    /// Node to workers: the readiness that the admin port reports.
     Ready(bool),
-    /// Stop, in good order: from the shell to the node, and from the node to its workers.
+    /// Shell to node, then node to workers: start a graceful shutdown.
     Drain,
-    /// So many calls were under way when a worker heard of the drain: for the node.
+    /// Worker to node: the number of calls in flight when the worker started draining.
     Draining(u64),
-    /// The worker has no client left: for the node, after `Drain`.
+    /// Worker to node, after `Drain`: the worker has no callers left.
     Quiet(WorkerId),
-    /// No worker has a client left, or patience has ended: close everything.
+    /// Node to workers: close all connections, because no worker has callers left or the grace
+    /// period has expired.
     Part,
-    /// So many calls were cut off by that: for the node.
+    /// Worker to node: the number of calls that `Part` interrupted.
     Parted(u64),
-    /// The other nodes know that this one is gone, so none of them is answered any more: for the
-    /// workers, after `Part`.
+    /// Node to workers, after `Part`: the cluster has learned that this node has left, so stop
+    /// answering other nodes.
     Left,
 }

@@ -1,10 +1,15 @@
-//! A node: workers that carry requests, and the control plane that tells them where to.
+//! The server side of Pico: workers that proxy requests, and the control plane that routes them.
 //!
-//! A [`Worker`] owns connections: clients' (proxy), agents' (upstream), operators' (admin) and
-//! links to and from other nodes (gossip). A call from a client to a tunnel of the same worker is a
-//! move between two of its children; to a tunnel of another worker it is a [`Letter`]; to one of
-//! another node it goes by a link (`spec/link.md`). The [`Node`] learns from the workers who serves
-//! which endpoint and gives every worker the same [`Routes`](crate::routing::Routes).
+//! A [`Worker`] owns connections: clients on the proxy port, agents on the upstream port, operators
+//! on the admin port, and links to and from other nodes on the gossip port. A call reaches its
+//! tunnel in one of three ways:
+//!
+//! - by a move in memory, if the same worker owns the tunnel;
+//! - as a message ([`Letter`]), if another worker of the node owns it;
+//! - over a link (`spec/link.md`), if another node owns it.
+//!
+//! The [`Node`] is the control plane. It collects the upstreams that workers and other nodes
+//! report, and distributes one routing table ([`Routes`](crate::routing::Routes)) to all workers.
 
 mod access;
 mod admin;
@@ -32,6 +37,6 @@ pub use tally::{
 };
 pub use worker::Worker;
 
-/// The old name of [`PendingCall`].
+/// The former name of [`PendingCall`].
 #[deprecated(note = "it is called PendingCall")]
 pub type Sought = PendingCall;

@@ -1,4 +1,4 @@
-//! What an operator decides about a node.
+//! The configuration of a node.
 
 use super::status::{About, Write};
 use crate::endpoints::EndpointRules;
@@ -16,66 +16,72 @@ use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use ipnet::IpNet;
 
-/// The settings of a node, the same for all its workers.
+/// The settings of a node, shared by all its workers.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a decision of its own")]
 pub struct Settings {
-    /// The node's name, for people, peers and `Via`.
+    /// The node's name, which appears in logs, in gossip and in the `Via` header.
     pub node_id: String,
-    /// This run of the node. One whose number is 0 is in no cluster and takes no links.
+    /// The instance ID of this run of the node. With ID 0, the node is in no cluster and accepts no
+    /// links.
     pub boot: Boot,
-    /// Bounds and time-outs.
+    /// Size limits and timeouts.
     pub limits: Arc<Limits>,
-    /// Whose word on the clients behind them is taken: the proxies in front of this node.
+    /// The networks of proxies in front of this node whose `X-Forwarded-*` headers are trusted.
     pub trusted_proxies: Vec<IpNet>,
-    /// Whether services are told by `Via` that a request has come this way. Without, `CDN-Loop`
-    /// says so, for the sake of requests that go round.
+    /// Whether to add a `Via` header to forwarded messages. If `false`, requests get a `CDN-Loop`
+    /// header instead, so that loops are still detected.
     pub via: bool,
-    /// The port where clients of [`Port::Redirect`](crate::host::Port::Redirect) are to ask by
-    /// `https://`, if there are such.
+    /// The HTTPS port to which requests on [`Port::Redirect`] are redirected, if that port is
+    /// enabled.
     pub redirect: Option<u16>,
-    /// How clients reach the endpoints, as agents are told.
+    /// The public URL of endpoints, which the node sends to agents.
     pub public_url: Option<PublicUrl>,
-    /// Whether agents may register by the port for clients, too.
+    /// Whether agents may also register on the proxy port.
     pub agents_at_proxy: bool,
-    /// Whether clients may speak HTTP/2.
+    /// Whether clients may use HTTP/2.
     pub http2: bool,
-    /// The ports where those who connect have to show a token: of [`Port::Proxy`],
-    /// [`Port::Upstream`] and [`Port::Admin`].
+    /// The ports that require a token: any of [`Port::Proxy`], [`Port::Upstream`] and
+    /// [`Port::Admin`].
     pub tokens: Vec<Port>,
-    /// What is said of endpoints at the port for clients, until a letter says otherwise.
+    /// The initial endpoint rules for the proxy port.
+    /// [`Letter::Endpoints`](super::Letter::Endpoints) replaces them at run time.
     pub endpoints: Arc<EndpointRules>,
-    /// How much one address, token or endpoint may have of this node.
+    /// Quotas and rate limits per address, token and endpoint.
     pub quotas: Quotas,
-    /// Whether services are told by `Client-Cert` which certificate a client has shown.
+    /// Whether to forward the client certificate to services in the `Client-Cert` header.
     pub client_cert: bool,
-    /// The program that runs.
+    /// The version, runtime and start time of the running program.
     pub about: About,
-    /// Writes what operators are shown; without it they are shown health and readiness only.
+    /// The function that renders admin pages, metrics and status reports. If `None`, the admin port
+    /// serves only health and readiness.
     pub write: Option<Write>,
-    /// Whether to note every request.
+    /// Whether to log every request.
     pub log_requests: bool,
-    /// How long a node that was told to stop goes on taking new requests, because load balancers
-    /// retire late. Each that comes begins this anew, for half of the grace period at most.
+    /// How long the node keeps accepting requests after a graceful shutdown starts, so that load
+    /// balancers have time to deregister it. Each new request restarts the delay, up to half of the
+    /// grace period.
     pub drain_delay: Duration,
-    /// How long a drain may take in all.
+    /// The maximum duration of a graceful shutdown.
     pub grace_period: Duration,
-    /// When agents are asked to move to other nodes of the cluster.
+    /// When to ask agents to move to other nodes of the cluster.
     pub rebalance: Rebalance,
-    /// With so many calls from one node within 10 s, a tunnel's agent is offered a shortcut to that. With 0
-    /// the node takes no part in shortcuts.
+    /// The number of calls from one node to one tunnel within 10 s at which the agent is offered a
+    /// shortcut to that node. 0 disables shortcuts on this node.
     pub shortcut_requests: u32,
 }
 
-/// When a node that holds more than its share of the cluster's upstreams asks agents to move, and
-/// how gently.
+/// Rebalancing settings: when and how fast a node with more than its share of the cluster's
+/// upstreams asks agents to move.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rebalance {
-    /// By how many thousandths of its share a node may exceed it; `None` for any number.
+    /// How far a node may exceed its share, in thousandths of the share. `None` disables
+    /// rebalancing.
     pub threshold_permille: Option<u32>,
-    /// How many thousandths of its upstreams it asks to move in a second, and at least one.
+    /// The fraction of its upstreams that a node asks to move per second, in thousandths. Rounded
+    /// up to at least one upstream.
     pub rate_permille: u32,
-    /// With so many or fewer, it asks none.
+    /// A node with this many upstreams or fewer asks none to move.
     pub least: u64,
 }
 
@@ -86,14 +92,14 @@ impl Default for Rebalance {
 }
 
 impl Settings {
-    /// Whether what `peer` says of the clients behind it is taken.
+    /// Returns whether `peer` is a trusted proxy.
     pub(super) fn trusts(&self, peer: IpAddr) -> bool {
         let peer = peer.to_canonical();
         self.trusted_proxies.iter().any(|network| network.contains(&peer))
     }
 
-    /// Who asks, if that is `peer` or can be told from what it says: the last one on the way whose word
-    /// on others is not taken.
+    /// Returns the client's address: `peer` itself or, behind trusted proxies, the last untrusted
+    /// address in `X-Forwarded-For`. Returns `None` if that entry cannot be parsed.
     pub(super) fn client(&self, peer: IpAddr, fields: &Fields) -> Option<IpAddr> {
         let mut client = peer.to_canonical();
         if self.trusts(client) {
@@ -109,7 +115,8 @@ impl Settings {
         Some(client)
     }
 
-    /// Whether the node takes part in shortcuts. They would use up what agents may have of it.
+    /// Returns whether the node takes part in shortcuts. Quotas on agents disable shortcuts,
+    /// because the extra connections would use up those quotas.
     pub(super) fn has_shortcuts(&self) -> bool {
         let shared = Quota::of_port(Port::Proxy).filter(|_| self.agents_at_proxy);
         let quotas = [Some(Quota::EndpointTunnels), Quota::of_port(Port::Upstream), shared];
@@ -117,14 +124,14 @@ impl Settings {
         self.shortcut_requests > 0 && !counted && !self.quotas.counts_tunnels_by_token()
     }
 
-    /// What the node says of itself on a tunnel.
+    /// Returns the identity that the node sends in a tunnel's hello.
     pub(super) fn identity(&self) -> rpc::Identity {
         let agent = concat!("pico/", env!("CARGO_PKG_VERSION")).into();
         rpc::Identity { id: self.node_id.clone(), agent }
     }
 }
 
-/// An address as proxies write it: some add the port.
+/// Parses an IP address from a forwarding header. Some proxies append the port.
 pub(crate) fn address(text: &[u8]) -> Option<IpAddr> {
     let text = core::str::from_utf8(text).ok()?;
     let with_port = || text.parse().map(|address: SocketAddr| address.ip());

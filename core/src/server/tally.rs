@@ -1,7 +1,7 @@
-//! What one worker counts for its operator: plain cells, which nobody else touches.
+//! Per-worker metrics, stored as plain counters that no other thread accesses.
 //!
-//! To count costs a few additions: no lock, no look-up by name, no clock. A scrape copies the
-//! cells, and whoever serves it adds those of all workers up.
+//! Counting costs a few additions, and needs no lock, name lookup or clock read. A scrape copies
+//! the counters of each worker, and the worker that serves the scrape sums them.
 
 use crate::call::Outcome;
 use crate::host::Port;
@@ -9,163 +9,169 @@ use crate::reason::Reason;
 use alloc::boxed::Box;
 use core::time::Duration;
 
-/// What one worker has counted since it began, or several together.
+/// The metrics counters of one worker since it started, or the sum for several workers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[doc(alias("Counters", "Metrics"))]
 pub struct Tally {
-    /// Clients' requests.
+    /// Client requests.
     pub requests: Requests,
-    /// Calls that other nodes forwarded here.
+    /// Calls forwarded to this node by other nodes.
     pub relayed: Relayed,
-    /// Bytes and connections, by port.
+    /// Bytes and connections per port.
     pub ports: Ports,
-    /// Connections and handshakes that were refused, by reason.
+    /// Refused connections and handshakes, by reason.
     pub refused: ByReason,
-    /// Tunnels of agents.
+    /// Agent tunnels.
     pub tunnels: Tunnels,
     /// Links to other nodes.
     pub links: LinkTally,
-    /// Where calls went.
+    /// Calls by kind of target.
     pub calls: Calls,
-    /// What was configured by files that cannot be used now, and holds what they said before.
+    /// The number of settings whose files failed to reload and that keep their previous values.
     pub unusable_files: u64,
 }
 
-/// Clients' requests: `accepted` is `answered`, what has `failed`, and what is `in_flight`.
+/// Counters for client requests. `accepted` is the sum of `answered`, `failed` and `in_flight`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Requests {
-    /// Heads that came, and what was refused before it was one.
+    /// Requests received, including those rejected before their head could be parsed.
     pub accepted: u64,
-    /// Those whose response came from a service, complete.
+    /// Requests that received a complete response from a service.
     pub answered: u64,
-    /// The others that are over, by reason.
+    /// Requests that ended without a complete response from a service, by reason.
     pub failed: ByReason,
-    /// Those that are not over.
+    /// Requests in flight.
     pub in_flight: u64,
-    /// Those that are over, by the final status.
+    /// Finished requests, by final status code.
     pub statuses: Statuses,
-    /// From the end of a request's head to the head of its response.
+    /// Latency from the end of the request head to the response head.
     pub first: Histogram,
-    /// From the end of a request's head to the end of its response.
+    /// Latency from the end of the request head to the end of the response.
     pub whole: Histogram,
-    /// Body bytes from clients.
+    /// Body bytes received from clients.
     pub body_in: u64,
-    /// Body bytes to clients.
+    /// Body bytes sent to clients.
     pub body_out: u64,
 }
 
-/// Calls that other nodes forwarded here: what they add up to is as with [`Requests`].
+/// Counters for calls forwarded by other nodes. `accepted` is the sum of the other fields, as in
+/// [`Requests`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[doc(alias = "Forwarded")]
 pub struct Relayed {
-    /// Calls that came.
+    /// Forwarded calls received.
     pub accepted: u64,
-    /// Those that were answered in full.
+    /// Forwarded calls that received a complete response.
     pub answered: u64,
-    /// Those that were not.
+    /// Forwarded calls that ended without a complete response.
     pub failed: u64,
-    /// Those that are not over.
+    /// Forwarded calls in flight.
     pub in_flight: u64,
 }
 
-/// Bytes and connections of one port.
+/// Byte and connection counters of one port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[doc(alias = "PortCounters")]
 pub struct PortTally {
-    /// Connections that were accepted, or for our own links dialled.
+    /// Connections accepted or, for outbound links, dialed.
     pub accepted: u64,
-    /// Connections that are open.
+    /// Connections currently open.
     pub open: u64,
-    /// Those that were dropped because there were too many.
+    /// Connections dropped because of the connection limit or a quota.
     pub dropped: u64,
-    /// Bytes that came.
+    /// Bytes received.
     pub received: u64,
-    /// Bytes that sockets took.
+    /// Bytes written to sockets.
     pub sent: u64,
-    /// When the first of its certificates ends, in seconds since 1970; 0 if it shows none.
+    /// The earliest expiry of the port's certificates, in seconds since the Unix epoch, or 0 if the
+    /// port has no certificate.
     pub certificate_ends: u64,
 }
 
-/// The same for each port, and for the links that a node dials itself.
+/// Byte and connection counters for each port, and for outbound links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ports {
-    /// Clients'.
+    /// The proxy port, including the redirect port.
     pub proxy: PortTally,
-    /// Agents'.
+    /// The upstream port.
     pub upstream: PortTally,
-    /// Operators'.
+    /// The admin port.
     pub admin: PortTally,
-    /// Other nodes' to us.
+    /// The gossip port: connections from other nodes.
     pub gossip: PortTally,
-    /// Ours to other nodes.
+    /// Outbound links to other nodes.
     pub link: PortTally,
 }
 
-/// Tunnels of agents.
+/// Counters for agent tunnels.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Tunnels {
-    /// Those that serve their endpoint.
+    /// Tunnels that currently serve their endpoint.
     pub serving: u64,
-    /// Those whose token ends soon, and whose agents have shown no other.
+    /// Tunnels whose token expires soon and has not been replaced by the agent.
     pub ending: u64,
-    /// Those that serve as shortcuts.
+    /// Serving tunnels that are shortcuts.
     pub shortcuts: u64,
-    /// Shortcuts to other nodes that run through this one.
+    /// Shortcuts to other nodes that are spliced through this node.
     pub splices: u64,
-    /// Those that ever did.
+    /// The total number of tunnels that have started serving.
     pub opened: u64,
-    /// Those that ended, by reason; some of them before they served.
+    /// Closed tunnels, by reason.
     pub closed: ByReason,
 }
 
-/// Links to other nodes.
+/// Counters for links to other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[doc(alias = "LinkCounters")]
 pub struct LinkTally {
-    /// Links that came up.
+    /// The total number of links established.
     pub opened: u64,
-    /// Links that broke, or never came up.
+    /// The total number of links that broke or failed to open.
     pub lost: u64,
-    /// Links that are up.
+    /// Links currently up.
     pub up: u64,
-    /// Links that are being dialled, or greeted.
+    /// Links that are connecting or in their handshake.
     pub dialing: u64,
-    /// Nodes that are avoided, because a link to them failed.
+    /// Nodes currently avoided because a link to them failed.
     pub avoided: u64,
 }
 
-/// How a worker's link to another node is.
+/// The state of a worker's link to another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkState {
-    /// Calls can be made by it.
+    /// The link can carry calls.
     Up,
-    /// It is being dialled, or greeted.
+    /// The link is connecting or in its handshake.
     Dialing,
-    /// There is none, because the last one failed a moment ago.
+    /// There is no link, and the node is avoided because the last link failed recently.
     Avoided,
 }
 
-/// Where calls went.
+/// Counters for calls, by kind of target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Calls {
-    /// To tunnels of this node.
+    /// Calls sent to tunnels of this node.
     pub by_tunnel: u64,
-    /// To other nodes.
+    /// Calls sent over links to other nodes.
     pub by_link: u64,
-    /// Of these, those that are under way.
+    /// Calls in flight on tunnels of this node.
     pub on_tunnels: u64,
-    /// The same.
+    /// Calls in flight on links to other nodes.
     pub on_links: u64,
-    /// Calls that were made a second time.
+    /// Calls that were retried.
     pub retried: u64,
-    /// Times that a body had used up its credit before it was over.
+    /// How often an unfinished body ran out of flow-control credit.
     pub stalls: u64,
 }
 
 impl Tally {
-    /// A request has come.
+    /// Counts the start of a client request.
     pub(super) fn begin(&mut self) {
         self.requests.accepted += 1;
         self.requests.in_flight += 1;
     }
 
-    /// A request is over.
+    /// Counts the end of a client request.
     pub(super) fn end(&mut self, outcome: &Outcome) {
         let requests = &mut self.requests;
         requests.in_flight = requests.in_flight.saturating_sub(1);
@@ -183,7 +189,7 @@ impl Tally {
         self.calls.stalls += outcome.stalls;
     }
 
-    /// Adds what another worker counted.
+    /// Adds the counters of another worker.
     pub fn add(&mut self, other: &Self) {
         self.requests.sum(&other.requests);
         self.relayed.sum(&other.relayed);
@@ -236,7 +242,7 @@ impl PortTally {
 }
 
 impl Ports {
-    /// That of one port.
+    /// Returns the counters of `port`.
     pub(super) fn of(&mut self, port: Port) -> &mut PortTally {
         match port {
             Port::Proxy | Port::Redirect => &mut self.proxy,
@@ -246,7 +252,7 @@ impl Ports {
         }
     }
 
-    /// Each with its name.
+    /// Returns the name and counters of each port.
     pub fn each(&self) -> [(&'static str, PortTally); 5] {
         let Self { proxy, upstream, admin, gossip, link } = *self;
         [
@@ -288,29 +294,29 @@ impl Calls {
     }
 }
 
-/// A cell for each [`Reason`].
+/// One counter for each [`Reason`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ByReason([u64; Reason::ALL.len()]);
 
 impl ByReason {
-    /// Counts so many more.
+    /// Adds `more` to the counter for `reason`.
     pub(super) fn add(&mut self, reason: Reason, more: u64) {
         if let Some(cell) = self.0.get_mut(usize::from(reason.told().rpc)) {
             *cell += more;
         }
     }
 
-    /// How many there are of one reason.
+    /// Returns the count for `reason`.
     pub fn get(&self, reason: Reason) -> u64 {
         self.0.get(usize::from(reason.told().rpc)).copied().unwrap_or(0)
     }
 
-    /// How many there are in all.
+    /// Returns the sum over all reasons.
     pub fn total(&self) -> u64 {
         self.0.iter().sum()
     }
 
-    /// Those that were met, each with its count.
+    /// Iterates over the reasons with a nonzero count, and their counts.
     pub fn iter(&self) -> impl Iterator<Item = (Reason, u64)> {
         Reason::ALL.into_iter().zip(self.0).filter(|(_, count)| *count > 0)
     }
@@ -326,7 +332,7 @@ impl Default for ByReason {
     }
 }
 
-/// A cell for each status from 100 to 599, and one for all others.
+/// One counter for each HTTP status code from 100 to 599, and one for all other codes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Statuses(Box<[u64; STATUSES + 1]>);
 
@@ -338,12 +344,13 @@ impl Statuses {
         }
     }
 
-    /// How many there are in all.
+    /// Returns the sum over all status codes.
     pub fn total(&self) -> u64 {
         self.0.iter().sum()
     }
 
-    /// Those that were met, each with its count; `None` are those beyond 100 to 599.
+    /// Iterates over the status codes with a nonzero count, and their counts. `None` stands for all
+    /// codes outside 100 to 599.
     pub fn iter(&self) -> impl Iterator<Item = (Option<u16>, u64)> {
         let status = |at: usize| u16::try_from(at + FIRST).ok().filter(|_| at < STATUSES);
         let met = self.0.iter().copied().enumerate().filter(|(_, count)| *count > 0);
@@ -361,12 +368,12 @@ impl Default for Statuses {
     }
 }
 
-/// The lowest status.
+/// The lowest status code that has its own counter.
 const FIRST: usize = 100;
-/// How many there are.
+/// The number of status codes that have their own counter.
 const STATUSES: usize = 500;
 
-/// How long things took: a cell for each of [`Histogram::BOUNDS`], and one for what took longer.
+/// A latency histogram with one bucket for each of [`Histogram::BOUNDS`] and an overflow bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Histogram {
     cells: [u64; BOUNDS.len() + 1],
@@ -374,11 +381,11 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// The upper bounds of the cells, each inclusive.
+    /// The inclusive upper bounds of the buckets.
     pub const BOUNDS: [Duration; BOUNDS.len()] = BOUNDS;
 
     fn add(&mut self, took: Duration) {
-        // Most things are quick.
+        // A linear search is enough, because most durations fall into the first buckets.
         let at = BOUNDS.iter().take_while(|bound| **bound < took).count();
         if let Some(cell) = self.cells.get_mut(at) {
             *cell += 1;
@@ -387,17 +394,18 @@ impl Histogram {
         self.nanos = self.nanos.saturating_add(nanos);
     }
 
-    /// How many things there were.
+    /// Returns the number of samples.
     pub fn count(&self) -> u64 {
         self.cells.iter().sum()
     }
 
-    /// How long they took together.
+    /// Returns the sum of all samples.
     pub fn sum_of_times(&self) -> Duration {
         Duration::from_nanos(self.nanos)
     }
 
-    /// How many fell into each cell: the bound of the last is `None`.
+    /// Iterates over the upper bound and count of each bucket. The overflow bucket's bound is
+    /// `None`.
     pub fn iter(&self) -> impl Iterator<Item = (Option<Duration>, u64)> {
         let bounds = BOUNDS.into_iter().map(Some).chain([None]);
         bounds.zip(self.cells)
@@ -409,7 +417,8 @@ impl Histogram {
     }
 }
 
-/// Three to a decade, from what a call on one machine takes to the longest time-out.
+/// Histogram bucket bounds: about three per decade, from the latency of a call within one machine
+/// to the longest timeout.
 const BOUNDS: [Duration; 17] = [
     Duration::from_micros(250),
     Duration::from_micros(500),

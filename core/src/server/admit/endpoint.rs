@@ -1,4 +1,4 @@
-//! What the rules for an endpoint say of a client's request (`spec/access.md`).
+//! Applies the endpoint rules to a client request (`spec/access.md`).
 
 use super::{Admission, TOKEN_FIELD};
 use crate::auth::{EndpointPattern, Token};
@@ -17,44 +17,47 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
-/// A client's request, as far as its head and the rules tell.
+/// The result of checking a client's request head against the endpoint rules.
 #[derive(Debug)]
 pub(in crate::server) struct Asked {
-    /// The endpoint that it is for.
+    /// The endpoint that the request is for.
     pub(in crate::server) endpoint: Result<EndpointId, Reason>,
-    /// What is shown for it, or why the request goes nowhere.
+    /// The credentials that remain to be checked, or the reason why the request is refused.
     pub(in crate::server) shown: Result<Credentials, Refusal>,
 }
 
-/// What a client shows for an endpoint, as far as it has to.
+/// The credentials that a client presents for an endpoint.
 #[derive(Debug)]
 pub(in crate::server) enum Credentials {
-    /// Nothing was asked for.
+    /// The endpoint requires no credentials.
     Unasked,
-    /// A token, which has to cover the endpoint.
+    /// A bearer token, which must cover the endpoint.
     Token(Token),
-    /// A name and a password, those that are taken, and why the request goes nowhere otherwise.
+    /// HTTP Basic credentials, the accepted users, and the refusal to send if no user matches.
     Password(Vec<u8>, Users, Refusal),
 }
 
-/// Why a client's request is refused.
+/// The reason and details for refusing a client request.
 #[derive(Debug)]
 pub(in crate::server) struct Refusal {
     pub(in crate::server) reason: Reason,
-    /// The rule that refuses it, if one does, and who asked.
+    /// The pattern of the refusing rule and the client's address, if a rule caused the refusal.
     rule: Option<(EndpointPattern, IpAddr)>,
-    /// A field that says what would be taken.
+    /// A response header that describes what would be accepted, such as `WWW-Authenticate`.
     hint: Option<(&'static str, String)>,
 }
 
 impl Admission {
-    /// These rules hold from now on.
+    /// Replaces the endpoint rules.
     pub(in crate::server) fn obey(&mut self, rules: &Arc<EndpointRules>) {
         self.endpoints = Arc::clone(rules);
     }
 
-    /// What a client asks for from there, who has shown this token last. A password that was for the
-    /// node is not in the head any more.
+    /// Determines the endpoint of a request from `peer`, applies its rule and extracts the
+    /// credentials.
+    ///
+    /// `known` is the token that the connection presented last. Basic credentials that are meant
+    /// for the node are removed from `head`.
     pub(in crate::server) fn asked(
         &self,
         head: &mut RequestHead,
@@ -70,8 +73,9 @@ impl Admission {
         Asked { endpoint, shown }
     }
 
-    /// For which address a request from there with these fields is counted, if such are. A proxy that
-    /// does not say whose they are has them counted as its own.
+    /// Returns the address whose rate limit a request counts against, or `None` if there is no
+    /// per-address rate limit. If a trusted proxy supplies no valid client address, the request
+    /// counts against the proxy's address.
     pub(in crate::server) fn payer(&self, fields: &Fields, peer: IpAddr) -> Option<IpAddr> {
         self.settings.quotas.get(Quota::AddressRequests)?;
         Some(self.settings.client(peer, fields).unwrap_or(peer))
@@ -117,8 +121,8 @@ impl Admission {
 }
 
 impl Credentials {
-    /// The token that is left to be verified, if there is one. Passwords are compared, which may be
-    /// costly.
+    /// Checks Basic credentials, which may be expensive. Returns the token that remains to be
+    /// verified, if any.
     pub(in crate::server) fn check(self) -> Result<Option<Token>, Refusal> {
         match self {
             Self::Unasked => Ok(None),
@@ -130,19 +134,19 @@ impl Credentials {
 }
 
 impl Refusal {
-    /// What the client is told besides the reason.
+    /// Adds the refusal's extra header, if any, to the error response.
     pub(in crate::server) fn hint(&self, fields: &mut Fields) {
         if let Some((name, value)) = &self.hint {
             fields.set(name.as_bytes(), value.as_bytes());
         }
     }
 
-    /// What the line of the request says of the rule that refuses it.
+    /// Returns the name of the refusing rule, for the request log.
     pub(in crate::server) fn refuser(&self) -> Option<String> {
         self.rule.as_ref().map(|(rule, _)| format!("rule {}", rule.as_str()))
     }
 
-    /// What people are told, if a rule refuses.
+    /// Returns the event to log, if a rule caused the refusal.
     pub(in crate::server) fn note(self, endpoint: &EndpointId) -> Option<Note> {
         let (rule, client) = self.rule?;
         let (endpoint, rule) = (endpoint.as_str().into(), rule.as_str().into());
@@ -150,7 +154,7 @@ impl Refusal {
     }
 }
 
-/// A refusal by no rule.
+/// Creates a refusal that no endpoint rule caused.
 const fn bare(reason: Reason) -> Refusal {
     Refusal { reason, rule: None, hint: None }
 }

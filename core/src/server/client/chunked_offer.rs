@@ -1,7 +1,7 @@
-//! Requests that offer an upgrade, and whose body comes in chunks.
+//! Requests that offer a protocol upgrade and have a chunked body.
 //!
-//! On a tunnel only a length says where a body ends and the new protocol begins. So such a body is
-//! gathered first.
+//! On a tunnel, only `Content-Length` can mark where the body ends and the new protocol begins. A
+//! chunked body is therefore buffered before the request is forwarded.
 
 use crate::http1::framing::{self, Body};
 use crate::http1::{rules, server::Request};
@@ -10,17 +10,19 @@ use crate::time::Instant;
 use alloc::string::ToString as _;
 use bytes::BytesMut;
 
-/// Such a request, and as much of its body as has come.
+/// An upgrade request with a chunked body, and the part of the body received so far.
 #[derive(Debug)]
 pub(super) struct ChunkedOffer {
     pub(super) request: Request,
     pub(super) body: BytesMut,
-    /// When it goes on as an ordinary request: its client may wait for an answer before it ends the body.
+    /// When to stop buffering and forward the request without the upgrade. The client may be
+    /// waiting for a response before it finishes the body.
     pub(super) until: Instant,
 }
 
 impl ChunkedOffer {
-    /// Whether a request is one, of a client that sends the body without being asked.
+    /// Returns whether `request` offers an upgrade and has a chunked body that the client sends
+    /// without waiting for `100 Continue`.
     pub(super) fn is(request: &Request) -> bool {
         let Request { head, version, end, upgrade } = request;
         !(*end || *upgrade)
@@ -33,7 +35,7 @@ impl ChunkedOffer {
         Self { request, body: BytesMut::new(), until: now + limits.linger_timeout }
     }
 
-    /// The body is complete: the request becomes an offer that says its length.
+    /// Turns the request into an upgrade request with `Content-Length`, once the body is complete.
     pub(super) fn complete(&mut self) {
         let fields = &mut self.request.head.fields;
         fields.retain(|name, _| !rules::is(name, b"transfer-encoding"));

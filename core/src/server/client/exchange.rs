@@ -1,4 +1,4 @@
-//! A client's request and its response, whatever version of HTTP it came by.
+//! One client request and its response, independent of the HTTP version.
 
 mod tokens;
 
@@ -30,66 +30,68 @@ use http::Version;
 pub(super) use tokens::Shown;
 use tokens::Wanted;
 
-/// One request of a client at a time, and the call that carries it.
+/// Handles one client request at a time, and owns the call that proxies it.
 ///
-/// What it asks for waits with its [`Client`] until it is [polled](Self::poll), which its connection
-/// does before it tells another exchange anything.
+/// The exchange's pending actions are queued in the shared [`Client`]. The connection must
+/// [poll](Self::poll) them before it passes input to another exchange.
 #[derive(Debug, Default)]
 pub(super) struct Exchange {
     call: Option<Box<Call>>,
-    /// The number of the last call that was begun: one that is tried again gets the next.
+    /// The serial number of the latest call or rate limit check. A retry gets the next number.
     serial: u64,
-    /// Whether it comes by HTTP/2.
+    /// Whether the request uses HTTP/2.
     http2: bool,
-    /// Whether the client calls by gRPC, and expects such answers.
+    /// Whether the request is a gRPC call, so that errors must be sent as a gRPC status.
     grpc: bool,
-    /// Whether a response by gRPC has begun that a status can end at any point.
+    /// Whether a gRPC response has started that can still be ended at any point with a status
+    /// trailer.
     owes_status: bool,
-    /// What waits to be counted for its address.
+    /// The request that is waiting for the per-address rate limit check.
     charged: Option<Box<PendingRequest>>,
-    /// The token that was shown last, if one is asked for.
+    /// The token presented most recently, if the port requires tokens.
     pub(super) shown: Option<Box<Shown>>,
-    /// An agent's request to serve an endpoint, which is granted.
+    /// An admitted agent registration, which the worker has yet to take over.
     pub(super) registration: Option<Box<Admitted>>,
 }
 
-/// What comes of a request, once it is counted for its address.
+/// How a request continues after it passes the per-address rate limit.
 #[derive(Debug)]
 enum PendingRequest {
-    /// It goes nowhere, and its client is told this.
+    /// Send this response without proxying the request.
     Answer(Reply),
-    /// It goes nowhere, for this reason.
+    /// Refuse the request for this reason.
     Refuse(Reason),
-    /// It is for an endpoint, for which this was shown.
+    /// Check these credentials, and proxy the request to the endpoint.
     Call(EndpointId, Result<Credentials, Refusal>, RequestHead, bool),
-    /// An agent asks to serve an endpoint, and shows this token.
+    /// Verify this token, and register the agent.
     Register(Result<Option<Token>, Reason>, Box<(Admitted, Record)>, bool),
 }
 
-/// What a request means for the connection that it came by.
+/// Whether a connection can be reused after a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reuse {
-    /// Others may follow.
+    /// Further requests may follow.
     Allowed,
-    /// Its answer says that it is the last.
+    /// The response announces that the connection will close.
     Last,
-    /// The connection is one too many, and ends when that was said.
+    /// The connection exceeds a limit, and closes after the error response.
     Full,
 }
 
 impl Exchange {
-    /// One that comes by HTTP/2, whose first call gets the number behind this one.
+    /// Creates an exchange for an HTTP/2 stream. Its serial numbers start after `serial`.
     pub(super) fn numbered(serial: u64) -> Self {
         Self { serial, http2: true, ..Self::default() }
     }
 
-    /// One whose client calls by gRPC, or not, if its request's head cannot say so.
+    /// Sets whether the request is a gRPC call. Used for malformed requests, whose head is not
+    /// available.
     pub(super) fn by_grpc(self, grpc: bool) -> Self {
         Self { grpc, ..self }
     }
 
-    /// What the client is told next. `Credit` is how much more of the request's body is welcome, and
-    /// `Reset` says that its response was cut.
+    /// Returns the next stream event for the client. `Credit` allows more of the request body, and
+    /// `Reset` aborts the response.
     pub(super) fn poll(&mut self, client: &mut Client) -> Option<Word> {
         while let Some(action) = next_action(&mut client.asked, false) {
             match action {
@@ -113,8 +115,8 @@ impl Exchange {
         None
     }
 
-    /// What ends a response that broke off. Who calls by gRPC takes a reset for a defect, and a status
-    /// for a reason to call again.
+    /// Returns the event that ends an interrupted response. For gRPC this is a status trailer if
+    /// possible, because gRPC clients treat a reset as a defect but can retry on a status.
     fn cut(&mut self, reset: Reset) -> Word {
         match &self.call {
             Some(call)
@@ -126,7 +128,7 @@ impl Exchange {
         }
     }
 
-    /// A request's head has come.
+    /// Starts handling a request whose head has arrived.
     pub(super) fn begin(&mut self, client: &mut Client, request: Request) -> Reuse {
         let mut record = client.record(&request.head);
         let payer = client.admission.payer(&request.head.fields, client.peer.ip());
@@ -138,7 +140,7 @@ impl Exchange {
                 payer,
                 answer.map_or_else(PendingRequest::Refuse, PendingRequest::Answer),
             );
-            // It goes on elsewhere.
+            // The client continues on the HTTPS port, so close this connection.
             return Reuse::Last;
         }
         let Request { mut head, version, end, upgrade } = request;
@@ -161,8 +163,9 @@ impl Exchange {
             certificate: client.certificate.as_deref(),
             request_id: &record.id,
         };
-        // A proxy may send requests of many clients over one connection, and by HTTP/2 several may be
-        // under way, of which no service's connection takes more than one.
+        // Connection-bound authentication needs a connection that carries one client's requests,
+        // one at a time. A proxy may share a connection among clients, and HTTP/2 has concurrent
+        // requests that one service connection cannot carry.
         let alone = !about.trusted && version != Version::HTTP_2;
         client.signed_in |= alone && rules::signs_in_connection(&head.fields);
         forward::request(&mut head, &about);
@@ -180,7 +183,7 @@ impl Exchange {
                 self.refuse(client, Reason::Overloaded);
                 return Reuse::Full;
             }
-            // Like anything else that cannot be meant.
+            // Close the connection, as for any other invalid request.
             (_, Err(reason)) => (PendingRequest::Refuse(reason), Reuse::Last),
             (_, Ok(Some(answer))) => (PendingRequest::Answer(answer), Reuse::Allowed),
             (Err(reason), Ok(None)) => (PendingRequest::Refuse(reason), Reuse::Allowed),
@@ -192,7 +195,7 @@ impl Exchange {
         reuse
     }
 
-    /// Goes on with a request, once it is counted for its address if such are.
+    /// Continues a request, after checking the per-address rate limit if one applies.
     fn charge(&mut self, client: &mut Client, payer: Option<IpAddr>, next: PendingRequest) {
         let Some(payer) = payer else { return self.go_on(client, next) };
         self.serial += 1;
@@ -200,7 +203,7 @@ impl Exchange {
         client.actions.push_back(Action::Charge(self.serial, payer));
     }
 
-    /// A request is none too many of its address.
+    /// Continues a request that passed the per-address rate limit.
     fn go_on(&mut self, client: &mut Client, next: PendingRequest) {
         match next {
             PendingRequest::Answer(answer) => self.answer(client, answer, None),
@@ -220,7 +223,7 @@ impl Exchange {
         }
     }
 
-    /// Whether a quota allows what was asked for by this number.
+    /// Handles the result of the rate limit check with this serial number.
     pub(super) fn ruled(&mut self, client: &mut Client, serial: u64, ruling: Result<(), Quota>) {
         if serial != self.serial {
             return;
@@ -237,20 +240,20 @@ impl Exchange {
         }
     }
 
-    /// Refuses a request that is one too many.
+    /// Refuses a request that exceeds `quota`.
     fn exceed(&mut self, client: &mut Client, quota: Quota) {
         self.refused_by(client, || quota.key().into());
         self.refuse_as(client, Reason::QuotaExceeded, &quota);
     }
 
-    /// Notes who refuses a request, for those who look for it in the log.
+    /// Records for the request log which rule or quota refused the request.
     fn refused_by(&mut self, client: &Client, name: impl FnOnce() -> String) {
         if let Some(call) = self.call.as_mut().filter(|_| client.settings.log_requests) {
             call.record.refused_by = Some(name());
         }
     }
 
-    /// An agent asks to serve an endpoint, by the port for clients.
+    /// Handles an agent registration on the proxy port.
     pub(super) fn register(&mut self, client: &mut Client, request: &Request) {
         let record = client.record(&request.head);
         let payer = client.admission.payer(&request.head.fields, client.peer.ip());
@@ -267,19 +270,19 @@ impl Exchange {
         self.charge(client, payer, next);
     }
 
-    /// What the client sends cannot be taken, in a request or instead of one.
+    /// Handles malformed input, either within a request or in place of a request head.
     pub(super) fn malformed(&mut self, client: &mut Client, reason: Reason) {
         if self.call.is_some() {
             return self.refuse(client, reason);
         }
         let id = forward::new_id(client.fresh());
         self.open(client, true, false, Record::new(client.clock.now(), id, None));
-        // Whose it is nobody says in a way that could be read.
+        // No forwarding headers could be parsed, so count the request against the peer's address.
         let payer = client.admission.payer(&Fields::new(), client.peer.ip());
         self.charge(client, payer, PendingRequest::Refuse(reason));
     }
 
-    /// A request has come, or what should have been one.
+    /// Creates and counts the call for a new request, which may be malformed.
     fn open(&mut self, client: &mut Client, end: bool, upgrade: bool, mut record: Record) {
         record.http2 = self.http2;
         let limits = &client.settings.limits;
@@ -289,7 +292,7 @@ impl Exchange {
         client.actions.push_back(Action::Begun);
     }
 
-    /// The client says a word of its request's body.
+    /// Handles request body data or trailers from the client.
     pub(super) fn asked(&mut self, client: &mut Client, mut word: Word) {
         if let Word::Trailers(fields) = &mut word {
             rules::strip_trailers(fields);
@@ -299,14 +302,15 @@ impl Exchange {
         }
     }
 
-    /// The client's socket took so many bytes of the response's body.
+    /// Records that `count` bytes of the response body were written to the client's socket.
     pub(super) fn took(&mut self, client: &mut Client, count: usize) {
         if let Some(call) = &mut self.call {
             call.took(count, &mut client.asked);
         }
     }
 
-    /// Where the call of this number goes, if anywhere. Returns whether it is to go there.
+    /// Delivers the target chosen for call `serial`, if any. Returns whether the call should still
+    /// be sent.
     pub(super) fn placed(
         &mut self,
         client: &mut Client,
@@ -318,12 +322,13 @@ impl Exchange {
         call.is_some_and(|call| call.placed(client.clock.now(), found, &mut client.asked))
     }
 
-    /// Its call, if that has this number.
+    /// Returns the current call if it has this serial number.
     pub(super) fn call(&self, serial: u64) -> Option<&Call> {
         self.call.as_deref().filter(|_| serial == self.serial)
     }
 
-    /// The callee's word in the call of this number, for a client that is `full` or not.
+    /// Handles a stream event from the callee of call `serial`. `full` means that the client's
+    /// outbox is over its limit.
     pub(super) fn answered(
         &mut self,
         client: &mut Client,
@@ -343,26 +348,27 @@ impl Exchange {
         call.answered(client.clock.now(), word, full, &mut client.asked);
     }
 
-    /// Fails a call that has had no response in time, unless the client `owes` some of the body.
+    /// Fails the call if its response has timed out, unless the client still `owes` part of the
+    /// request body.
     pub(super) fn tick(&mut self, client: &mut Client, owes: bool) {
         if let Some(call) = &mut self.call {
             call.tick(client.clock.now(), owes, &mut client.asked);
         }
     }
 
-    /// When it wants to be ticked.
+    /// Returns when `tick` must next be called.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.call.as_ref()?.deadline()
     }
 
-    /// Whether a request is under way.
+    /// Returns whether a request is in flight.
     pub(super) const fn is_open(&self) -> bool {
         self.call.is_some()
     }
 
-    /// Refuses a request that must not be made, by a rule or for lack of a token.
+    /// Refuses a request that an endpoint rule denies or that lacks valid credentials.
     fn deny(&mut self, client: &mut Client, endpoint: &EndpointId, refusal: Refusal) {
-        // What strangers show is not kept.
+        // Do not keep the token of an unauthorized client in memory.
         self.shown = None;
         if let Some(rule) = refusal.refuser() {
             self.refused_by(client, || rule);
@@ -374,12 +380,12 @@ impl Exchange {
         client.actions.extend(refusal.note(endpoint).map(Action::note));
     }
 
-    /// Answers in the service's stead, unless a response has begun: that is cut.
+    /// Sends an error response, or aborts the response if it has already started.
     fn refuse(&mut self, client: &mut Client, reason: Reason) {
         self.refuse_as(client, reason, &reason);
     }
 
-    /// The same with another sentence for people.
+    /// Refuses the request like `refuse`, with `why` as the error message.
     fn refuse_as(&mut self, client: &mut Client, reason: Reason, why: &dyn Display) {
         let Some(call) = &mut self.call else { return };
         call.cancel(Reason::Canceled, &mut client.asked);
@@ -391,7 +397,8 @@ impl Exchange {
         self.answer(client, refusal, Some(reason));
     }
 
-    /// Answers in the service's stead, to say why or because the request goes no further.
+    /// Sends a response that the node generated itself: an error, or the response to a request that
+    /// is not proxied.
     fn answer(&mut self, client: &mut Client, (head, bytes): Reply, reason: Option<Reason>) {
         self.want_nothing();
         let Some(call) = &mut self.call else { return };
@@ -402,7 +409,8 @@ impl Exchange {
         client.asked.extend(words.into_iter().flatten().map(call::Action::Tell));
     }
 
-    /// The client is gone, or too slow, or the node is about to be.
+    /// Aborts the request because the client has disconnected or is too slow, or because the node
+    /// is shutting down.
     pub(super) fn give_up(&mut self, client: &mut Client, reason: Reason) {
         if let Some(call) = &mut self.call
             && call.record.reason.is_none()
@@ -415,7 +423,8 @@ impl Exchange {
         self.finish(client);
     }
 
-    /// The connection is closed: what was answered in full is finished, and else given up.
+    /// Ends the request when its connection closes. It counts as canceled unless the response was
+    /// complete.
     pub(super) fn close(&mut self, client: &mut Client) {
         if self.call.as_ref().is_some_and(|call| call.response() == Response::Ended) {
             self.finish(client);
@@ -424,12 +433,12 @@ impl Exchange {
         }
     }
 
-    /// The request is over: notes it.
+    /// Ends the request, and counts and logs it.
     pub(super) fn finish(&mut self, client: &mut Client) {
         self.want_nothing();
         let Some(mut call) = self.call.take() else { return };
         call.abandon(&mut client.asked);
-        // There is nobody to tell any more.
+        // Discard the remaining events for the client, which can no longer receive them.
         while self.poll(client).is_some() {}
         let now = client.clock.now();
         let outcome = call.record.outcome(now, call.stalls());
@@ -448,7 +457,7 @@ impl Prefetch for Exchange {
     }
 }
 
-/// What a client is told, by gRPC or as others are.
+/// Builds an error response: a gRPC status for gRPC calls, and JSON otherwise.
 fn told(grpc: bool, reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
     let refusal = if grpc { answer::grpc } else { answer::explained };
     refusal(reason, why, request_id)

@@ -1,4 +1,4 @@
-//! What a node changes in the heads that it forwards.
+//! Header rewriting for the requests and responses that a node proxies.
 
 use crate::head::{Absolute, Fields, Line, RequestHead, ResponseHead, elements, valid_authority};
 use crate::http1::rules;
@@ -11,20 +11,21 @@ use core::net::IpAddr;
 use data_encoding::{BASE64, HEXLOWER};
 use http::{Method, Version};
 
-/// Prepares a client's request for the upstream: what concerns this hop goes, what tells of it
-/// comes (RFC 9110, section 7.6).
+/// Prepares a client request for the upstream: removes hop-by-hop headers and adds forwarding
+/// headers (RFC 9110, section 7.6).
 pub(super) fn request(head: &mut RequestHead, about: &About<'_>) {
     to_origin_form(head);
     let fields = &mut head.fields;
     let told = if about.trusted { Told::by(fields) } else { Told::default() };
     let client = about.trusted.then(|| about.settings.client(about.peer, fields));
-    // Most proxies pass on what a client says in this field.
+    // Most proxies pass a client's own `X-Real-IP` through, so keep it only if it matches the
+    // client address.
     let real = client.flatten().filter(|client| {
         let said = only(fields, "x-real-ip").and_then(|text| core::str::from_utf8(text).ok());
         said.and_then(|text| text.parse::<IpAddr>().ok())
             .is_some_and(|said| said.to_canonical() == *client)
     });
-    // Who speaks HTTP/1.0 gets no trailers from us.
+    // The node never sends trailers to an HTTP/1.0 client.
     let trailers = about.version != Version::HTTP_10 && rules::accepts_trailers(fields);
     rules::strip(fields, about.upgrade, |name| {
         rules::is_pico(name) || rules::tells_of_client(name)
@@ -44,13 +45,14 @@ pub(super) fn request(head: &mut RequestHead, about: &About<'_>) {
         client_cert(fields, about);
     }
     if about.version == Version::HTTP_10 {
-        // It means nothing there, and would begin to mean something (RFC 9110, section 10.1.1).
+        // `Expect` is ignored in HTTP/1.0, but would take effect once forwarded as HTTP/1.1 (RFC
+        // 9110, section 10.1.1).
         fields.retain(|name, _| !name.eq_ignore_ascii_case(b"expect"));
     }
     if about.settings.via {
         push_via(fields, version_of(about.version), &about.settings.node_id);
     } else {
-        // Some services send less, or nothing compressed, to who comes by a proxy.
+        // Some services send less content or disable compression when a request has a `Via` header.
         fields.push(b"CDN-Loop", ME);
     }
     told.others.iter().for_each(|line| fields.add(*line));
@@ -62,8 +64,8 @@ pub(super) fn request(head: &mut RequestHead, about: &About<'_>) {
     fields.push(b"X-Request-Id", about.request_id.as_bytes());
 }
 
-/// Tells the service which certificate the client has shown, and nothing that the client says of
-/// that itself (RFC 9440). A trusted proxy says it in these names and no others.
+/// Forwards the client certificate in `Client-Cert`, and removes any such headers that the client
+/// sent itself (RFC 9440). A trusted proxy's headers are kept, but only in their standard spelling.
 fn client_cert(fields: &mut Fields, about: &About<'_>) {
     let says = |name: &[u8]| {
         [&b"client-cert"[..], b"client-cert-chain"].iter().any(|other| {
@@ -76,24 +78,27 @@ fn client_cert(fields: &mut Fields, about: &About<'_>) {
     }
 }
 
-/// What a proxy in front of this node says of its client.
+/// The `X-Forwarded-*` headers from a trusted proxy in front of this node.
 #[derive(Default)]
 struct Told {
-    /// Those by whom the request came there, each followed by a comma and a blank.
+    /// The `X-Forwarded-For` values, each followed by a comma and a space.
     way: Vec<u8>,
     /// The scheme that the client used.
     scheme: Option<Vec<u8>>,
-    /// The host that it asked for.
+    /// The host that the client requested.
     host: Option<Vec<u8>>,
-    /// What else it knows of it: `X-Forwarded-User`, `-Prefix`, `-Port` and their like.
+    /// The remaining headers, such as `X-Forwarded-User`, `X-Forwarded-Prefix` and
+    /// `X-Forwarded-Port`.
     others: Vec<Line>,
 }
 
 impl Told {
-    /// Reads what the fields say, before those go that `Connection` names: a client that has its
-    /// proxy pass `Connection` on must not make the way forgotten. In no other spelling, because
-    /// only these names are known to be the proxy's own. Of several schemes or hosts that is
-    /// the last: any before it may be the client's word.
+    /// Reads the `X-Forwarded-*` headers.
+    ///
+    /// This must run before the headers named in `Connection` are removed. Otherwise a client whose
+    /// proxy passes `Connection` through could erase the forwarding chain. Only the standard
+    /// spellings are read, because only those are known to come from the proxy. Of several schemes
+    /// or hosts the last one is used, because earlier ones may come from the client.
     fn by(fields: &Fields) -> Self {
         let mut way = Vec::new();
         for part in fields.all("x-forwarded-for").filter(|part| !part.is_empty()) {
@@ -116,22 +121,22 @@ impl Told {
 
 const OTHERS: &[u8] = b"x-forwarded-";
 
-/// What Pico calls itself in `CDN-Loop` (RFC 8586).
+/// Pico's identifier in the `CDN-Loop` header (RFC 8586).
 pub(super) const ME: &[u8] = b"pico";
 
-/// The value of the one field called `name`.
+/// Returns the value of header `name` if it occurs exactly once.
 fn only<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
     let mut all = fields.all(name);
     all.next().filter(|_| all.next().is_none())
 }
 
-/// Whether `scheme` may be one (RFC 3986, section 3.1).
+/// Returns whether `scheme` is a syntactically valid URI scheme (RFC 3986, section 3.1).
 fn valid_scheme(scheme: &[u8]) -> bool {
     let first = scheme.first().is_some_and(u8::is_ascii_alphabetic);
     first && scheme.iter().all(|b| b.is_ascii_alphanumeric() || b"+-.".contains(b))
 }
 
-/// A version as it stands behind `HTTP/`.
+/// Returns the version number as it appears after `HTTP/`.
 pub(super) fn version_of(version: Version) -> &'static str {
     match version {
         Version::HTTP_10 => "1.0",
@@ -140,8 +145,8 @@ pub(super) fn version_of(version: Version) -> &'static str {
     }
 }
 
-/// Replaces `Host` by the authority of a target in absolute form, and the target by the rest of
-/// it (RFC 9112, sections 3.2.1, 3.2.2 and 3.2.4): what follows reads one host, not two.
+/// Converts an absolute-form request target to origin form, and moves its authority into `Host`
+/// (RFC 9112, sections 3.2.1, 3.2.2 and 3.2.4). Later hops then see only one host.
 fn to_origin_form(head: &mut RequestHead) {
     let Ok(Some(Absolute { authority, origin })) = head.absolute() else { return };
     let authority = authority.to_vec();
@@ -162,34 +167,35 @@ pub(super) fn response(head: &mut ResponseHead, settings: &Settings) {
     }
 }
 
-/// Says that a message came here in this version of HTTP.
+/// Adds a `Via` header for a message that this node received with HTTP `version`.
 fn push_via(fields: &mut Fields, version: &str, node: &str) {
     fields.push_parts(b"Via", &[version, " ", node].map(str::as_bytes));
 }
 
-/// What is known about a request besides its head.
+/// The context of a request, apart from its head.
 pub(super) struct About<'a> {
-    /// What the operator has decided.
+    /// The node's settings.
     pub(super) settings: &'a Settings,
-    /// The client's address.
+    /// The IP address of the connection's peer.
     pub(super) peer: IpAddr,
-    /// The same, as services are told it.
+    /// The peer's address as text, for `X-Forwarded-For`.
     pub(super) address: &'a str,
-    /// The scheme by which it has come here.
+    /// The scheme of the connection: `http` or `https`.
     pub(super) scheme: &'static str,
-    /// Whether its word on the clients behind it is taken.
+    /// Whether the peer is a trusted proxy.
     pub(super) trusted: bool,
-    /// The version that the client speaks.
+    /// The HTTP version of the request.
     pub(super) version: Version,
-    /// Whether an upgrade is asked for.
+    /// Whether the request offers a protocol upgrade.
     pub(super) upgrade: bool,
-    /// The certificate that the client has shown.
+    /// The client certificate, if one was presented.
     pub(super) certificate: Option<&'a [u8]>,
     /// The request's ID.
     pub(super) request_id: &'a str,
 }
 
-/// The request's ID: the client's, if it is short and plain, else a new one.
+/// Returns the client's `X-Request-Id` if it is short and has only safe characters, and generates
+/// an ID otherwise.
 pub(super) fn request_id(fields: &Fields, salt: u64) -> String {
     let plain = |b: &u8| b.is_ascii_alphanumeric() || b"-._~+/=:;@{|}".contains(b);
     let mut given = fields.all("x-request-id");
@@ -201,7 +207,7 @@ pub(super) fn request_id(fields: &Fields, salt: u64) -> String {
     }
 }
 
-/// An ID that no other request is likely to have, if no other salt is near this one.
+/// Generates a request ID from `salt`. Different salts give different IDs.
 pub(super) fn new_id(salt: u64) -> String {
     HEXLOWER.encode_mut_str(&splitmix64(salt).to_be_bytes(), &mut [0; 16]).into()
 }
@@ -212,7 +218,7 @@ mod tests {
 
     type List = &'static [(&'static str, &'static str)];
 
-    /// What becomes of a request for `target` with these fields.
+    /// Returns the forwarded head of a request for `target` with the headers in `list`.
     fn forwarded(method: Method, target: &[u8], list: &[(&str, &str)]) -> RequestHead {
         forwarded_by(false, method, target, list)
     }

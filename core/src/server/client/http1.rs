@@ -1,4 +1,4 @@
-//! A client's connection that speaks HTTP/1: its requests, one at a time.
+//! HTTP/1 client connections, which handle one request at a time.
 
 use super::Client;
 use super::chunked_offer::ChunkedOffer;
@@ -28,21 +28,22 @@ use alloc::vec::Vec;
 use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 
-/// A client's connection.
+/// An HTTP/1 client connection.
 #[derive(Debug)]
 pub(in crate::server) struct Http1Connection {
     http: http1::Machine,
     exchange: Exchange,
-    /// A request that begins its exchange once its body has come.
+    /// An upgrade request whose chunked body is being buffered before its exchange starts.
     offer: Option<Box<ChunkedOffer>>,
     client: Client,
-    /// How much of what HTTP/2 begins with has come, while nothing else has.
+    /// The number of bytes of the HTTP/2 preface received so far, or `None` once HTTP/2 is ruled
+    /// out.
     preface: Option<usize>,
     closed: bool,
 }
 
 impl Http1Connection {
-    /// A connection that was just accepted.
+    /// Creates the state for a newly accepted connection.
     pub(in crate::server) fn new(client: Client) -> Self {
         let limits = Arc::clone(&client.settings.limits);
         let http = http1::Machine::new(client.clock.now(), limits);
@@ -50,8 +51,8 @@ impl Http1Connection {
         Self { http, exchange: Exchange::default(), offer: None, client, preface, closed: false }
     }
 
-    /// Whether the client turns out to speak HTTP/2, by what comes now. To be asked of each event, before
-    /// it is told.
+    /// Returns whether `event` completes the first line of the HTTP/2 preface. Call this for each
+    /// event before delivering it.
     pub(in crate::server) fn begins_http2(&mut self, event: &Event) -> bool {
         let (Some(so_far), Event::Received(bytes)) = (self.preface, event) else { return false };
         let rest = LINE.get(so_far..).unwrap_or_default();
@@ -63,7 +64,8 @@ impl Http1Connection {
         begins
     }
 
-    /// The same client by HTTP/2, to which what [began it](Self::begins_http2) is yet to be told.
+    /// Converts the connection to HTTP/2. The event that [completed the
+    /// preface](Self::begins_http2) must then be delivered to the new connection.
     pub(in crate::server) fn into_http2(self, seed: Seed) -> Http2Connection {
         let begun = LINE.get(..self.preface.unwrap_or_default()).unwrap_or_default();
         Http2Connection::new(self.client, seed, begun)
@@ -73,11 +75,11 @@ impl Http1Connection {
         self.http.handle(self.client.clock.now(), input);
     }
 
-    /// Carries out what the exchange and the HTTP machine ask for.
+    /// Performs the actions of the exchange and of the HTTP state machine.
     fn pump(&mut self) {
         loop {
             self.answer();
-            // What follows is the tunnel's.
+            // After a registration, any further bytes belong to the tunnel.
             if self.exchange.registration.is_some() {
                 return;
             }
@@ -120,7 +122,7 @@ impl Http1Connection {
         }
     }
 
-    /// Some of the body of an offer has come.
+    /// Buffers part of the chunked body of an upgrade request.
     fn gather(&mut self, bytes: BytesMut, end: bool) {
         let Some(offer) = &mut self.offer else { return };
         offer.body.unsplit(bytes);
@@ -133,7 +135,8 @@ impl Http1Connection {
         }
     }
 
-    /// A request goes on with what was gathered of its body, which may be its `end`.
+    /// Starts the buffered upgrade request with the body received so far. `end` marks that data as
+    /// the last of the request.
     fn begin_offer(&mut self, end: bool) {
         let Some(offer) = self.offer.take() else { return };
         self.begin(offer.request);
@@ -151,7 +154,7 @@ impl Http1Connection {
         }
     }
 
-    /// Tells the client what the exchange has for it.
+    /// Passes the exchange's stream events to the HTTP state machine.
     fn answer(&mut self) {
         while let Some(word) = self.exchange.poll(&mut self.client) {
             self.tell(match word {
@@ -160,13 +163,14 @@ impl Http1Connection {
                 Word::Trailers(fields) => http1::Input::Trailers(fields),
                 Word::Credit(more) => http1::Input::Credit(more),
                 Word::Reset(_) => http1::Input::Abort,
-                // Nobody calls a client.
+                // Requests are never sent to a client.
                 Word::Request { .. } => continue,
             });
         }
     }
 
-    /// What follows on this connection is no client's: gives up who it is, and what was spoken.
+    /// Takes the peer address and the HTTP state machine, so that an agent connection can take over
+    /// the socket.
     pub(in crate::server) fn leave(&mut self) -> (SocketAddr, http1::Machine) {
         let limits = Arc::clone(&self.client.settings.limits);
         let new = http1::Machine::new(self.client.clock.now(), limits);
@@ -367,5 +371,6 @@ impl Prefetch for Http1Connection {
     }
 }
 
-/// By as much of it HTTP/2 is told from HTTP/1, of which no request begins so.
+/// The part of the HTTP/2 preface that distinguishes it from HTTP/1. No HTTP/1 request starts with
+/// these bytes.
 const LINE: &[u8] = PREFACE.split_at(14).0;

@@ -1,4 +1,4 @@
-//! A client's connection that speaks HTTP/2: its requests, each a stream of its own.
+//! HTTP/2 client connections, which handle one request per stream.
 
 use super::Client;
 use super::exchange::{Exchange, Reuse, Shown};
@@ -23,22 +23,23 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// A client's connection.
+/// An HTTP/2 client connection.
 #[derive(Debug)]
 pub(in crate::server) struct Http2Connection {
     http: http2::Machine,
-    /// Requests under way.
+    /// The requests in flight.
     streams: BTreeMap<StreamId, Exchange>,
-    /// The token of a request that has ended: most clients show one again and again.
+    /// The token of the last finished request, cached because most clients present the same token
+    /// on every request.
     shown: Option<Box<Shown>>,
     client: Client,
-    /// By when the client is told to go elsewhere, if it is yet to be.
+    /// The latest time to send GOAWAY, if one is scheduled.
     goaway_by: Option<Instant>,
     closed: bool,
 }
 
 impl Http2Connection {
-    /// The connection of a client that has `begun` to speak HTTP/2 so.
+    /// Creates the connection. `begun` is the part of the HTTP/2 preface that was already consumed.
     pub(super) fn new(client: Client, seed: Seed, begun: &[u8]) -> Self {
         let limits = Arc::clone(&client.settings.limits);
         let http = http2::Machine::new(client.clock.now(), limits, seed);
@@ -57,7 +58,7 @@ impl Http2Connection {
         self.http.handle(self.client.clock.now(), input);
     }
 
-    /// Carries out what the HTTP machine asks for.
+    /// Performs the actions of the HTTP/2 state machine.
     fn pump(&mut self) {
         while let Some(action) = self.http.poll() {
             match action {
@@ -106,7 +107,8 @@ impl Http2Connection {
         self.plan_goaway();
     }
 
-    /// Has the client told soon if the node will stop. Who has just connected asks for something first.
+    /// Schedules GOAWAY if the node is shutting down. A client that has just connected may send one
+    /// request first.
     fn plan_goaway(&mut self) {
         if self.client.requests > 0 && core::mem::take(&mut self.client.leaving) {
             let patience = self.client.settings.limits.linger_timeout;
@@ -114,15 +116,15 @@ impl Http2Connection {
         }
     }
 
-    /// When it is told: in a pause, if it makes one. Browsers give up requests that they were just
-    /// about to send when they hear it.
+    /// Returns when to send GOAWAY: preferably while the client is idle, because browsers fail the
+    /// requests that they were about to send when it arrives.
     fn goaway_due(&self) -> Option<Instant> {
         let latest = self.goaway_by?;
         let pause = self.client.idle_since + self.client.settings.limits.linger_timeout / 8;
         Some(if self.streams.is_empty() { latest.min(pause) } else { latest })
     }
 
-    /// Does something with one exchange, and tells the client what comes of it.
+    /// Applies `act` to the exchange of one stream, and passes the resulting events to the client.
     fn with(&mut self, stream: StreamId, act: impl FnOnce(&mut Exchange, &mut Client)) {
         let Some(exchange) = self.streams.get_mut(&stream) else { return };
         let now = self.client.clock.now();
@@ -136,12 +138,12 @@ impl Http2Connection {
                 Word::Trailers(fields) => http2::Input::Trailers(stream, fields),
                 Word::Credit(more) => http2::Input::Credit(stream, more),
                 Word::Reset(_) => http2::Input::Abort(stream),
-                // Nobody calls a client.
+                // Requests are never sent to a client.
                 Word::Request { .. } => continue,
             };
             self.http.handle(now, input);
             if cut {
-                // Nothing more is heard of it.
+                // The HTTP/2 state machine emits no further actions for an aborted stream.
                 exchange.finish(client);
                 self.streams.remove(&stream);
                 return;
@@ -149,7 +151,7 @@ impl Http2Connection {
         }
     }
 
-    /// Does the same with each exchange.
+    /// Applies `act` to every exchange, and passes the resulting events to the client.
     fn with_all(&mut self, mut act: impl FnMut(&mut Exchange, &mut Client)) {
         let all: Vec<StreamId> = self.streams.keys().copied().collect();
         for stream in all {
@@ -343,15 +345,15 @@ impl Connection for Http2Connection {
     }
 }
 
-/// The request of a stream. Its calls are numbered so that each says which one it is of.
+/// Creates the exchange for a stream. The stream ID is encoded in the serial numbers of its calls.
 fn exchange(stream: StreamId) -> Exchange {
     Exchange::numbered(u64::from(stream) << ATTEMPTS)
 }
 
-/// Of which stream the call of this number is.
+/// Returns the stream that a call's serial number belongs to.
 fn stream_of(serial: u64) -> StreamId {
     StreamId::try_from(serial >> ATTEMPTS).unwrap_or_default()
 }
 
-/// Bits of a call's number that count the attempts of one request.
+/// The number of low bits in a call's serial number that count the attempts of one request.
 const ATTEMPTS: u32 = 8;

@@ -1,4 +1,4 @@
-//! How far a request may go: `Max-Forwards` (RFC 9110, section 7.6.2), and loops (RFC 8586).
+//! Hop limits: `Max-Forwards` (RFC 9110, section 7.6.2) and loop detection (RFC 8586).
 
 use super::forward::{ME, version_of};
 use crate::head::{RequestHead, elements};
@@ -9,13 +9,13 @@ use alloc::format;
 use alloc::vec::Vec;
 use http::{Method, Version};
 
-/// Counts this hop off the `Max-Forwards` of an OPTIONS or TRACE. If none is left the request ends
-/// here, with the answer that comes back. Other methods are not limited so.
+/// Decrements `Max-Forwards` on an OPTIONS or TRACE request. If it is already 0, returns the
+/// response to send instead of forwarding the request. Other methods ignore the header.
 ///
 /// # Errors
 ///
-/// [`Reason::BadRequest`] if the limit is given twice, or is no number; [`Reason::LoopDetected`] if
-/// the request has been here too often, whatever its method.
+/// [`Reason::BadRequest`] if the header is repeated or is not a number. [`Reason::LoopDetected`] if
+/// the request, with any method, has passed through Pico too often.
 pub(super) fn count(
     head: &mut RequestHead,
     version: Version,
@@ -38,7 +38,7 @@ pub(super) fn count(
         return Err(Reason::BadRequest);
     }
     let limit = core::str::from_utf8(limit).ok().and_then(|digits| digits.parse::<u32>().ok());
-    // What does not fit is more than anybody needs.
+    // Clamp values that overflow: no request needs that many hops.
     let Some(left) = limit.unwrap_or(HOPS_MAX).min(HOPS_MAX).checked_sub(1) else {
         return Ok(Some(end_of(head, version)));
     };
@@ -46,13 +46,13 @@ pub(super) fn count(
     Ok(None)
 }
 
-/// The answer of whoever is the last to get this request.
+/// Builds the response that the final recipient sends to an OPTIONS or TRACE request.
 fn end_of(head: &RequestHead, version: Version) -> Reply {
     if head.method == Method::TRACE { answer::echo(&seen(head, version)) } else { answer::empty() }
 }
 
-/// A request as it was seen here, without what its client may not want to see again: whoever can
-/// make a client ask for this must not learn its secrets by it (RFC 9110, section 9.3.8).
+/// Serializes a request for a TRACE response. Credentials are omitted, so that an attacker who can
+/// make a client send TRACE cannot read them (RFC 9110, section 9.3.8).
 fn seen(head: &RequestHead, version: Version) -> Vec<u8> {
     let method = head.method.as_str().as_bytes();
     let version = version_of(version).as_bytes();
@@ -69,9 +69,9 @@ fn is_secret(name: &[u8]) -> bool {
     SECRETS.iter().any(|secret| name.eq_ignore_ascii_case(secret)) || rules::is_pico(name)
 }
 
-/// Clusters may lie one behind the other, but not so many.
+/// The number of passes through Pico that counts as a loop. It leaves room for chained clusters.
 const LOOPS_MAX: usize = 10;
-/// No request is let go further than this.
+/// The maximum value of `Max-Forwards`. Larger values are clamped.
 const HOPS_MAX: u32 = 999_999;
 
 #[cfg(test)]
@@ -80,8 +80,8 @@ mod tests {
     use crate::head::Fields;
     use alloc::string::String;
 
-    /// What becomes of a request with these values of `Max-Forwards`: those that go on, or the
-    /// body of the answer.
+    /// Processes a request with these `Max-Forwards` values. Returns the forwarded values, or the
+    /// body of the direct response.
     fn counted(method: &str, values: &[&str]) -> Result<Result<Vec<String>, String>, Reason> {
         let mut fields = Fields::new();
         fields.push(b"Host", b"a");

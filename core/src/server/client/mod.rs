@@ -1,4 +1,4 @@
-//! Clients' connections, and what a node changes in the heads that pass between them and services.
+//! Client connections on the proxy port, and the rewriting of headers between clients and services.
 
 mod chunked_offer;
 mod exchange;
@@ -23,42 +23,45 @@ use alloc::sync::Arc;
 use bytes::Bytes;
 use core::net::SocketAddr;
 
-/// Who asks by a connection, and what comes of it for the worker: what all requests share that come
-/// by it.
+/// The state that all requests on one client connection share, including the queue of actions for
+/// the worker.
 #[derive(Debug)]
 pub(super) struct Client {
     clock: Monotonic,
     me: (WorkerId, ConnId),
     peer: SocketAddr,
-    /// Its address, as services are told it.
+    /// The peer's IP address as text, for `X-Forwarded-For`.
     address: Box<str>,
-    /// By which scheme it has come.
+    /// The scheme of the connection: `http` or `https`.
     scheme: &'static str,
-    /// What it has shown for itself, if services are to know.
+    /// The client certificate, if it is to be forwarded to services.
     certificate: Option<Bytes>,
-    /// Requests so far.
+    /// The number of requests received so far.
     requests: u64,
-    /// Makes the request IDs of this connection differ from all others'.
+    /// A random value that makes this connection's request IDs differ from those of other
+    /// connections.
     salt: u64,
     admission: Admission,
-    /// The port to which it is sent to ask there by `https://`, if it must.
+    /// The HTTPS port to redirect all requests to, if the client connected to the redirect port.
     redirect: Option<u16>,
-    /// Whether somebody has signed in with a service, for this connection.
+    /// Whether the client has used connection-bound authentication (NTLM or Negotiate) on this
+    /// connection.
     signed_in: bool,
-    /// Whether the node will stop; by HTTP/2 only until it is planned when the client hears so.
+    /// Whether the node is shutting down. HTTP/2 clears this flag once it has scheduled GOAWAY.
     leaving: bool,
-    /// Since when it has asked for nothing, if it does not now.
+    /// When the last request ended, or when the connection was accepted.
     idle_since: Instant,
-    /// When anything last came from it, went to it, or came for it.
+    /// The time of the last socket event or of the last stream event from a callee.
     active: Instant,
-    /// What the call at hand asks for.
+    /// The pending actions of the call that is being processed.
     asked: VecDeque<call::Action>,
     actions: VecDeque<Action>,
     settings: Arc<Settings>,
 }
 
 impl Client {
-    /// One that has just connected; one too many, if the node is `full`.
+    /// Creates the state for a newly connected client. `full` means that the connection exceeds the
+    /// connection limit.
     pub(super) fn new(
         now: Instant,
         me: (WorkerId, ConnId),
@@ -90,19 +93,20 @@ impl Client {
         }
     }
 
-    /// Sends it to this port, whatever it asks for.
+    /// Redirects all requests on this connection to HTTPS on `port`.
     pub(super) const fn redirect(&mut self, port: u16) {
         self.redirect = Some(port);
     }
 
-    /// What it does not do, if its connection is `idle`, or all `waits` for it.
+    /// Classifies the client for eviction. `idle` means that no request is in flight, and `waits`
+    /// that all requests are blocked on the client.
     fn inactivity(&self, idle: bool, waits: bool) -> Option<Inactivity> {
         let stalled = waits.then_some(Inactivity::Stalled(self.active));
         let idle = idle.then_some(Inactivity::Idle(self.idle_since));
         idle.or(stalled).filter(|_| self.actions.is_empty())
     }
 
-    /// What is told and counted of a request whose head has just come.
+    /// Creates the log and metrics record for a request whose head has just arrived.
     fn record(&self, head: &RequestHead) -> Record {
         let id = forward::request_id(&head.fields, self.fresh());
         let mut record = Record::new(self.clock.now(), id, Some(head.method.clone()));
@@ -114,17 +118,17 @@ impl Client {
         record
     }
 
-    /// Makes an ID for the next request.
+    /// Returns the salt for the next request ID.
     const fn fresh(&self) -> u64 {
         self.salt.wrapping_add(self.requests)
     }
 
-    /// The call of this number, as others name it.
+    /// Returns the node-wide ID of this connection's call `serial`.
     const fn call(&self, serial: u64) -> CallId {
         CallId { worker: self.me.0, conn: self.me.1, serial }
     }
 
-    /// Does what the call of this number asks for, as far as that is the worker's affair.
+    /// Passes an action of call `serial` on to the worker, if it concerns the worker.
     fn carry_out(&mut self, serial: u64, action: call::Action) {
         let call = self.call(serial);
         self.actions.push_back(match action {
@@ -132,7 +136,8 @@ impl Client {
             call::Action::Leave(place) => Action::Leave(place),
             call::Action::Avoid(place) => Action::Avoid(place),
             call::Action::Busy(place) => Action::Busy(place),
-            // Those are its exchange's affair, and a client's call is over when its response is sent.
+            // The exchange handles these actions. A client's call ends only when its response has
+            // been sent.
             call::Action::Seek { .. }
             | call::Action::Tell(_)
             | call::Action::Refuse(_)

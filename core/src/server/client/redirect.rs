@@ -1,4 +1,4 @@
-//! Where clients are sent who have come without TLS (`spec/tls.md`, "Redirects").
+//! Redirects from plain HTTP to HTTPS (`spec/tls.md`, "Redirects").
 
 use crate::head::RequestHead;
 use crate::reason::Reason;
@@ -7,11 +7,12 @@ use alloc::format;
 use alloc::string::String;
 use http::Method;
 
-/// The answer that sends a client to what it has asked for, by `https://` at this port.
+/// Builds the redirect to the requested URL with the scheme `https` and `port`.
 ///
 /// # Errors
 ///
-/// [`Reason::BadRequest`] if the request names no host, or nothing that is there.
+/// [`Reason::BadRequest`] if the request has no host, or if its target is neither a path nor an
+/// absolute URL.
 pub(super) fn to_https(head: &RequestHead, port: u16) -> Result<Reply, Reason> {
     let (authority, target, absolute) = match head.absolute()? {
         Some(absolute) => (absolute.authority, absolute.origin, true),
@@ -25,12 +26,13 @@ pub(super) fn to_https(head: &RequestHead, port: u16) -> Result<Reply, Reason> {
     let port = if port == 443 { String::new() } else { format!(":{port}") };
     let slash: &[u8] = if rooted { b"" } else { b"/" };
     let location = [b"https://", host, port.as_bytes(), slash, target].concat();
-    // Old clients do not know 308, and ask for a page; 301 lets a POST become a GET.
+    // Use 301 for GET and HEAD, because old clients do not support 308. Other methods need 308,
+    // because 301 allows a POST to become a GET.
     let old = head.method == Method::GET || head.method == Method::HEAD;
     Ok(answer::moved(if old { 301 } else { 308 }, &location))
 }
 
-/// A host without its port; an IPv6 address keeps its brackets.
+/// Removes the port from an authority. An IPv6 address keeps its brackets.
 fn without_port(authority: &[u8]) -> &[u8] {
     let end = match authority.iter().position(|byte| *byte == b']') {
         Some(bracket) => bracket + 1,

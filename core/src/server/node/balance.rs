@@ -1,5 +1,5 @@
-//! Whether this node holds more than its share of the cluster's upstreams, and how many of them
-//! should move.
+//! Rebalancing: decides whether this node holds more than its share of the cluster's upstreams, and
+//! how many of them should move.
 
 use crate::gossip::directory::weight_of;
 use crate::id::Boot;
@@ -11,49 +11,52 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// Who holds how many upstreams, in the steps in which nodes tell each other of them: what a node
-/// knows exactly of itself it compares as coarsely as what it knows of others.
+/// The rebalancer, which tracks the number of upstreams on each node.
+///
+/// Gossip rounds upstream counts down. This node's own count is rounded in the same way, so that
+/// the counts are comparable.
 #[derive(Debug)]
 pub(super) struct Balance {
     settings: Rebalance,
     own: u64,
     others: BTreeMap<Boot, u64>,
-    /// Tunnels of each worker.
+    /// The number of tunnels on each worker.
     tunnels: Vec<u64>,
-    /// Who was asked to leave, as long as they may be on their way.
+    /// Recent batches of upstreams that were asked to move and may still be moving.
     leaving: VecDeque<Asked>,
-    /// The fewest that this node has held since it has too many, and how many should have left
-    /// without making them fewer: if those come back, nothing is gained by asking more.
+    /// The lowest upstream count since this node exceeded its share. `in_vain` counts the move
+    /// requests since then that did not lower it. If agents keep reconnecting to this node, asking
+    /// more of them is pointless.
     fewest: u64,
     in_vain: u64,
     next: Option<Instant>,
     dice: Dice,
 }
 
-/// Upstreams that were asked to leave.
+/// A batch of upstreams that were asked to move.
 #[derive(Clone, Copy, Debug)]
 struct Asked {
     when: Instant,
     count: u64,
-    /// The fewest that the node had held by then.
+    /// The node's lowest upstream count at the time of the request.
     fewest: u64,
 }
 
-/// Upstreams that should move.
+/// The upstreams that should move to other nodes.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Surplus {
-    /// How many each worker asks to leave, from the first on.
+    /// The number of agents that each worker asks to move, indexed by worker ID.
     pub(super) workers: Vec<u64>,
-    /// How many this node holds.
+    /// The number of upstreams that this node holds.
     pub(super) held: u64,
-    /// Its share.
+    /// This node's fair share of the cluster's upstreams.
     pub(super) share: u64,
-    /// Whether none was on its way before.
+    /// Whether this batch starts a rebalancing round, because no earlier batch is still moving.
     pub(super) begins: bool,
 }
 
 impl Balance {
-    /// Nobody holds anything.
+    /// Creates a rebalancer with no upstreams.
     pub(super) fn new(settings: Rebalance, workers: u16, dice: Dice) -> Self {
         Self {
             settings,
@@ -68,13 +71,14 @@ impl Balance {
         }
     }
 
-    /// Makes a change to the routes, and counts what it changes.
+    /// Applies `change` to `routes`, and updates the upstream counts.
     pub(super) fn apply(&mut self, routes: &mut Routes, change: &Change) {
         let (endpoint, place) = match change {
             Change::Put(endpoint, upstream) => (endpoint, upstream.place),
             Change::Remove(endpoint, place) => (endpoint, *place),
         };
-        // Of the upstream that changes, and of this node's own together.
+        // Returns the weight of the changing upstream, and the endpoint's number of local
+        // upstreams.
         let count = |routes: &Routes| {
             let upstreams = routes.get(endpoint);
             (weight(upstreams, place), local(upstreams))
@@ -99,19 +103,21 @@ impl Balance {
         }
     }
 
-    /// When it wants to look again.
+    /// Returns the time of the next balance check.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.next
     }
 
-    /// Looks again from time to time, if this node can have too much, and stops when it cannot.
+    /// Schedules periodic balance checks while this node holds enough upstreams to need them, and
+    /// cancels the checks otherwise.
     pub(super) fn watch(&mut self, now: Instant) {
         let Some(threshold) = self.settings.threshold_permille else { return };
         let can = self.own >= self.settings.least && threshold > 0;
         self.next = can.then(|| self.next.unwrap_or(now + EVERY));
     }
 
-    /// Looks, if it is time, whether something should move to `others`, which are well.
+    /// Runs the balance check if it is due, and returns the upstreams that should move. `others`
+    /// are the healthy other nodes.
     pub(super) fn look(
         &mut self,
         now: Instant,
@@ -134,7 +140,8 @@ impl Balance {
         }
         let gone = |asked: &mut Asked| asked.when + MOVES_WITHIN <= now;
         while let Some(asked) = self.leaving.pop_front_if(gone) {
-            // They have left, most likely, if it has held fewer since.
+            // If the count has reached a new low since the request, the agents have most likely
+            // moved.
             self.in_vain += if self.fewest < asked.fewest { 0 } else { asked.count };
         }
         if !too_many {
@@ -156,8 +163,8 @@ impl Balance {
         Some(Surplus { workers: self.deal(count), held: self.own, share, begins })
     }
 
-    /// Draws the workers that have to part with something, in proportion to what they hold: as if
-    /// tunnels were drawn, each once.
+    /// Distributes `count` moves over the workers in proportion to their tunnels, by sampling
+    /// tunnels at random without replacement.
     fn deal(&mut self, count: u64) -> Vec<u64> {
         let mut left = self.tunnels.clone();
         let mut total: u64 = left.iter().sum();
@@ -178,19 +185,19 @@ impl Balance {
     }
 }
 
-/// How many of an endpoint's upstreams are this node's own.
+/// Returns how many of an endpoint's upstreams are tunnels of this node.
 pub(super) fn local(upstreams: &[Upstream]) -> u32 {
     let own = upstreams.iter().filter(|upstream| !upstream.place.is_remote()).count();
     u32::try_from(own).unwrap_or(u32::MAX)
 }
 
-/// How much of an endpoint's upstreams lies at one place.
+/// Returns the weight of the upstream at `place`, or 0 if there is none.
 fn weight(upstreams: &[Upstream], place: Place) -> u64 {
     let found = upstreams.iter().find(|upstream| upstream.place == place);
     found.map_or(0, |upstream| u64::from(upstream.weight))
 }
 
-/// As others hear of it.
+/// Rounds an upstream count down to the weight that gossip advertises for it.
 fn step(upstreams: u32) -> u64 {
     u64::from(weight_of(upstreams))
 }
@@ -199,14 +206,15 @@ fn permille(of: u64, permille: u32) -> u64 {
     of.saturating_mul(u64::from(permille)).div_ceil(1000)
 }
 
-/// How often a node looks whether it has too much.
+/// The interval between balance checks.
 const EVERY: Duration = Duration::from_secs(1);
-/// An agent that was asked to leave has left within this time, if it ever does: it dials, comes
-/// online, and stays for `leave_delay`.
+/// The time within which an agent moves after being asked, if it moves at all. It covers
+/// connecting, registering and the agent's `leave_delay`.
 const MOVES_WITHIN: Duration = Duration::from_secs(10);
-/// When so many should have left and there are no fewer than before, they come back.
+/// After this many move requests without a lower upstream count, the node assumes that the agents
+/// keep reconnecting to it.
 const IN_VAIN_MAX: u64 = 32;
-/// For how long nobody is asked then.
+/// How long rebalancing pauses after `IN_VAIN_MAX` ineffective move requests.
 const PAUSE: Duration = Duration::from_mins(10);
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! A node among others: its gossip, what it makes of it, and what it asks others.
+//! Cluster membership: drives the gossip state machine, turns its output into events for the
+//! control plane, and sends requests to other nodes.
 
 use super::peer_request::{PeerRequest, Progress, Purpose};
 use super::seeds::Seeds;
@@ -25,54 +26,55 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use core::time::Duration;
 
-/// How a node takes part in a cluster.
+/// The settings with which a node joins a cluster.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    /// What it says of itself.
+    /// The gossip settings, including the identity that the node advertises.
     pub gossip: gossip::Settings,
-    /// Where others may be found: names or addresses, and ports; or names of services, whose port
-    /// is 0 here. A node without any is the first.
+    /// The seed nodes, as host names or IP addresses with ports. Port 0 marks the name of a DNS SRV
+    /// record. A node with no seeds starts a new cluster.
     pub join: Vec<(String, u16)>,
-    /// Whether the node ends if it finds nobody there in the time that it may take to catch up.
+    /// Whether the node exits if it finds no other node before the initial sync times out.
     pub abort: bool,
 }
 
-/// A node among others.
+/// The cluster state of a node.
 #[derive(Debug)]
 pub(super) struct Cluster {
     pub(super) gossip: Gossip,
     pub(super) peers: Peers,
-    /// Whether the workers have yet to be told of the peers.
+    /// Whether `peers` has changed since it was last sent to the workers.
     pub(super) met: bool,
     requests: ConnMap<PeerRequest>,
     ids: ConnIds,
-    /// Which worker's connection each question of another node came by.
+    /// The worker and connection on which each pending gossip sync request arrived.
     asked: BTreeMap<AskId, (WorkerId, ConnId)>,
     asks: u64,
-    /// Answers of other nodes, for workers whose operators asked.
+    /// Responses to status queries on other nodes, waiting to be delivered to the requesting
+    /// workers.
     reports: VecDeque<Action<Letter>>,
     seeds: Seeds,
     abort: bool,
     consult: Duration,
-    /// What the driver has to do: for the node, which takes it after each call.
+    /// Actions for the driver. The control plane drains this queue after each call.
     pub(super) actions: VecDeque<Action<Letter>>,
     limits: Arc<Limits>,
 }
 
-/// What the node has to do by what gossip has found out.
+/// An event from gossip that the control plane must handle.
 #[derive(Debug)]
 pub(super) enum Event {
     /// A route has changed.
     Route(Change),
-    /// Another node says that this was ended.
+    /// Another node advertises this revocation.
     Revoked(Revocation),
-    /// The node may be ready.
+    /// The initial sync is over, so the node may become ready.
     Ready,
-    /// Another process has this node's name.
+    /// Another process uses this node's ID.
     Namesake,
-    /// Nobody was found in time, without whom the node is not to run.
+    /// The node is required to join a cluster, but found no other node in time.
     Deserted,
-    /// All who matter know that the node has left.
+    /// The node's departure has been announced to the cluster.
     Left,
 }
 
@@ -107,13 +109,13 @@ impl Cluster {
         }
     }
 
-    /// The other nodes that are well.
+    /// Iterates over the healthy other nodes.
     pub(super) fn well(&self) -> impl Iterator<Item = Boot> {
         let well = |(_, peer): &(&Boot, &Peer)| peer.standing == PeerHealth::Alive;
         self.peers.iter().filter(well).map(|(boot, _)| *boot)
     }
 
-    /// Another node asks, on this connection of this worker.
+    /// Handles a gossip sync request that arrived on the worker and connection in `by`.
     pub(super) fn asked(&mut self, now: Instant, by: (WorkerId, ConnId), bytes: Bytes) {
         self.asks += 1;
         let ask = AskId(self.asks);
@@ -121,7 +123,8 @@ impl Cluster {
         self.gossip.handle(now, gossip::Input::Asked { ask, bytes });
     }
 
-    /// An operator of this node wants to know something of another one. Says why not, if so.
+    /// Forwards an operator's status query to another node. Returns the reason if the query cannot
+    /// be sent.
     pub(super) fn ask_about(&mut self, now: Instant, inquiry: &Inquiry) -> Option<Reason> {
         let mut peers = self.peers.values();
         let Some(peer) = peers.find(|peer| Some(&peer.id) == inquiry.node.as_ref()) else {
@@ -146,7 +149,7 @@ impl Cluster {
         self.actions.push_back(Action::Note(note));
     }
 
-    /// Takes in a datagram, an answer to a question, or what happened to a connection.
+    /// Handles a datagram, the result of a DNS lookup, or a connection event.
     pub(super) fn handle(&mut self, now: Instant, input: Input<Letter>) {
         match input {
             Input::Datagram { from, bytes } => {
@@ -186,16 +189,17 @@ impl Cluster {
         }
     }
 
-    /// A connection is gone, or never was.
+    /// Handles a connection that was lost or could not be established.
     fn lost(&mut self, now: Instant, conn: ConnId, fault: Fault) {
-        // Where keys or clusters differ, the handshake is what ends.
+        // A node with different keys or in a different cluster resets the connection during the
+        // handshake.
         let strange = fault == Fault::Reset;
         let missing = if strange { Missing::Other } else { Missing::Silent(fault) };
         self.over(now, conn, Err(Reason::NodeUnreachable), missing);
     }
 
-    /// Something came of a request, or why nothing did; `missing` is why no node of this cluster
-    /// has answered, if none has.
+    /// Completes a request to another node with its response or error. If a gossip sync failed,
+    /// `missing` is recorded as the reason why no cluster member was found at that address.
     fn over(
         &mut self,
         now: Instant,
@@ -234,7 +238,8 @@ impl Cluster {
         }
     }
 
-    /// Looks names up, if it is time, and tells if nobody is found.
+    /// Starts the DNS lookups of seeds that are due, and logs a warning if no other node has been
+    /// found.
     fn look_around(&mut self, now: Instant) {
         let me = self.gossip.me();
         let alone = self.peers.is_empty() && me.state == State::Alive;
@@ -246,7 +251,8 @@ impl Cluster {
         }
     }
 
-    /// Carries out what gossip asks for, and says what concerns the node.
+    /// Performs the actions of the gossip state machine, and returns the events for the control
+    /// plane.
     pub(super) fn pump(&mut self, now: Instant) -> Vec<Event> {
         let mut events = Vec::new();
         self.look_around(now);
@@ -290,16 +296,16 @@ impl Cluster {
         events
     }
 
-    /// The node has caught up, or stopped waiting for that.
+    /// Handles the end of the initial sync, which has either completed or timed out.
     fn ready(&mut self, complete: bool) -> Event {
         if self.abort && self.peers.is_empty() && !self.seeds.is_empty() {
             let why = self.seeds.why(self.gossip.me().addr).into_iter();
             self.actions.extend(why.chain([Note::Deserted]).map(Action::Note));
             return Event::Deserted;
         }
-        // Whoever was told to stop meanwhile never will be.
+        // Do not log the join if the node has started shutting down: it will never become ready.
         if self.gossip.me().state == State::Alive {
-            // Where there is nobody else, nothing is missing.
+            // With no other node to sync from, the sync counts as complete.
             let alone = self.peers.is_empty() && !self.seeds.lead_elsewhere(self.gossip.me().addr);
             let complete = complete || alone;
             self.note(Note::Joined { nodes: self.peers.len() + 1, complete });
@@ -333,7 +339,7 @@ impl Cluster {
         self.peers.insert(member.boot, Peer { id: id(), addr: member.addr, standing });
     }
 
-    /// Takes what has come for each request, and ends those that are over.
+    /// Advances each request to another node, and completes those that have finished.
     fn pump_requests(&mut self, now: Instant) {
         for conn in self.requests.ids().collect::<Vec<_>>() {
             while let Some(request) = self.requests.get_mut(conn) {
@@ -369,10 +375,10 @@ impl Cluster {
     }
 }
 
-/// What a change of another node's directory means, if anything.
+/// Converts a change in another node's endpoint directory into a route change or a revocation.
 fn news(boot: Boot, op: gossip::directory::Op) -> Option<Event> {
     if !op.endpoint.is_public() {
-        // Each node forgets for itself what can be forgotten.
+        // Ignore the removal of a revocation: each node expires revocations on its own.
         return Revocation::read(&op.endpoint).filter(|_| op.weight > 0).map(Event::Revoked);
     }
     let place = Place::Node(boot);
@@ -382,5 +388,5 @@ fn news(boot: Boot, op: gossip::directory::Op) -> Option<Event> {
     }))
 }
 
-/// Connections that are open to others at once, from which on operators' questions are refused.
+/// The number of concurrent requests to other nodes at which further status queries are refused.
 const REQUESTS_MAX: usize = 64;

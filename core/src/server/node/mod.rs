@@ -1,4 +1,4 @@
-//! The control plane of a node: who serves what, who the other nodes are, and when to stop.
+//! The control plane of a node: routing table, cluster membership and shutdown.
 
 mod balance;
 mod cluster;
@@ -35,28 +35,29 @@ use revocations::Revocations;
 
 /// The control plane of a node.
 ///
-/// It hears from its workers what they hold, and from other nodes what those hold, and tells all
-/// workers of all of it. It has no connections but its requests to other nodes.
+/// It collects the upstreams of its own workers and of other nodes, and distributes the resulting
+/// routing table to all workers. Its only connections are its own requests to other nodes.
 #[derive(Debug)]
+#[doc(alias = "ControlPlane")]
 pub struct Node {
     workers: u16,
     routes: Routes,
     balance: Balance,
-    /// Whether the workers have yet to be told of the routes.
+    /// Whether `routes` has changed since it was last sent to the workers.
     changed: bool,
-    /// Calls for which their workers knew no upstream: sent back after the latest routes.
+    /// Calls for which a worker had no upstream. They are returned to it after the latest routes.
     replies: VecDeque<Action<Letter>>,
-    /// Those of them for which there may soon be one.
+    /// Calls that are held because an upstream for them may appear soon.
     pending: PendingCalls,
-    /// Tunnels that are asked whether they are still there.
+    /// Tunnels that may be dead and have not yet answered a ping.
     suspected: BTreeSet<Place>,
     revocations: Revocations,
-    /// What connections have of quotas, and what was asked for.
+    /// The quota claims that connections currently hold.
     holdings: Holdings,
     pending_claims: VecDeque<PendingClaim>,
     rates: Rates,
     life: Life,
-    /// None if the node is in no cluster.
+    /// The cluster state, or `None` if the node is in no cluster.
     cluster: Option<Cluster>,
     clock: Monotonic,
     actions: VecDeque<Action<Letter>>,
@@ -65,39 +66,41 @@ pub struct Node {
 
 #[derive(Debug)]
 enum Life {
-    /// It has yet to hear of what the others serve.
+    /// The node has not yet synced the other nodes' endpoints.
     Joining,
     Serving,
     Draining(Drain),
-    /// So many workers have yet to say how many calls they cut off; so many were already; and
-    /// when it is over in any case.
+    /// The workers are closing their connections. Holds the number of workers that have yet to
+    /// report, the number of interrupted calls so far, and the deadline.
     Parting(u16, u64, Instant),
-    /// The other nodes are told that it is gone; so many calls were cut off.
+    /// The node is announcing its departure to the cluster. Holds the number of interrupted calls.
     Leaving(u64),
     Over,
 }
 
-/// A drain under way.
+/// The state of a drain in progress.
 #[derive(Debug)]
 struct Drain {
-    /// Workers that still have clients.
+    /// The workers that still have callers.
     busy: BTreeSet<WorkerId>,
-    /// When patience ends.
+    /// The end of the grace period.
     until: Instant,
-    /// Workers that have yet to say how many calls they had under way.
+    /// The number of workers that have not yet reported their calls in flight.
     untold: u16,
     calls: u64,
 }
 
 impl Node {
-    /// A node with so many workers that is alone, and ready at once.
+    /// Creates a standalone node with `workers` workers. It is ready immediately.
     pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
         let mut node = Self::with(now, workers, settings, None, &Seed::from_u64(0));
         node.ready();
         node
     }
 
-    /// A node with so many workers among others. It is ready once it knows what those serve.
+    /// Creates a cluster member with `workers` workers. It becomes ready once it has synced the
+    /// endpoints of the other nodes.
+    #[doc(alias("clustered", "join"))]
     pub fn among(
         now: Instant,
         workers: u16,
@@ -139,12 +142,12 @@ impl Node {
         }
     }
 
-    /// The gossip of this node, unless it is alone for good.
+    /// Returns the node's gossip state machine, or `None` for a standalone node.
     pub fn gossip(&self) -> Option<&gossip::Machine> {
         self.cluster.as_ref().map(|cluster| &cluster.gossip)
     }
 
-    /// Who serves what, as far as this node knows.
+    /// Returns the node's current routing table.
     pub fn routes(&self) -> &Routes {
         &self.routes
     }
@@ -156,7 +159,7 @@ impl Node {
         }
     }
 
-    /// A worker's upstream came or went.
+    /// Handles the addition or removal of a local upstream.
     fn change(&mut self, change: &Change) {
         match change {
             Change::Put(endpoint, upstream) => {
@@ -171,7 +174,7 @@ impl Node {
         self.tell_gossip(gossip::Input::Serve { endpoint: endpoint.clone(), upstreams });
     }
 
-    /// Another node's upstream came or went.
+    /// Handles the addition or removal of another node's upstream.
     fn change_elsewhere(&mut self, change: &Change) {
         let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
         self.suspect_shortcuts(endpoint);
@@ -191,7 +194,7 @@ impl Node {
         self.changed = true;
     }
 
-    /// Asks agents to move, if others hold much less than this node.
+    /// Asks agents to move if this node holds well over its share of the upstreams.
     fn rebalance(&mut self) {
         let Some(cluster) = self.cluster.as_ref().filter(|_| matches!(self.life, Life::Serving))
         else {
@@ -214,7 +217,7 @@ impl Node {
         }
     }
 
-    /// Does what gossip asks for, and sees to what it has found out.
+    /// Drives the cluster state and handles its events.
     fn pump(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
         let events = cluster.pump(self.clock.now());
@@ -226,10 +229,11 @@ impl Node {
         for event in events {
             match event {
                 Event::Route(change) => self.change_elsewhere(&change),
-                // What too many were ended for is told where that was done.
+                // Ignore a full revocation list here: the node that received the request reports
+                // it.
                 Event::Revoked(revocation) => drop(self.revoke(&revocation)),
                 Event::Ready => self.ready(),
-                // A node that drains ends anyway, after its calls.
+                // A draining node exits anyway, so let its calls finish.
                 Event::Namesake if matches!(self.life, Life::Draining(_)) => {}
                 Event::Namesake | Event::Deserted => self.part(),
                 Event::Left => {
@@ -266,7 +270,8 @@ impl Node {
         self.tell_all(&Letter::Drain);
     }
 
-    /// A worker has said how many calls it had under way when the drain began.
+    /// Adds a worker's number of calls in flight at the start of the drain, and logs the total once
+    /// all workers have reported.
     fn count(&mut self, more: u64) {
         let Life::Draining(drain) = &mut self.life else { return };
         drain.calls = drain.calls.saturating_add(more);
@@ -277,7 +282,7 @@ impl Node {
         }
     }
 
-    /// A worker has no client left.
+    /// Records that a draining worker has no callers left.
     fn quiet(&mut self, worker: WorkerId) {
         let Life::Draining(drain) = &mut self.life else { return };
         drain.busy.remove(&worker);
@@ -295,7 +300,7 @@ impl Node {
         self.tell_all(&Letter::Part);
     }
 
-    /// A worker has closed everything.
+    /// Records that a worker has closed its connections, interrupting `more` calls.
     fn parted(&mut self, more: u64) {
         let Life::Parting(left, cut, _) = &mut self.life else { return };
         *left = left.saturating_sub(1);
@@ -306,7 +311,8 @@ impl Node {
         }
     }
 
-    /// All that is left is to tell the others, who consult this node until they know it.
+    /// Starts the last step of shutdown: announcing the departure. Other nodes keep sending sync
+    /// requests until they have learned of it.
     fn end(&mut self, cut: u64) {
         if self.cluster.is_some() {
             self.life = Life::Leaving(cut);
@@ -398,7 +404,8 @@ impl Machine for Node {
     }
 
     fn tick(&mut self, now: Instant) {
-        // Gossip always has something to do soon, and no timer of its begins in the past.
+        // Gossip always has a deadline in the near future and never schedules one in the past, so a
+        // long overdue deadline shows that the process was suspended.
         let due = self.gossip().and_then(Machine::deadline);
         let now = self.clock.advance(now);
         self.pending.tick(now, due);
@@ -414,7 +421,7 @@ impl Machine for Node {
         if let Some(cluster) = &mut self.cluster {
             cluster.tick(now);
         }
-        // What was due is done with before the deadline is asked for.
+        // Finish the work that was due now, so that `deadline` does not return a time in the past.
         if !matches!(self.life, Life::Over) {
             self.pump();
             self.settle_claims();
@@ -427,7 +434,7 @@ impl Machine for Node {
         if self.actions.is_empty() && !matches!(self.life, Life::Over) {
             self.pump();
         }
-        // Nothing may follow `Done`.
+        // No action may follow `Done`.
         if !matches!(self.life, Life::Over) {
             if core::mem::take(&mut self.changed) {
                 self.release();

@@ -1,5 +1,4 @@
-//! A question to another node: a request to its gossip port, and the answer (`spec/gossip.md`,
-//! `spec/admin.md`).
+//! HTTP requests to another node's gossip port (`spec/gossip.md`, `spec/admin.md`).
 
 use crate::gossip::CONSULT_MAX;
 use crate::head::{Fields, RequestHead};
@@ -20,38 +19,38 @@ use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use http::Method;
 
-/// An HTTP request to another node, on a connection of its own.
+/// An HTTP request to another node, on a dedicated connection.
 #[derive(Debug)]
 pub(super) struct PeerRequest {
     pub(super) purpose: Purpose,
     pub(super) interest: Interest,
     pub(super) addr: SocketAddr,
-    /// Once the connection is there.
+    /// The HTTP client, once the connection is established.
     http: Option<client::Machine>,
     answer: BytesMut,
-    /// The answer's status, once it has begun.
+    /// The response's status code, once its head has arrived.
     status: Option<u16>,
-    /// When it has taken too long.
+    /// When the request times out.
     due: Instant,
 }
 
-/// What is asked, and who wants to know.
+/// The content of a request to another node, and the recipient of the response.
 #[derive(Debug)]
 pub(super) enum Purpose {
-    /// Gossip consults gossip, in these words.
+    /// A gossip sync request with this body.
     Gossip(AskId, Bytes),
-    /// An operator asked a worker, and this is the path of the question.
+    /// An operator's status query: the requesting worker, the query ID and the request target.
     Status(WorkerId, AskId, String),
 }
 
-/// How a request goes on.
+/// The next step of a request to another node.
 #[derive(Debug)]
 pub(super) enum Progress {
-    /// It waits for its socket.
+    /// The request is waiting for socket I/O.
     On,
-    /// Send FIN when the outbox is empty.
+    /// Send FIN once the outbox is empty.
     Finish,
-    /// It is over: with a status and what was said, or for a reason without them.
+    /// The request has finished, with either a status code and body or an error.
     Over(Result<(u16, Bytes), Reason>),
 }
 
@@ -104,7 +103,7 @@ impl PeerRequest {
         }
     }
 
-    /// What comes next; ask again until it is `On`.
+    /// Advances the request. Call this repeatedly until it returns `On`.
     pub(super) fn pump(&mut self, now: Instant) -> Progress {
         if self.due <= now {
             return Progress::Over(Err(Reason::NodeTimeout));
@@ -139,7 +138,7 @@ impl PeerRequest {
         }
     }
 
-    /// Why it came to nothing.
+    /// Returns why a failed request found no cluster member: a foreign response or a timeout.
     pub(super) const fn missing(&self) -> Missing {
         if self.status.is_some() { Missing::Other } else { Missing::Silent(Fault::TimedOut) }
     }
@@ -158,8 +157,9 @@ impl PeerRequest {
     }
 }
 
-/// Bytes of an answer to an operator: of 1,000 tunnels, each with an endpoint's ID of 128 bytes and
-/// two names of 255 that JSON writes with six for each, and what is beside them.
+/// The size limit for another node's status response. It fits a page of 1,000 tunnels, each with a
+/// 128-byte endpoint ID, two 255-byte names that JSON escapes to six bytes per byte, and the
+/// remaining fields.
 const STATUS_MAX: usize = 4 << 20;
 
 #[cfg(test)]
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
     use alloc::vec;
 
-    /// What becomes of an answer to an operator with so many bytes.
+    /// Feeds a status response with a body of `bytes` bytes to a request, and returns the outcome.
     fn told(bytes: usize) -> Progress {
         let now = Instant::ZERO;
         let due = now + core::time::Duration::from_secs(1);

@@ -1,8 +1,9 @@
-//! Calls that wait for an upstream which others may know of already, or which may be back soon.
+//! Holds calls briefly when their endpoint has no known upstream but may get one soon.
 //!
-//! A node hears of a new endpoint some time after the agent is told that it is online, and of one
-//! that has moved after it has lost it. To refuse at once what would be served a moment later helps
-//! nobody; to have nobody in the cluster to hear from does.
+//! Gossip about a new endpoint reaches a node shortly after the agent is reported online. When an
+//! agent moves, a node may learn of the removal before the addition. Waiting avoids failing calls
+//! that would succeed a moment later. A node without peers expects no gossip, so it fails such
+//! calls immediately.
 
 use super::Node;
 use crate::host::{Action, Address};
@@ -14,15 +15,15 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// The calls, and what says how long each may wait.
+/// The held calls, and the state that determines how long each may wait.
 #[derive(Default, Debug)]
 pub(super) struct PendingCalls {
     calls: VecDeque<HeldCall>,
-    /// Endpoints that nobody serves any more, and since when.
+    /// Endpoints that recently lost their last upstream, and when.
     gone: BTreeMap<EndpointId, Instant>,
-    /// When those that were gone for long were forgotten last.
+    /// When old entries were last removed from `gone`.
     pruned: Option<Instant>,
-    /// Until when the node has yet to hear what has happened while it stood still.
+    /// After the process was suspended, the time until which its routes may be out of date.
     catching_up: Option<Instant>,
 }
 
@@ -30,12 +31,13 @@ pub(super) struct PendingCalls {
 struct HeldCall {
     until: Instant,
     call: Box<PendingCall>,
-    /// Whether all who were known to serve have said that they do not, and none has come since.
+    /// Whether every known upstream has reported that it no longer serves the endpoint, and no
+    /// upstream has been added since.
     all_stale: bool,
 }
 
 impl PendingCalls {
-    /// Has a call wait, if that is of use. Else gives it back.
+    /// Holds a call if waiting may help. Otherwise returns the call as the error.
     pub(super) fn hold(
         &mut self,
         now: Instant,
@@ -43,14 +45,16 @@ impl PendingCalls {
         routes: &Routes,
     ) -> Result<(), Box<PendingCall>> {
         let served = is_served(&call, routes);
-        // Whoever has just woken may not have reached a node that is well.
+        // Just after a suspension, a call may have failed on a healthy node, so try that node
+        // again.
         let known = !routes.get(&call.endpoint).is_empty();
         let again = known && self.catching_up.is_some() && call.tried.is_some();
         let all_stale = call.tried.is_some_and(|tried| tried.failure == Failure::Stale);
         if self.calls.len() >= CALLS_MAX || served && !again && !all_stale {
             return Err(call);
         }
-        // This node may know of one of which its worker has yet to hear: then no news will come.
+        // If this node has an upstream that the worker has not seen yet, no further update will
+        // arrive, so do not wait for the agent to reconnect.
         let gone = self.gone.get(&call.endpoint).copied().or((all_stale && !served).then_some(now));
         let gone = gone.map(|since| since + COMING_BACK);
         let others = [gone, self.catching_up].into_iter().flatten().filter(|_| !again);
@@ -60,7 +64,7 @@ impl PendingCalls {
         Ok(())
     }
 
-    /// An endpoint may have got a new upstream, or lost its last.
+    /// Handles a route change, which may add an upstream to an endpoint or remove its last one.
     pub(super) fn changed(&mut self, now: Instant, change: &Change, routes: &Routes) {
         let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
         if let Change::Put(..) = change {
@@ -71,7 +75,8 @@ impl PendingCalls {
             self.gone.remove(endpoint);
         } else if self.gone.len() < GONE_MAX {
             self.gone.insert(endpoint.clone(), now);
-            // Whoever has failed there a moment before is as those who come now: it may be back there too.
+            // Treat calls that failed just before the removal like new calls: the agent may
+            // reconnect to the same target.
             for HeldCall { until, call, .. } in &mut self.calls {
                 if call.endpoint == *endpoint && call.tried.take().is_some() {
                     *until = (now + COMING_BACK).max(*until);
@@ -81,7 +86,7 @@ impl PendingCalls {
         }
     }
 
-    /// Those that need not wait any longer: somebody serves them, or their time is over.
+    /// Removes and returns the calls that now have an upstream or have timed out.
     pub(super) fn over(&mut self, now: Instant, routes: &Routes) -> Vec<PendingCall> {
         let mut over = Vec::new();
         let catching_up = self.catching_up.is_some();
@@ -97,7 +102,8 @@ impl PendingCalls {
         over
     }
 
-    /// Time passes. A node that is woken long after `due`, when it wanted to be, was stopped.
+    /// Expires old state and detects suspension: a tick long after the deadline `due` means that
+    /// the process was stopped.
     pub(super) fn tick(&mut self, now: Instant, due: Option<Instant>) {
         if due.is_some_and(|due| now > due + SUSPENDED) {
             self.catching_up = Some(now + CATCHING_UP);
@@ -109,15 +115,15 @@ impl PendingCalls {
         }
     }
 
-    /// When the first call has waited for long enough.
+    /// Returns when the first held call times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.calls.front().map(|held| held.until)
     }
 }
 
 impl Node {
-    /// A worker knows nobody for a call: it is sent back with the routes that this node has, at
-    /// once or when there may be news.
+    /// Handles a call for which a worker has no upstream. The call is returned to the worker after
+    /// the node's current routes, either immediately or after waiting for a route update.
     pub(super) fn seek(&mut self, call: Box<PendingCall>) {
         let alone = self.cluster.as_ref().is_none_or(|cluster| cluster.peers.is_empty());
         let held =
@@ -127,7 +133,7 @@ impl Node {
         }
     }
 
-    /// Sends back the calls that have waited for long enough.
+    /// Returns to their workers the held calls that have an upstream or have timed out.
     pub(super) fn release(&mut self) {
         for call in self.pending.over(self.clock.now(), &self.routes) {
             self.send_back(Box::new(call));
@@ -140,22 +146,23 @@ impl Node {
     }
 }
 
-/// Whether anybody is known to serve the endpoint of a call, but for the place where it has failed:
-/// there may be news of that, which has yet to come.
+/// Returns whether the call's endpoint has an upstream other than the target at which the call
+/// failed. That target's removal may not have arrived yet.
 fn is_served(call: &PendingCall, routes: &Routes) -> bool {
     let tried = call.tried.map(|tried| tried.place);
     routes.get(&call.endpoint).iter().any(|upstream| Some(upstream.place) != tried)
 }
 
-/// How long news of an endpoint may take to come from another node.
+/// How long gossip about a new endpoint may take to arrive from another node.
 const NEWS: Duration = Duration::from_millis(250);
-/// How long an agent may take to come back by another node.
+/// How long an agent may take to reconnect through another node.
 const COMING_BACK: Duration = Duration::from_secs(2);
-/// Later than a machine that is merely busy wakes anybody.
+/// A timer that fires this late indicates a suspended process, not merely a busy machine.
 const SUSPENDED: Duration = Duration::from_secs(2);
-/// How long it takes to learn what one has slept through.
+/// How long a node needs to catch up on gossip after a suspension.
 const CATCHING_UP: Duration = Duration::from_secs(4);
-/// Calls that wait at once, and endpoints that are remembered. What is beyond is answered at once.
+/// The maximum number of held calls; further calls are returned immediately. `GONE_MAX` likewise
+/// bounds the recently lost endpoints.
 const CALLS_MAX: usize = 1_024;
 const GONE_MAX: usize = 65_536;
 
@@ -184,13 +191,13 @@ mod tests {
                 head: RequestHead::new(Method::GET, b"/", Fields::new()),
                 end: true,
             };
-            // Where a worker has tried all that are known, only a new one is of use.
+            // If the worker has tried all known upstreams, only a new upstream releases the call.
             let (mut waits, mut both) = (PendingCalls::default(), routes.clone());
             both.apply(&serves(second));
             let held = waits.hold(Instant::ZERO, Box::new(call.clone()), &both).is_ok();
             assert_eq!(held, failure == Failure::Stale);
             assert_eq!(waits.over(Instant::ZERO, &both).len(), 0);
-            // A node that has stood still asks the same one again.
+            // After a suspension, the call is retried at the same target.
             let (mut woken, late) = (PendingCalls::default(), Instant::ZERO + SUSPENDED * 2);
             woken.tick(late, Some(Instant::ZERO));
             assert!(woken.hold(late, Box::new(call.clone()), &routes).is_ok());

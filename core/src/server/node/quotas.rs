@@ -1,4 +1,4 @@
-//! What all workers together let through, and what their connections have.
+//! Node-wide quota accounting: sums the workers' request rates and grants claims to connections.
 
 use super::Node;
 use crate::id::{ConnId, WorkerId};
@@ -10,18 +10,19 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// Somebody who wants one tunnel too many, unless old ones of the same endpoint are dead.
+/// A tunnel's claim that exceeds a quota unless older tunnels of the same endpoint turn out to be
+/// dead.
 #[derive(Debug)]
 pub(super) struct PendingClaim {
     endpoint: EndpointId,
     who: (WorkerId, ConnId),
     claims: Vec<Claim>,
-    /// When those have had time to say that they are there.
+    /// The deadline for the older tunnels to answer a ping.
     until: Instant,
 }
 
 impl Node {
-    /// A worker says what is used of quotas, or asks for more.
+    /// Handles a worker's usage report, claim or release.
     pub(super) fn used(&mut self, usage: Usage) {
         let now = self.clock.now();
         match usage {
@@ -44,8 +45,10 @@ impl Node {
         }
     }
 
-    /// Somebody wants more. An agent that has lost its network comes back before its old tunnels are
-    /// given up: those are asked whether they are there.
+    /// Grants or refuses a connection's claims.
+    ///
+    /// An agent that lost its network reconnects before its old tunnels time out. So before
+    /// refusing a tunnel, the node pings the endpoint's existing tunnels and defers the decision.
     fn claimed(
         &mut self,
         who: (WorkerId, ConnId),
@@ -65,8 +68,8 @@ impl Node {
         self.write(who.0, Letter::Ruling(Ruling::Claimed(who.1, ruling)));
     }
 
-    /// Decides about those who need not wait any longer: all old tunnels of their endpoint have
-    /// answered or are gone, or their time is over.
+    /// Decides the deferred claims that have timed out, or whose endpoint's older tunnels have all
+    /// responded or closed.
     pub(super) fn settle_claims(&mut self) {
         for pending in core::mem::take(&mut self.pending_claims) {
             let silent: Vec<_> = self.silent(&pending.endpoint).collect();
@@ -83,12 +86,12 @@ impl Node {
         }
     }
 
-    /// When the first of them has waited for long enough.
+    /// Returns when the first deferred claim times out.
     pub(super) fn claims_due(&self) -> Option<Instant> {
         self.pending_claims.front().map(|pending| pending.until)
     }
 
-    /// Tunnels of an endpoint that have yet to say whether they are there.
+    /// Iterates over the endpoint's tunnels that have not yet answered a ping.
     fn silent(&self, endpoint: &EndpointId) -> impl Iterator<Item = (WorkerId, ConnId)> {
         let places = self.routes.get(endpoint).iter().map(|upstream| upstream.place);
         places.filter(|place| self.suspected.contains(place)).filter_map(|place| match place {
@@ -98,7 +101,7 @@ impl Node {
     }
 }
 
-/// How long a tunnel has to say that it is there, where another one wants its place.
+/// How long a tunnel has to answer a ping before a new tunnel may take its quota.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Those who wait for that at once. Others are refused at once.
+/// The maximum number of deferred claims. Further claims over a quota are refused immediately.
 const PENDING_MAX: usize = 1_024;

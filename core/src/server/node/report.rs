@@ -1,4 +1,4 @@
-//! What the control plane tells operators.
+//! The control plane's part in answering status queries.
 
 use super::{Life, Node};
 use crate::gossip::{NOTE_PROGRAM, State, View};
@@ -15,8 +15,8 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
 impl Node {
-    /// A worker puts an answer together: says what the node knows, has the other workers say what
-    /// they know, or asks another node.
+    /// Handles a status query from a worker. Replies with the control plane's part and asks the
+    /// other workers for theirs, or forwards the query to another node.
     pub(super) fn inquired(&mut self, inquiry: &Inquiry) {
         let now = self.clock.now();
         let (by, ask) = (inquiry.by, inquiry.ask);
@@ -41,7 +41,8 @@ impl Node {
         for worker in (0..self.workers).map(WorkerId).filter(|worker| *worker != by) {
             self.write(worker, Letter::Inquire(Box::new(inquiry.clone())));
         }
-        // They say what it ends before they end it.
+        // Revoke only after sending the query, so that workers count the affected tunnels before
+        // closing them.
         if let Query::Revoke(revocation) = &inquiry.query
             && let Err(reason) = self.revoke(revocation)
         {
@@ -159,7 +160,8 @@ impl Node {
         Some(EndpointReport { row, places })
     }
 
-    /// Who serves an endpoint: this node first, the others in the order of their names.
+    /// Summarizes the nodes that serve an endpoint: this node first, then the others sorted by
+    /// name.
     fn row(&self, endpoint: &EndpointId, upstreams: &[Upstream]) -> (EndpointRow, Vec<PlaceRow>) {
         let mut places: Vec<PlaceRow> = Vec::new();
         let mut here = 0;
@@ -168,7 +170,7 @@ impl Node {
                 Place::Tunnel { .. } => here += u64::from(upstream.weight),
                 Place::Node(boot) => {
                     let peer = self.cluster.as_ref().and_then(|cluster| cluster.peers.get(&boot));
-                    // One that is no peer any more is about to lose its routes.
+                    // Skip a node that is no longer a peer: its routes are about to be removed.
                     places.extend(peer.map(|peer| PlaceRow {
                         node: peer.id.clone(),
                         standing: peer.standing,

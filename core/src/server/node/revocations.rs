@@ -1,5 +1,5 @@
-//! What operators have ended before its time. Every node says it again in its own directory, so that
-//! all know it for as long as one of them runs.
+//! Revocations by operators. Every node republishes each revocation in its own gossip directory, so
+//! a revocation survives as long as any node is running.
 
 use super::{Life, Node};
 use crate::auth::{Revocation, Revoked};
@@ -15,22 +15,22 @@ use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// What was ended, and has to be known for some time.
+/// The revocations that the node retains.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
     all: Arc<BTreeSet<Revocation>>,
-    /// Whether the verifier has yet to be told.
+    /// Whether the set has changed since it was last sent to the verifier.
     changed: bool,
     wall: Option<Wall>,
 }
 
 impl Revocations {
-    /// What time of day it is.
+    /// Sets the wall-clock time.
     pub(super) fn wall(&mut self, wall: Wall) {
         self.wall = Some(wall);
     }
 
-    /// The piece of their list that is wanted.
+    /// Returns the requested page of unexpired revocations.
     pub(super) fn list(&self, paging: &Paging) -> Listing<Revocation> {
         let after =
             paging.after.as_deref().and_then(|after| Revocation::read(&after.parse().ok()?));
@@ -45,8 +45,8 @@ impl Revocations {
 }
 
 impl Node {
-    /// Makes room. Not before it is needed: a clock that is wrong for a moment must not bring back what
-    /// was ended.
+    /// Removes expired revocations. This happens only when the list is full, so that a briefly
+    /// wrong clock cannot make revoked tokens valid again.
     fn forget_revocations(&mut self) {
         let revocations = &self.revocations;
         let over = revocations.all.iter().filter(|one| revocations.is_over(one));
@@ -57,7 +57,8 @@ impl Node {
         }
     }
 
-    /// Something was ended: by an operator of this node, of another, or in an earlier run.
+    /// Applies a revocation from an operator of this node, from another node, or from an earlier
+    /// run.
     pub(super) fn revoke(&mut self, revocation: &Revocation) -> Result<(), Reason> {
         let known = &self.revocations;
         if known.is_over(revocation) || known.all.contains(revocation) {
@@ -74,7 +75,7 @@ impl Node {
         revocations.changed = true;
         self.tell_gossip(gossip::Input::Serve { endpoint: revocation.entry(), upstreams: 1 });
         let (what, name) = (revocation.of.word(), revocation.name.text());
-        // Whoever is connected to a node that has just begun has come after that.
+        // A node that is still joining has only connections that are newer than the revocation.
         if matches!(self.life, Life::Joining) {
             return Ok(());
         }
@@ -87,7 +88,8 @@ impl Node {
         Ok(())
     }
 
-    /// Tells the verifier what was ended, if that is news. Where no port asks for tokens there is none.
+    /// Sends the revocations to the verifier if they have changed. There is no verifier if no port
+    /// requires tokens.
     pub(super) fn tell_revocations(&mut self) {
         if core::mem::take(&mut self.revocations.changed) && !self.settings.tokens.is_empty() {
             let letter = Letter::Revocations(Arc::clone(&self.revocations.all));
@@ -96,5 +98,5 @@ impl Node {
     }
 }
 
-/// The most that are known at once. Every node of a cluster holds what each of them says.
+/// The maximum number of revocations. Every node also stores each other node's copy of the list.
 const REVOCATIONS_MAX: usize = 4_096;

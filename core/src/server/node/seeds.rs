@@ -1,5 +1,5 @@
-//! Where other nodes may be found: names that are looked up again and again, and what came of
-//! those who were asked there.
+//! Seed discovery: periodically resolves the names in `cluster.join`, and records why contacting
+//! their addresses failed.
 
 use crate::host::Fault;
 use crate::id::AskId;
@@ -12,13 +12,13 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// The names of `cluster.join`, and what is behind them.
+/// The names in `cluster.join` and the addresses that they resolve to.
 #[derive(Debug)]
 pub(super) struct Seeds {
     names: Vec<Name>,
-    /// Why whoever was asked last at an address is no use: only of addresses that belong to a name.
+    /// The most recent failure for each seed address.
     asked: BTreeMap<SocketAddr, Missing>,
-    /// While no other node is found: when that is told next, and the wait after that.
+    /// While no other node has been found: the time of the next warning, and the current backoff.
     warning: Option<(Instant, Duration)>,
 }
 
@@ -27,13 +27,13 @@ struct Name {
     host: String,
     port: u16,
     found: Vec<SocketAddr>,
-    /// Why it could not be looked up the last time.
+    /// The error of the last DNS lookup, if it failed.
     fault: Option<Fault>,
-    /// When it is looked up again, unless it is being looked up.
+    /// The time of the next DNS lookup, or `None` while one is in progress.
     due: Option<Instant>,
-    /// The question by which it is being looked up.
+    /// The ID of the DNS lookup in progress.
     ask: Option<AskId>,
-    /// How long it waits after the next failure.
+    /// The delay before retrying after the next failed lookup.
     pause: Duration,
 }
 
@@ -51,12 +51,12 @@ impl Seeds {
         Self { names: join.into_iter().map(name).collect(), asked: BTreeMap::new(), warning: None }
     }
 
-    /// Whether there are none: this is the first node.
+    /// Returns whether no seeds are configured, which makes this the first node of its cluster.
     pub(super) fn is_empty(&self) -> bool {
         self.names.is_empty()
     }
 
-    /// A name that is to be looked up now, by this question.
+    /// Returns a name whose DNS lookup is due, and records `ask` as the ID of that lookup.
     pub(super) fn next(&mut self, now: Instant, ask: AskId) -> Option<(String, u16)> {
         let is_due = |name: &&mut Name| name.due.is_some_and(|due| due <= now);
         let name = self.names.iter_mut().find(is_due)?;
@@ -64,7 +64,7 @@ impl Seeds {
         Some((name.host.clone(), name.port))
     }
 
-    /// A name was looked up, or could not be. Says where others may be found, if that is news.
+    /// Handles the result of a DNS lookup. On success, returns the addresses of all seeds.
     pub(super) fn resolved(
         &mut self,
         now: Instant,
@@ -78,7 +78,7 @@ impl Seeds {
                 (name.found, name.fault) = (found, None);
                 (name.due, name.pause) = (Some(now + LOOK_UP_EVERY), PAUSE_MIN);
             }
-            // The addresses from before are kept.
+            // After a failed lookup, keep the previous addresses.
             Ok(_) | Err(_) => {
                 name.fault = Some(result.err().unwrap_or(Fault::NoSuchHost));
                 name.due = Some(now + name.pause);
@@ -92,15 +92,16 @@ impl Seeds {
         Some(all)
     }
 
-    /// Whoever was asked at this address is no node of this cluster, or nobody.
+    /// Records that no member of this cluster responded at `addr`.
     pub(super) fn missed(&mut self, addr: SocketAddr, why: Missing) {
         if self.names.iter().any(|name| name.found.contains(&addr)) {
             self.asked.insert(addr, why);
         }
     }
 
-    /// Tells, if it is time to, why nobody is found; `alone` is whether that is so. That a place leads to
-    /// this node is no reason: all may have the same list.
+    /// Returns warnings about unreachable seeds while the node is `alone`, with exponential
+    /// backoff. A seed that resolves to this node causes no warning, because all nodes may share
+    /// one seed list.
     pub(super) fn warn(&mut self, now: Instant, alone: bool, me: SocketAddr) -> Vec<Note> {
         if !alone || self.names.is_empty() {
             self.warning = None;
@@ -117,12 +118,12 @@ impl Seeds {
         notes
     }
 
-    /// Whether any of them leads, or may lead, to another node than this one.
+    /// Returns whether any seed resolves, or may resolve, to another node.
     pub(super) fn lead_elsewhere(&self, me: SocketAddr) -> bool {
         self.names.iter().any(|name| self.missing(name, me) != Missing::Oneself)
     }
 
-    /// Why nobody is found, for each name.
+    /// Returns one log event per seed that explains why no node was found there.
     pub(super) fn why(&self, me: SocketAddr) -> Vec<Note> {
         let told = |name: &Name| {
             let Name { host, port, .. } = name;
@@ -145,23 +146,23 @@ impl Seeds {
         }
         let others = name.found.iter().filter(|addr| **addr != me);
         let answers: Vec<&Missing> = others.filter_map(|addr| self.asked.get(addr)).collect();
-        // That somebody else answers there says more than that nobody does.
+        // Prefer reporting a foreign response over no response, because it is more informative.
         let strange = answers.iter().find(|why| !matches!(why, Missing::Silent(_)));
         let told = strange.or(answers.first()).copied();
         told.cloned().unwrap_or(Missing::Silent(Fault::TimedOut))
     }
 
-    /// When a name is to be looked up, or the next warning is due.
+    /// Returns the time of the next DNS lookup or warning.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let names = self.names.iter().filter_map(|name| name.due);
         names.chain(self.warning.map(|(due, _)| due)).min()
     }
 }
 
-/// How often names are looked up.
+/// The interval between DNS lookups of a seed.
 const LOOK_UP_EVERY: Duration = Duration::from_secs(30);
-/// How soon a name is looked up again that could not be; then twice as long each time.
+/// The initial delay before retrying a failed DNS lookup. It doubles after each failure.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// How soon it is told that nobody is found; then twice as long each time, up to the other.
+/// The delay before the first warning that no other node was found. It doubles up to `WARN_MAX`.
 const WARN_MIN: Duration = Duration::from_secs(5);
 const WARN_MAX: Duration = Duration::from_mins(5);

@@ -1,4 +1,4 @@
-//! Tunnels that may be dead without anybody knowing.
+//! Detection of half-open tunnels, whose agent is gone although the socket reports no error.
 
 use super::Node;
 use crate::routing::{EndpointId, Place};
@@ -7,9 +7,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Node {
-    /// An endpoint has a new tunnel: whoever had one may have changed networks, which no socket
-    /// tells. So the others are asked whether they are there, and avoided until they answer. Says
+    /// Marks an endpoint's other local tunnels as suspect when it gets a new tunnel. Returns
     /// whether there are any.
+    ///
+    /// The agent may have changed networks, which leaves its old sockets open. Suspect tunnels are
+    /// pinged, and avoided until they respond.
     pub(super) fn suspect_others(&mut self, endpoint: &EndpointId, new: Place) -> bool {
         let others = self.routes.get(endpoint).iter().map(|upstream| upstream.place);
         let others: Vec<Place> = others
@@ -22,21 +24,22 @@ impl Node {
         !others.is_empty()
     }
 
-    /// The same of its shortcuts, also when a tunnel has gone: one of them may have stood in for that.
+    /// Marks an endpoint's shortcuts as suspect. Also called when an upstream is removed, because a
+    /// shortcut may have stood in for it.
     pub(super) fn suspect_shortcuts(&mut self, endpoint: &EndpointId) {
         for (place, _) in Arc::clone(&self.routes.shortcuts).of(endpoint) {
             self.suspect(*place);
         }
     }
 
-    /// Has one tunnel asked, and avoided.
+    /// Makes the workers ping a tunnel and avoid it until it responds.
     pub(super) fn suspect(&mut self, place: Place) {
         if self.suspected.insert(place) {
             self.tell_all(&Letter::Suspect(place));
         }
     }
 
-    /// A tunnel has answered, or is gone.
+    /// Clears the suspicion of a tunnel that has responded or closed.
     pub(super) fn trust(&mut self, place: Place) {
         if self.suspected.remove(&place) {
             self.tell_all(&Letter::Trust(place));
@@ -47,5 +50,5 @@ impl Node {
     }
 }
 
-/// Tunnels of one endpoint that are asked at once whether they are there.
+/// The maximum number of an endpoint's tunnels that are pinged at once.
 const SUSPECTED_MAX: usize = 16;

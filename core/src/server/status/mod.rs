@@ -1,8 +1,8 @@
-//! What an operator may ask of a node, and what the answers are made of.
+//! Status queries on the admin port, and the data types of their results.
 //!
-//! The worker that holds the operator's connection asks the node, which asks the other workers;
-//! each sends its part back by a letter, and a timer ends the wait. `spec/admin.md` says what of
-//! this is promised.
+//! The worker that owns the operator's connection sends the query to the control plane, which
+//! forwards it to the other workers. Each of them replies with its part of the result, and a
+//! timeout bounds the wait. `spec/admin.md` specifies which parts of the API are stable.
 
 mod paging;
 mod route;
@@ -25,140 +25,145 @@ use bytes::Bytes;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// What an operator wants to know of one node.
+/// An operator's query to one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Query {
-    /// Everything that is counted.
+    /// Get all metrics.
     Metrics,
-    /// The nodes of the cluster.
+    /// List the nodes of the cluster.
     Nodes(Paging),
-    /// The endpoints that are served somewhere.
+    /// List the endpoints served anywhere in the cluster.
     Endpoints(Paging),
-    /// Who serves one of them.
+    /// List the nodes that serve one endpoint.
     Endpoint(EndpointId),
-    /// The tunnels of agents that the node holds.
+    /// List the agent tunnels of this node.
     Tunnels(Paging),
-    /// How gossip is.
+    /// Get the gossip status.
     Gossip,
-    /// What was ended before its time.
+    /// List the active revocations.
     Revocations(Paging),
-    /// End this.
+    /// Apply this revocation.
     Revoke(Revocation),
 }
 
-/// A question that an operator has put to one worker, as it asks the node and the other workers.
+/// A status query in progress, as a worker sends it to the control plane and the other workers.
 #[derive(Clone, Debug)]
+#[doc(alias = "StatusQuery")]
 pub struct Inquiry {
-    /// The worker.
+    /// The worker that received the query and assembles the result.
     pub by: WorkerId,
-    /// The worker's name for the question.
+    /// The ID that this worker assigned to the query.
     pub ask: AskId,
-    /// What is asked.
+    /// The operator's query.
     pub query: Query,
-    /// Of whom, if not of the node that was asked.
+    /// The name of the node to query, or `None` for the node that received the query.
     pub node: Option<String>,
 }
 
-/// What one machine of the node has to say.
+/// One state machine's contribution to the result of a status query.
 #[derive(Clone, Debug)]
 pub enum Part {
-    /// A worker's.
+    /// A worker's part.
     Worker(WorkerId, WorkerPart),
-    /// The node's, and how many workers have something to say, too.
+    /// The control plane's part, and the number of worker parts to expect.
     Node(NodePart, u16),
-    /// The whole answer of another node: an HTTP status and JSON.
+    /// The complete response of another node: an HTTP status code and a JSON body.
     Other(u16, Bytes),
-    /// There will be no answer.
+    /// The query failed for this reason.
     Refused(Reason),
 }
 
-/// What a worker has to say.
+/// A worker's contribution to the result of a status query.
 #[derive(Clone, Debug)]
 pub enum WorkerPart {
-    /// What it counted.
+    /// The worker's metrics counters.
     Tally(Box<Tally>),
-    /// Its links to other nodes.
+    /// The state of the worker's links to other nodes.
     Links(Vec<(Boot, LinkState)>),
-    /// Its tunnels that are asked about: as many of the first as are wanted, and how many there are in all.
+    /// The worker's first tunnels for the requested page, and its total number of tunnels.
     Tunnels(Vec<TunnelRow>, usize),
-    /// Nothing.
+    /// The query needs no data from workers.
     Nothing,
 }
 
-/// What the control plane has to say.
+/// The control plane's contribution to the result of a status query.
 #[derive(Clone, Debug)]
 pub enum NodePart {
-    /// For the metrics.
+    /// Node-wide values for the metrics.
     Numbers(Box<Numbers>),
-    /// The nodes.
+    /// One page of the cluster's nodes.
     Nodes(Listing<NodeRow>),
-    /// The endpoints.
+    /// One page of the endpoints.
     Endpoints(Listing<EndpointRow>),
-    /// One endpoint, if somebody serves it.
+    /// The details of one endpoint, or `None` if it has no upstream.
     Endpoint(Option<EndpointReport>),
-    /// How gossip is.
+    /// The gossip status.
     Gossip(Box<Numbers>),
-    /// What was ended.
+    /// One page of the active revocations.
     Revocations(Listing<Revocation>),
-    /// Nothing: the workers know it all.
+    /// The query needs data only from workers.
     Nothing,
 }
 
-/// What is known of the whole node.
+/// Node-wide status values.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "NodeStatus")]
 pub struct Numbers {
-    /// Whether it is ready.
+    /// Whether the node is ready.
     pub ready: bool,
-    /// Whether it drains.
+    /// Whether the node is draining.
     pub draining: bool,
-    /// Endpoints that are served somewhere.
+    /// The number of endpoints served anywhere in the cluster.
     pub endpoints: usize,
-    /// Endpoints that are served by this node.
+    /// The number of endpoints served by this node.
     pub endpoints_here: usize,
-    /// How gossip is, unless the node is in no cluster.
+    /// The gossip status, or `None` if the node is in no cluster.
     pub gossip: Option<GossipNumbers>,
 }
 
-/// How gossip is.
+/// The gossip status of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "GossipStatus")]
 pub struct GossipNumbers {
     /// The cluster's name.
     pub cluster: String,
-    /// What this node says of itself.
+    /// This node's own membership record.
     pub me: gossip::Member,
-    /// What it did.
+    /// The counters of the gossip protocol.
     pub counts: gossip::Counts,
-    /// Nodes in each state, this one included.
+    /// The number of nodes in each state, including this node.
     pub states: [(State, usize); State::ALL.len()],
-    /// From 0, well, to [`HEALTH_MAX`](gossip::HEALTH_MAX).
+    /// The Lifeguard local health score, from 0 (healthy) to [`HEALTH_MAX`](gossip::HEALTH_MAX).
     pub health: u32,
-    /// How far this node knows to be behind.
+    /// How far this node's replicas are known to lag behind the other nodes.
     pub lag: gossip::Lag,
 }
 
-/// Everything that is counted.
+/// All metrics of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Metrics {
-    /// The program.
+    /// The version, runtime and start time of the program.
     pub about: About,
-    /// What all workers counted.
+    /// The sum of all workers' counters.
     pub tally: Tally,
-    /// How many workers there are.
+    /// The number of workers.
     pub workers: u16,
-    /// Those that did not answer in time: what they said last stands for them.
+    /// The number of workers that did not reply in time. Their last reported counters are used
+    /// instead.
     pub silent: u16,
-    /// What is known of the node.
+    /// Node-wide status values.
     pub numbers: Numbers,
 }
 
-/// The program that runs.
+/// Information about the running program.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias = "BuildInfo")]
 pub struct About {
-    /// Its version.
+    /// The program's version.
     pub version: &'static str,
-    /// The runtime that it is built on.
+    /// The name of the async runtime that the program uses.
     pub runtime: &'static str,
-    /// When it started, in milliseconds since 1970.
+    /// The start time, in milliseconds since the Unix epoch.
     pub started_ms: u64,
 }
 
@@ -168,102 +173,104 @@ impl Default for About {
     }
 }
 
-/// One node of the cluster.
+/// One entry in the list of the cluster's nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeRow {
-    /// Its name.
+    /// The node's name.
     pub id: String,
-    /// Its run.
+    /// The node's instance ID.
     pub boot: Boot,
-    /// How it is.
+    /// The node's membership state.
     pub state: State,
-    /// Its gossip port, as others reach it; unknown of a node that is alone.
+    /// The node's advertised gossip address, or `None` if it is in no cluster.
     pub addr: Option<SocketAddr>,
-    /// The version of its program, if it says so.
+    /// The node's program version, if it advertises one.
     pub version: Option<String>,
-    /// Whether it is the node that answers.
+    /// Whether this entry describes the responding node.
     pub this: bool,
-    /// Endpoints that it serves.
+    /// The number of endpoints that the node serves.
     pub endpoints: usize,
-    /// For how long it has been in its state, as far as the node that answers knows.
+    /// How long the node has been in its current state, as observed by the responding node.
     pub age: Option<Duration>,
-    /// The round trip to it.
+    /// The round-trip time to the node.
     pub rtt: Option<Duration>,
-    /// How many links of the node that answers lead to it: up, being dialled, and avoided.
+    /// The number of links from the responding node to this node that are up, dialing and avoided.
     pub links: [u16; 3],
 }
 
-/// One endpoint in the list of them.
+/// One entry in the list of endpoints.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EndpointRow {
-    /// Its name.
+    /// The endpoint's name.
     pub endpoint: EndpointId,
-    /// How many upstreams serve it, those of other nodes by their coarse weight.
+    /// The number of upstreams that serve the endpoint. Counts from other nodes are approximate,
+    /// because gossip rounds them down.
     pub upstreams: u64,
-    /// Names of nodes that hold them, a few of them.
+    /// The names of the first few nodes that hold the endpoint's upstreams.
     pub nodes: Vec<String>,
-    /// How many nodes hold them.
+    /// The total number of nodes that hold the endpoint's upstreams.
     pub nodes_total: usize,
 }
 
-/// Who serves one endpoint.
+/// The details of one endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EndpointReport {
-    /// The endpoint.
+    /// The endpoint's summary.
     pub row: EndpointRow,
-    /// The nodes, as many as are shown.
+    /// The nodes that serve the endpoint, truncated if there are very many.
     pub places: Vec<PlaceRow>,
 }
 
 /// A node that serves an endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "TargetRow")]
 pub struct PlaceRow {
-    /// Its name.
+    /// The node's name.
     pub node: String,
-    /// How well it is.
+    /// The node's health.
     pub standing: PeerHealth,
-    /// Whether it is the node that answers.
+    /// Whether this entry describes the responding node.
     pub this: bool,
-    /// How many upstreams it holds, as far as it says.
+    /// The number of upstreams that the node advertises for the endpoint.
     pub upstreams: u64,
 }
 
-/// One tunnel of an agent.
+/// One entry in the list of agent tunnels.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TunnelRow {
-    /// The endpoint that it serves.
+    /// The endpoint that the tunnel serves.
     pub endpoint: EndpointId,
-    /// The worker that holds it, and its number among the connections of that worker.
+    /// The worker that owns the tunnel, and the tunnel's connection number within that worker.
     pub id: (WorkerId, u64),
-    /// Where it comes from.
+    /// The agent's address.
     pub peer: SocketAddr,
-    /// Whom the token is for by which it is open; empty if that is not known.
+    /// The subject of the token that opened the tunnel, or an empty string if unknown.
     pub subject: String,
-    /// Whether its owner lets no calls through for a while.
+    /// Whether the agent's user has paused the tunnel, so that it rejects calls.
     pub paused: bool,
-    /// Which way it takes, if it is a shortcut.
+    /// The kind of shortcut, if the tunnel is one.
     pub shortcut: Option<ShortcutKind>,
-    /// What the agent says of itself.
+    /// The identity that the agent sent in its hello.
     pub agent: Identity,
-    /// For how long it has served.
+    /// How long the tunnel has been serving.
     pub age: Duration,
-    /// The round trip, once it is known.
+    /// The round-trip time, once it has been measured.
     pub rtt: Option<Duration>,
-    /// Calls that are under way on it.
+    /// The number of calls in flight on the tunnel.
     pub calls: usize,
 }
 
-/// Which way a shortcut takes (`spec/shortcuts.md`).
+/// The route that a shortcut takes (`spec/shortcuts.md`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShortcutKind {
-    /// Its agent has reached this node.
+    /// The agent is connected directly to this node.
     Direct,
-    /// It runs through another one.
+    /// Another node splices the agent's connection through to this node.
     Spliced,
 }
 
 impl ShortcutKind {
-    /// What operators know it by.
+    /// Returns the name used in the status API.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Direct => "direct",
@@ -272,28 +279,28 @@ impl ShortcutKind {
     }
 }
 
-/// All that was found out for one answer.
+/// The complete result of a status query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Report {
-    /// Everything that is counted, in one of two formats.
+    /// All metrics, and the format to render them in.
     Metrics(Box<Metrics>, Format),
-    /// The nodes of the cluster.
+    /// One page of the cluster's nodes.
     Nodes(Listing<NodeRow>),
-    /// The endpoints that are served somewhere.
+    /// One page of the endpoints served anywhere in the cluster.
     Endpoints(Listing<EndpointRow>),
-    /// Who serves one of them.
+    /// The details of one endpoint.
     Endpoint(EndpointReport),
-    /// The tunnels of agents that the node holds.
+    /// One page of this node's agent tunnels.
     Tunnels(Listing<TunnelRow>),
-    /// How gossip is.
+    /// The gossip status.
     Gossip(Box<Numbers>),
-    /// What was ended before its time.
+    /// One page of the active revocations.
     Revocations(Listing<Revocation>),
-    /// This is ended, and with it so many tunnels of the node.
+    /// The revocation that was applied, and the number of this node's tunnels that it closes.
     Revoked(Revocation, usize),
 }
 
-/// How metrics are written.
+/// The exposition format for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
     /// Prometheus text, version 0.0.4.
@@ -302,35 +309,38 @@ pub enum Format {
     OpenMetrics,
 }
 
-/// What is shown to an operator.
+/// A page that the admin port serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Page<'a> {
-    /// The page for people, which asks for the rest.
+    /// The HTML status page, which loads its data from the status API.
     Home,
-    /// Its script.
+    /// The status page's JavaScript.
     Script,
-    /// Its style.
+    /// The status page's style sheet.
     Style,
-    /// The description of the status API.
+    /// The `OpenAPI` description of the status API.
     Description,
-    /// Something that the node with this name, or this run, has found out.
+    /// The result of a query, and the name of the node that produced it.
     Report(&'a str, &'a Report),
 }
 
-/// A page as it goes out.
+/// A rendered admin page.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "RenderedPage")]
 pub struct Written {
-    /// Its media type.
+    /// The media type for the `Content-Type` header.
     pub kind: &'static str,
-    /// Its bytes.
+    /// The response body.
     pub bytes: Bytes,
 }
 
-/// Writes a page: a function of nothing but the page. What formats look like is the shell's.
+/// A pure function that renders an admin page. The shell supplies it, so the core contains no
+/// output formats.
+#[doc(alias = "Renderer")]
 pub type Write = fn(Page<'_>) -> Written;
 
 impl Query {
-    /// Whether workers have something to say to it.
+    /// Returns whether the workers contribute to the result of this query.
     pub(super) const fn concerns_workers(&self) -> bool {
         match self {
             Self::Metrics | Self::Nodes(_) | Self::Tunnels(_) | Self::Revoke(_) => true,
@@ -339,7 +349,7 @@ impl Query {
     }
 }
 
-/// Nodes of an endpoint that a list of endpoints names.
+/// The maximum number of nodes named for each endpoint in the list of endpoints.
 pub(super) const NODES_NAMED: usize = 8;
-/// Nodes of an endpoint that its own page names.
+/// The maximum number of nodes listed in the details of one endpoint.
 pub(super) const PLACES_SHOWN: usize = 1_000;

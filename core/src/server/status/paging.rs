@@ -1,22 +1,23 @@
-//! Lists that may be long, a piece at a time.
+//! Cursor-based pagination for the lists of the status API.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// Which piece of a list is wanted.
+/// The pagination parameters of a list query.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "Pagination")]
 pub struct Paging {
-    /// What the last piece gave as its `next`, if this is not the first.
+    /// The `next` cursor of the previous page, or `None` for the first page.
     pub after: Option<String>,
-    /// How many items at most, at least 1.
+    /// The maximum number of items in the page. At least 1.
     pub limit: usize,
 }
 
 impl Paging {
-    /// How many items a piece has, unless somebody says.
+    /// The default page size.
     pub const USUAL: usize = 100;
-    /// The most that a piece has: as long as its items are, it fits what one node takes of
-    /// another's answer.
+    /// The maximum page size. Even with the longest possible items, such a page fits the size limit
+    /// for responses between nodes.
     pub const MOST: usize = 1_000;
 }
 
@@ -26,21 +27,21 @@ impl Default for Paging {
     }
 }
 
-/// A piece of a list.
+/// One page of a list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listing<T> {
-    /// How many items the whole list has.
+    /// The number of items in the whole list.
     pub total: usize,
-    /// The piece, in the order of the list.
+    /// The items of this page, in list order.
     pub items: Vec<T>,
-    /// What to ask for next, unless this was the last piece.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<String>,
-    /// Workers that did not answer in time, so that their part of it is missing.
+    /// The number of workers that did not reply in time. Their items are missing.
     pub silent: u16,
 }
 
-/// The piece of a list, of which `items` are all those after the last piece, in order, or at
-/// least one more than are wanted.
+/// Builds one page of a list. `items` must yield, in order, all items after the previous page, or
+/// at least `limit + 1` of them.
 pub(in crate::server) fn listing<T>(
     total: usize,
     items: impl Iterator<Item = T>,

@@ -1,4 +1,4 @@
-//! What the paths of the admin port stand for.
+//! Request routing for the admin port.
 
 use super::{Format, Paging, Query};
 use crate::auth::{Revoked, RevokedName};
@@ -12,30 +12,30 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use http::Method;
 
-/// What a request to the admin port asks for.
+/// The resource or operation that a request to the admin port addresses.
 #[derive(PartialEq, Eq, Debug)]
 pub(in crate::server) enum Route {
-    /// Whether the process lives.
+    /// The liveness check.
     Health,
-    /// Whether the node takes requests.
+    /// The readiness check.
     Ready,
-    /// The page for people.
+    /// The HTML status page.
     Home,
-    /// Its script.
+    /// The status page's JavaScript.
     Script,
-    /// Its style.
+    /// The status page's style sheet.
     Style,
-    /// The description of the status API.
+    /// The `OpenAPI` description of the status API.
     Description,
-    /// What the node has to find out, and in which format.
+    /// The metrics, in the given format.
     Metrics(Format),
-    /// What this or another node has to find out.
+    /// A status query, and the name of the node to query if one was given.
     Status(Query, Option<String>),
-    /// End this from now on, and know of it for so many seconds.
+    /// A revocation, and the number of seconds to retain it.
     Revoke(Revoked, RevokedName, u32),
 }
 
-/// What a request to the admin port asks for.
+/// Determines the route of a request to the admin port.
 pub(in crate::server) fn route(head: &RequestHead) -> Result<Route, Reason> {
     let target = core::str::from_utf8(head.target()).map_err(|_| Reason::NotFound)?;
     let path = target.split('?').next().unwrap_or_default();
@@ -60,14 +60,14 @@ pub(in crate::server) fn route(head: &RequestHead) -> Result<Route, Reason> {
     if read { Ok(found) } else { Err(Reason::MethodNotAllowed) }
 }
 
-/// Which methods the path of this request takes, if it is one.
+/// Returns the value of the `Allow` header for the request's path.
 pub(in crate::server) fn methods(head: &RequestHead) -> &'static [u8] {
     let path = head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
     let acts = [REVOCATIONS, DISCONNECT].iter().any(|one| one.as_bytes() == path);
     if acts { b"POST" } else { b"GET, HEAD" }
 }
 
-/// What an operator ends.
+/// Parses the target of a revoke or disconnect request.
 fn revoke(target: &str) -> Result<Route, Reason> {
     let (path, text) = target.split_once('?').unwrap_or((target, ""));
     let (mut found, mut lasts) = (None, None);
@@ -98,7 +98,7 @@ fn revoke(target: &str) -> Result<Route, Reason> {
     Ok(Route::Revoke(of, name, lasts))
 }
 
-/// The text of a parameter's value (RFC 3986, section 2.1).
+/// Percent-decodes the value of a query parameter (RFC 3986, section 2.1).
 fn percent_decoded(value: &str) -> Option<String> {
     let mut parts = value.split('%');
     let mut bytes: Vec<u8> = parts.next()?.into();
@@ -111,7 +111,7 @@ fn percent_decoded(value: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// What a path of the status API asks for, and of which node.
+/// Parses a status API target into the query and the optional name of the node to query.
 pub(in crate::server) fn inquiry(target: &str) -> Result<(Query, Option<String>), Reason> {
     let (path, text) = target.split_once('?').unwrap_or((target, ""));
     let name = path.strip_prefix("/status/").ok_or(Reason::NotFound)?;
@@ -182,7 +182,7 @@ fn limit(value: &str) -> Result<usize, Reason> {
     if fits { Ok(number) } else { Err(Reason::InvalidQuery) }
 }
 
-/// The place of a tunnel in the list of them, as `after` names it: endpoint, worker and number.
+/// Parses the `after` cursor of the tunnel list: endpoint, worker and connection number.
 pub(in crate::server) fn tunnel_key(after: &str) -> Option<(EndpointId, WorkerId, u64)> {
     let (endpoint, rest) = after.split_once(':')?;
     let (worker, number) = rest.split_once(':')?;
@@ -190,14 +190,15 @@ pub(in crate::server) fn tunnel_key(after: &str) -> Option<(EndpointId, WorkerId
     Some((endpoint, WorkerId(worker.parse().ok()?), number.parse().ok()?))
 }
 
-/// The request target by which a node passes a query on to another.
+/// Returns the request target with which a node forwards `query` to another node.
 pub(in crate::server) fn target(query: &Query) -> String {
     let listed = |name: &str, Paging { after, limit }: &Paging| {
         let after = after.as_ref().map(|after| format!("&after={after}")).unwrap_or_default();
         format!("{PREFIX}/status/{name}?limit={limit}{after}")
     };
     match query {
-        // Never passed on: each node is scraped itself, and hears by gossip of what is ended.
+        // These queries are never forwarded: each node is scraped directly, and revocations spread
+        // by gossip.
         Query::Metrics | Query::Revoke(_) => format!("{PREFIX}/metrics"),
         Query::Nodes(paging) => listed("nodes", paging),
         Query::Endpoints(paging) => listed("endpoints", paging),
@@ -208,8 +209,8 @@ pub(in crate::server) fn target(query: &Query) -> String {
     }
 }
 
-/// Which format of metrics a client prefers (RFC 9110, section 12.5.1): Prometheus text unless it
-/// names `OpenMetrics`.
+/// Negotiates the metrics format from the `Accept` header (RFC 9110, section 12.5.1). The format is
+/// Prometheus text unless the client explicitly accepts `OpenMetrics`.
 fn format(head: &RequestHead) -> Format {
     let (mut open, mut text) = (0, 0);
     for element in head.fields.all("accept").flat_map(elements) {
@@ -234,7 +235,8 @@ fn format(head: &RequestHead) -> Format {
     if open > 0 && open >= text { Format::OpenMetrics } else { Format::Prometheus }
 }
 
-/// A quality value (RFC 9110, section 12.4.2) in thousandths; what is none counts as 0.
+/// Parses a quality value (RFC 9110, section 12.4.2) into thousandths. An invalid value counts as
+/// 0.
 fn thousandths(text: &str) -> u32 {
     let (whole, part) = text.split_once('.').unwrap_or((text, ""));
     let digits = part.bytes().all(|b| b.is_ascii_digit()) && part.len() <= 3;
@@ -249,17 +251,17 @@ fn thousandths(text: &str) -> u32 {
     }
 }
 
-/// Where tokens are revoked.
+/// The path for revoking tokens.
 const REVOCATIONS: &str = "/revocations";
-/// Where tunnels are closed.
+/// The path for closing an endpoint's tunnels.
 const DISCONNECT: &str = "/disconnect";
-/// For how many seconds a revocation is known, unless somebody says: ten years, because nobody knows
-/// how long tokens last.
+/// The default retention of a revocation, in seconds. It is ten years, because the lifetime of the
+/// revoked tokens is unknown.
 const REVOKED: u32 = 10 * 366 * 24 * 60 * 60;
-/// The same of tunnels that are closed: long enough for all nodes to hear of it.
+/// The retention of a disconnect request, in seconds: long enough for gossip to reach all nodes.
 const DISCONNECTED: u32 = 60;
 
-/// The prefix of the status API's paths on the gossip port, where nodes ask each other.
+/// The path prefix of the status API on the gossip port, where nodes query each other.
 pub(in crate::server) const PREFIX: &str = "/pico/v1";
 
 #[cfg(test)]

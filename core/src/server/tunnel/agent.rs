@@ -1,4 +1,5 @@
-//! An agent's connection: the opening handshake, then a tunnel by which the agent is called.
+//! Agent connections: the WebSocket handshake, followed by a tunnel that carries calls to the
+//! agent.
 
 mod calls;
 mod lease;
@@ -38,38 +39,39 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// An agent's connection.
+/// The server side of an agent's connection.
 #[derive(Debug)]
 pub(in crate::server) struct AgentConnection {
     stage: Stage<ServerHandshake, CallId>,
-    /// What it will serve if that is allowed.
+    /// The registration that is waiting for token verification or a quota decision.
     waiting: Option<Box<Waiting>>,
-    /// What it serves, once its handshake was accepted.
+    /// The tunnel's registration, once the handshake has been accepted.
     registration: Option<Box<Registration>>,
     streams: Streams,
     actions: VecDeque<Action>,
     clock: Monotonic,
-    /// Its number among all connections of its worker.
+    /// The connection's number, unique within its worker.
     number: u64,
     peer: SocketAddr,
-    /// Whether it has come through another node.
+    /// Whether the connection is spliced through another node.
     spliced: bool,
     seed: Seed,
     admission: Admission,
     settings: Arc<Settings>,
 }
 
-/// Whose word it takes to let an agent serve.
+/// The decision that an agent's registration is waiting for.
 #[derive(Debug)]
 enum Waiting {
-    /// The verifier's, on this token.
+    /// The verifier is checking this token.
     Token(Admitted, Token),
-    /// The node's, on what one token and one endpoint may have.
+    /// The control plane is checking the token and endpoint quotas.
     Quotas(Admitted),
 }
 
 impl AgentConnection {
-    /// A connection that was just accepted; one too many, if the node is `full`.
+    /// Creates the state for a newly accepted connection. `full` means that the connection exceeds
+    /// the connection limit.
     pub(in crate::server) fn new(
         now: Instant,
         number: u64,
@@ -96,7 +98,8 @@ impl AgentConnection {
         }
     }
 
-    /// Its handshake has begun as a client's request, and is answered so.
+    /// Continues a handshake that started as a client request on the proxy port and was admitted
+    /// there.
     pub(in crate::server) fn take_over(
         &mut self,
         now: Instant,
@@ -108,12 +111,13 @@ impl AgentConnection {
         self.claim(now, admitted);
     }
 
-    /// Whether the agent can be asked to connect elsewhere: it serves, and was not asked before.
+    /// Returns whether the agent can be asked to reconnect elsewhere: it is serving and has not
+    /// been asked before.
     pub(in crate::server) fn can_move(&self) -> bool {
         self.registration.as_ref().is_some_and(|one| one.serves && !one.asked)
     }
 
-    /// Asks the agent to connect elsewhere; until it has, it is served as before.
+    /// Asks the agent to reconnect elsewhere. The tunnel keeps serving until the agent has done so.
     pub(in crate::server) fn ask_to_move(&mut self, now: Instant) {
         if self.stage.is_open()
             && let Some(registration) = &mut self.registration
@@ -123,34 +127,34 @@ impl AgentConnection {
         }
     }
 
-    /// Whether it serves this endpoint, or has.
+    /// Returns whether the tunnel is registered for `endpoint`, even if it no longer accepts calls.
     pub(in crate::server) fn is_for(&self, endpoint: &EndpointId) -> bool {
         self.registration.as_ref().is_some_and(|one| one.endpoint == *endpoint)
     }
 
-    /// Closes the tunnel, with what is under way.
+    /// Closes the tunnel and aborts its calls in flight.
     pub(in crate::server) fn disconnect(&mut self, now: Instant) {
         self.stage.close(now, Reason::Closed);
         self.leave();
     }
 
-    /// Tells the agent how many nodes it can connect to.
+    /// Sends the agent the number of nodes that it can connect to.
     pub(in crate::server) fn tell_nodes(&mut self, now: Instant, count: usize) {
         self.stage.rpc(now, rpc::Input::Nodes(count));
     }
 
-    /// Tells the agent by which URLs clients reach its endpoint.
+    /// Sends the agent the public URLs of its endpoint.
     pub(in crate::server) fn tell_urls(&mut self, now: Instant, urls: Vec<String>) {
         self.stage.rpc(now, rpc::Input::Urls(urls));
     }
 
-    /// Whether its token ends soon, and it has shown no other.
+    /// Returns whether the tunnel's token expires soon and has not been replaced.
     pub(in crate::server) fn ends_soon(&self, now: Instant) -> bool {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         lease.is_some_and(|(_, lease)| lease.ends_soon(now))
     }
 
-    /// Asks the agent whether it is there. It may have changed networks.
+    /// Marks the tunnel as suspect and pings the agent, which may have changed networks.
     pub(in crate::server) fn suspect(&mut self, now: Instant) {
         if let Some(registration) = &mut self.registration {
             let due = now + registration.patience();
@@ -160,12 +164,13 @@ impl AgentConnection {
         }
     }
 
-    /// Whether it has yet to answer that.
+    /// Returns whether the tunnel is suspect and the agent has not responded yet.
     fn is_suspected(&self) -> bool {
         self.registration.as_ref().is_some_and(|one| one.suspected.is_some())
     }
 
-    /// What an operator is told of it, while it serves.
+    /// Returns the tunnel's entry for the status API, if the tunnel is open and has completed its
+    /// hello.
     pub(in crate::server) fn row(&self, worker: WorkerId, now: Instant) -> Option<TunnelRow> {
         let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &self.registration) else {
             return None;
@@ -184,8 +189,8 @@ impl AgentConnection {
         })
     }
 
-    /// Carries out what the tunnel asks for, until the worker has something to do. A word for a caller is
-    /// returned, and not queued: most are that.
+    /// Processes the tunnel's actions until there is one for the worker. Stream events for callers
+    /// are the most common action, so they are returned directly instead of being queued.
     fn pump(&mut self) -> Option<Action> {
         let now = self.clock.now();
         loop {
@@ -234,7 +239,7 @@ impl AgentConnection {
             }
             rpc::Action::Paused(paused) => registration.paused = paused,
             rpc::Action::PeerDrains => self.leave(),
-            // Agents are called; they do not call.
+            // Agents only receive calls, so decline a call that the agent starts.
             rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
             rpc::Action::Said { .. }
             | rpc::Action::Drained
@@ -245,7 +250,8 @@ impl AgentConnection {
         }
     }
 
-    /// The endpoint is no longer served here, and calls that wait are made elsewhere.
+    /// Stops serving the endpoint on this tunnel, and resets the queued calls so that they are
+    /// retried elsewhere.
     fn leave(&mut self) {
         self.streams.give_up().for_each(|call| self.bounce(call, Reason::Draining));
         if let Some(registration) = &mut self.registration
@@ -259,7 +265,8 @@ impl AgentConnection {
     fn close(&mut self, reason: Reason) {
         self.leave();
         self.stage = Stage::Closed;
-        // One that never served was let go by its agent, which has a tunnel to this node already.
+        // Do not log a tunnel that never served: its agent closed it because it already has a
+        // tunnel to this node.
         if let Some(registration) = self.registration.take()
             && registration.agent.is_some()
         {
@@ -404,7 +411,7 @@ impl Connection for AgentConnection {
     fn tokens(&mut self) -> Vec<(Port, Token)> {
         let lease =
             self.registration.iter().filter_map(|registration| registration.lease.as_deref());
-        // Calls that are under way end by themselves.
+        // Skip expired leases: their calls in flight are left to finish.
         let lasting = lease.filter(|(_, lease)| !lease.is_over());
         lasting.map(|(token, _)| (Port::Upstream, token.clone())).collect()
     }

@@ -1,7 +1,7 @@
-//! The acceptor's opening handshake: an HTTP request that asks for a tunnel, or for something else
-//! that a node wants to know, and the answer.
+//! The server side of the opening handshake: an HTTP request for a tunnel or a query from another
+//! node, and its response.
 //!
-//! Whoever holds it decides about each request, now or later, and answers by
+//! The owner of the handshake decides on each request, immediately or later, by calling
 //! [`refuse`](ServerHandshake::refuse), [`read`](ServerHandshake::read) or
 //! [`into_tunnel`](ServerHandshake::into_tunnel).
 
@@ -24,68 +24,70 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
-/// A connection on which a tunnel may be asked for, or was refused.
+/// An accepted connection that has not been upgraded to a tunnel.
 #[derive(Debug)]
 pub(super) struct ServerHandshake {
     http: Box<http1::Machine>,
-    /// What another node asks, as far as it has come.
+    /// Another node's query, and the part of its body received so far.
     question: Option<Box<(Question, BytesMut)>>,
-    /// When a question must have been answered: only one that asks has this.
+    /// The deadline for answering a query. Set only on connections that have sent one.
     due: Option<Instant>,
     since: Instant,
     limits: Arc<Limits>,
 }
 
-/// What happened there.
+/// An event of the server handshake.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// This was asked for.
+    /// A request head has arrived.
     Requested(http1::Request),
-    /// What cannot be taken has come: [refuse](ServerHandshake::refuse) it.
+    /// The request is malformed, and the owner must [refuse](ServerHandshake::refuse) it.
     Malformed(Reason),
-    /// All of a question has come: [answer](ServerHandshake::reply) it.
+    /// A complete query has arrived, and the owner must [reply](ServerHandshake::reply) to it.
     Asked(Question, Bytes),
-    /// Send FIN when the outbox is empty.
+    /// Send FIN once the outbox is empty.
     Finish,
-    /// The connection is over.
+    /// The connection has closed.
     Closed,
 }
 
 impl ServerHandshake {
-    /// A connection that was just accepted.
+    /// Creates the handshake for a newly accepted connection.
     pub(super) fn new(now: Instant, limits: Arc<Limits>) -> Self {
         Self::of(now, http1::Machine::new(now, Arc::clone(&limits)), limits)
     }
 
-    /// A connection on which HTTP was spoken before.
+    /// Creates the handshake from the HTTP state machine of an existing connection.
     pub(super) fn of(now: Instant, http: http1::Machine, limits: Arc<Limits>) -> Self {
         Self { http: Box::new(http), question: None, due: None, since: now, limits }
     }
 
-    /// Since when it is there, if nothing has been asked.
+    /// Reports the connection as silent since it was accepted, if no request is in progress.
     pub(super) fn inactivity(&self) -> Option<Inactivity> {
         self.http.is_idle().then_some(Inactivity::Silent(self.since))
     }
 
-    /// Whether another node has begun to ask something, and be it that it has its answer.
+    /// Returns whether another node has started a query on this connection, even if it has already
+    /// been answered.
     pub(super) const fn is_asking(&self) -> bool {
         self.due.is_some()
     }
 
-    /// Tells it what time of day it is.
+    /// Sets the wall-clock time.
     pub(super) fn wall(&mut self, now: Instant, wall: Wall) {
         self.http.handle(now, http1::Input::Wall(wall));
     }
 
-    /// Nobody is admitted any more.
+    /// Stops accepting requests on the connection.
     pub(super) fn close(&mut self, now: Instant) {
         self.http.handle(now, http1::Input::Drain);
     }
 
-    /// The next thing that happened.
+    /// Returns the next event of the handshake.
     pub(super) fn poll(&mut self, now: Instant) -> Option<Event> {
         if self.due.is_some_and(|due| due <= now) {
-            // Whoever asked has long given up, or takes its time so that others cannot ask.
+            // The peer has given up by now, or is deliberately slow in order to block other
+            // queries.
             return Some(Event::Closed);
         }
         loop {
@@ -98,7 +100,8 @@ impl ServerHandshake {
                     }
                 }
                 http1::Action::Data { bytes, .. } => {
-                    // The body of a refused request is read, so that the refusal arrives.
+                    // Read and discard the body of a refused request, so that the peer receives the
+                    // error response.
                     self.http.handle(now, http1::Input::Credit(bytes.len()));
                 }
                 http1::Action::Finish => return Some(Event::Finish),
@@ -111,7 +114,8 @@ impl ServerHandshake {
         }
     }
 
-    /// Reads the question that the last request asks. Returns it if that is all of it.
+    /// Starts reading the body of the last request as a query. Returns the query immediately if the
+    /// request has no body.
     pub(super) fn read(&mut self, now: Instant, question: Question, end: bool) -> Option<Question> {
         self.due = Some(now + self.limits.consult_timeout);
         if end {
@@ -122,11 +126,11 @@ impl ServerHandshake {
         None
     }
 
-    /// More of a question has come.
+    /// Buffers part of a query's body.
     fn asked(&mut self, bytes: &[u8], end: bool) -> Option<Event> {
         let (_, question) = self.question.as_deref_mut()?;
         question.extend_from_slice(bytes);
-        // Without more credit there is only room for one byte too many.
+        // The credit is used up and the body continues, so the query is too large.
         if question.len() >= CONSULT_MAX && !end {
             self.question = None;
             return Some(Event::Malformed(Reason::BadRequest));
@@ -135,20 +139,20 @@ impl ServerHandshake {
         Some(Event::Asked(question, bytes.freeze()))
     }
 
-    /// Answers a question.
+    /// Sends a response, and then closes the connection.
     pub(super) fn reply(&mut self, now: Instant, (head, bytes): Reply) {
         self.http.handle(now, http1::Input::Respond { head, end: false });
         self.http.handle(now, http1::Input::Data { bytes, end: true });
         self.http.handle(now, http1::Input::Drain);
     }
 
-    /// Refuses the last request. More of the handshake may follow.
+    /// Sends an error response to the last request. Further handshake events may follow.
     pub(super) fn refuse(&mut self, now: Instant, reason: Reason) {
         self.reply(now, answer::refusal(reason, ""));
     }
 
-    /// Sends the answer that opens a tunnel. Returns what has come behind the request, and what is not sent
-    /// yet; and whether the peer has sent its FIN.
+    /// Sends the response that accepts the upgrade. Returns the bytes received after the request,
+    /// the unsent output, and whether the peer has sent FIN.
     pub(super) fn into_raw(
         mut self,
         now: Instant,
@@ -159,7 +163,7 @@ impl ServerHandshake {
         (self.http.into_raw(), ended)
     }
 
-    /// Sends the answer that opens the tunnel, and opens it.
+    /// Sends the response that accepts the upgrade, and returns the tunnel.
     pub(super) fn into_tunnel<T: Copy>(
         self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! Another node's link to us: its calls go to our tunnels, and no further.
+//! Inbound links from other nodes. Their calls go to local tunnels and are never forwarded again.
 
 use super::agent::AgentConnection;
 use super::handshake::{self, ServerHandshake};
@@ -33,12 +33,12 @@ use bytes::Bytes;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// Another node's link to us.
+/// A connection from another node, which becomes a link or carries a single query.
 #[derive(Debug)]
 pub(in crate::server) struct InboundLink {
     stage: Stage<ServerHandshake, CallId>,
     calls: StreamMap<Box<Call>>,
-    /// What the call that was told something last asks for.
+    /// The pending actions of the call that is being processed.
     asked: VecDeque<call::Action>,
     actions: VecDeque<Action>,
     clock: Monotonic,
@@ -46,15 +46,16 @@ pub(in crate::server) struct InboundLink {
     peer: SocketAddr,
     seed: Seed,
     admission: Admission,
-    /// Whether the node has heard that we drain, and calls no more.
+    /// Whether the peer has acknowledged this node's drain and will start no more calls.
     drained: bool,
-    /// Which node it is, if agents may be offered shortcuts to it.
+    /// The peer's instance ID, if agents may be offered shortcuts to it.
     first: Option<Boot>,
     settings: Arc<Settings>,
 }
 
 impl InboundLink {
-    /// A connection that was just accepted; one too many, if the node is `full`.
+    /// Creates the state for a newly accepted connection. `full` means that the connection exceeds
+    /// the connection limit.
     pub(in crate::server) fn new(
         now: Instant,
         me: (WorkerId, ConnId),
@@ -81,17 +82,18 @@ impl InboundLink {
         }
     }
 
-    /// Whether a question that comes now is one too many.
+    /// Sets whether the worker is at its limit of concurrent queries, so that a new query is
+    /// refused.
     pub(in crate::server) const fn crowd(&mut self, crowded: bool) {
         self.admission.crowded = crowded;
     }
 
-    /// Which node calls, if agents may be offered shortcuts to it.
+    /// Returns the peer's instance ID, if agents may be offered shortcuts to it.
     pub(in crate::server) const fn takes_shortcuts(&self) -> Option<Boot> {
         self.first
     }
 
-    /// The agent for which the node has asked so.
+    /// Converts this connection into the agent connection of the spliced shortcut in `request`.
     pub(in crate::server) fn switch_to_agent(
         &mut self,
         request: &Request,
@@ -106,7 +108,7 @@ impl InboundLink {
         Some(agent)
     }
 
-    /// Carries out what the handshake asks for.
+    /// Processes the events of the handshake.
     fn open(&mut self, now: Instant) {
         while let Stage::Opening(handshake) = &mut self.stage {
             match handshake.poll(now) {
@@ -148,7 +150,7 @@ impl InboundLink {
         self.actions.push_back(Action::note(Note::Refused { port, peer, reason, suppressed: 0 }));
     }
 
-    /// The other node asks, and wants nothing else.
+    /// Handles a gossip sync request or status query from the peer.
     fn inquire(&mut self, question: Question, bytes: Bytes) {
         let target = match question {
             Question::Gossip => return self.actions.push_back(Action::Consult(bytes)),
@@ -160,7 +162,7 @@ impl InboundLink {
                 let format = Format::Prometheus;
                 return self.actions.push_back(Action::Inquire(query, None, format));
             }
-            // What was asked of one node is passed on no further.
+            // A forwarded query must not be forwarded again.
             Ok((_, Some(_))) => Reason::InvalidQuery,
             Err(reason) => reason,
         };
@@ -169,7 +171,7 @@ impl InboundLink {
         }
     }
 
-    /// The other node calls by this connection from now on.
+    /// Accepts the handshake, and opens the link on which the peer forwards calls.
     fn link(&mut self, now: Instant, asked: &Fields, mut answer: ResponseHead) {
         let takes = asked.get(TAKES_SHORTCUTS).is_some() && self.settings.has_shortcuts();
         self.first = node::read_boot(asked).filter(|_| takes);
@@ -179,7 +181,7 @@ impl InboundLink {
         self.stage = Stage::Open(Box::new(tunnel));
     }
 
-    /// Carries out what the tunnel asks for, until the worker has something to do.
+    /// Processes the tunnel's actions until there is one for the worker.
     fn pump(&mut self) {
         let now = self.clock.now();
         while self.actions.is_empty()
@@ -217,7 +219,7 @@ impl InboundLink {
         }
     }
 
-    /// The other node calls.
+    /// Starts a call that the peer has forwarded.
     fn begin(&mut self, now: Instant, stream: StreamId, mut head: RequestHead, end: bool) {
         self.actions.push_back(Action::Begun);
         match self.admission.call(&head, self.calls.len()) {
@@ -236,7 +238,8 @@ impl InboundLink {
         }
     }
 
-    /// Tells a call something, if it is not over, and does what it asks for.
+    /// Applies a function to the call on `stream`, if it is still in flight, and performs the
+    /// resulting actions.
     fn tell(
         &mut self,
         stream: StreamId,
@@ -248,7 +251,7 @@ impl InboundLink {
         }
     }
 
-    /// Does what the call of this number asks for.
+    /// Performs the pending actions of the call on `stream`.
     fn carry_out(&mut self, stream: StreamId) {
         let call = CallId { worker: self.me.0, conn: self.me.1, serial: stream.0 };
         while let Some(action) = next_action(&mut self.asked, false) {
@@ -268,18 +271,19 @@ impl InboundLink {
                     let stalls = self.calls.remove(stream).map_or(0, |call| call.stalls());
                     self.actions.push_back(Action::Relayed { answered, stalls });
                 }
-                // The other node answers its clients itself.
+                // The forwarding node generates the error response for its client.
                 call::Action::Refuse(_) => {}
             }
         }
     }
 
-    /// Says a word to the other node.
+    /// Sends a stream event to the peer.
     fn say(&mut self, stream: StreamId, word: Word) {
         self.stage.rpc(self.clock.now(), rpc::Input::Say { stream, word });
     }
 
-    /// The connection is over. What is left here is what the other node thinks is over.
+    /// Closes the connection, and resets the remaining calls, which the peer already considers
+    /// ended.
     fn close(&mut self, now: Instant) {
         self.stage = Stage::Closed;
         let streams: Vec<_> = self.calls.iter().map(|(stream, _)| stream).collect();
@@ -344,7 +348,7 @@ impl Connection for InboundLink {
             (Step::Finish | Step::Close, _) => {
                 self.admission.drain();
             }
-            // Until the others know that this node is gone, it answers them.
+            // Queries are answered until the cluster has learned that this node has left.
             (Step::Leave, Stage::Opening(handshake)) => handshake.close(now),
             (Step::Announce | Step::Leave, _) => {}
         }

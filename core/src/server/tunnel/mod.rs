@@ -1,4 +1,4 @@
-//! Tunnels, as a node holds them: those of agents, which serve, and links to and from other nodes.
+//! The node's side of tunnels: agent connections, and links to and from other nodes.
 
 pub(super) mod agent;
 mod handshake;
@@ -8,8 +8,8 @@ mod registration;
 pub(super) mod splice;
 mod streams;
 
-/// Where nodes connect to.
+/// The path on which nodes open links to each other.
 pub(super) const LINK_PATH: &str = "/pico/v1/node";
 
-/// Where nodes consult each other.
+/// The path to which nodes send gossip sync requests.
 pub(super) const CONSULT_PATH: &str = "/pico/v1/gossip";

@@ -1,4 +1,5 @@
-//! Our link to another node, by which a worker sends it calls. The handshake is in `spec/link.md`.
+//! Outbound links, on which a worker forwards calls to another node. `spec/link.md` specifies the
+//! handshake.
 
 use super::LINK_PATH;
 use super::streams::{Streams, decline, patience};
@@ -26,29 +27,30 @@ use alloc::sync::Arc;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// Our link to another node.
+/// A link from this worker to another node.
 #[derive(Debug)]
 pub(in crate::server) struct OutboundLink {
     boot: Boot,
     host: String,
     stage: Stage<Dial, CallId>,
-    /// When the wait for the node's hello ends, which is for the connection at first.
+    /// The deadline for connecting and then for receiving the peer's hello, or `None` once the link
+    /// is up.
     due: Option<Instant>,
     streams: Streams,
     actions: VecDeque<Action>,
     clock: Monotonic,
     seed: Seed,
-    /// Whether one of the two sides means it to end.
+    /// Whether either side is closing the link on purpose.
     meant: bool,
-    /// What broke, if something did.
+    /// The error that broke the link, if any.
     why: Option<Why>,
-    /// Whether the worker was told that it is down.
+    /// Whether `LinkDown` has been reported to the worker.
     down: bool,
     settings: Arc<Settings>,
 }
 
 impl OutboundLink {
-    /// A link to `boot`, which is being dialled at `addr`.
+    /// Creates a link to node `boot`, which is being dialed at `addr`.
     pub(in crate::server) fn new(
         now: Instant,
         boot: Boot,
@@ -74,17 +76,18 @@ impl OutboundLink {
         }
     }
 
-    /// Where it leads.
+    /// Returns the instance ID of the peer.
     pub(in crate::server) const fn boot(&self) -> Boot {
         self.boot
     }
 
-    /// Whether calls can be made by it now.
+    /// Returns whether the link can carry calls now.
     pub(in crate::server) const fn is_up(&self) -> bool {
         self.stage.is_open() && self.due.is_none() && !self.down
     }
 
-    /// A caller's word.
+    /// Handles a stream event from a caller. Requests are queued while the link is opening or at
+    /// its stream limit.
     pub(in crate::server) fn asked(&mut self, now: Instant, call: CallId, word: Word) {
         let now = self.clock.advance(now);
         let request = matches!(word, Word::Request { .. });
@@ -109,7 +112,7 @@ impl OutboundLink {
         }
     }
 
-    /// Closes it because nobody needs it any more.
+    /// Closes the link on purpose, because it is no longer needed.
     pub(in crate::server) fn close(&mut self, now: Instant, reason: Reason) {
         let now = self.clock.advance(now);
         self.meant = true;
@@ -122,7 +125,8 @@ impl OutboundLink {
 
     fn ask_for_link(&mut self, now: Instant) {
         let Stage::Opening(Dial::Connecting(since)) = self.stage else { return };
-        // That took a round trip, of which there are more to come. Who is far is not dead.
+        // Connecting took one round trip. Scale the timeout by that time, so that a distant node is
+        // not mistaken for a dead one.
         let trips = now.since(since).saturating_mul(TRIPS);
         self.due = Some(since + trips.max(self.settings.limits.link_timeout));
         let mut more = Fields::with_capacity(1, 32);
@@ -136,7 +140,7 @@ impl OutboundLink {
         self.stage = Stage::Opening(Dial::Asking(Box::new(handshake.of_node())));
     }
 
-    /// The next thing that the handshake or the tunnel asks for. Returns whether there was one.
+    /// Processes the next action of the handshake or tunnel. Returns whether there was one.
     fn pump(&mut self) -> bool {
         let now = self.clock.now();
         match &mut self.stage {
@@ -145,7 +149,8 @@ impl OutboundLink {
                 let Some(event) = handshake.poll(now) else { return false };
                 match event {
                     HandshakeEvent::Agreed(head) => self.agreed(now, &head),
-                    // What is wrong with the node is not the service's fault.
+                    // Report the node's refusal as a lost upstream unless it is overloaded or
+                    // draining: the service is not at fault.
                     HandshakeEvent::Refused(refusal) => {
                         let (code, mut told) =
                             (refusal.code(), [Reason::Overloaded, Reason::Draining].into_iter());
@@ -175,7 +180,7 @@ impl OutboundLink {
         }
     }
 
-    /// Makes a call that has waited, if the link takes one. Returns whether it did.
+    /// Starts one queued call if the link has a free stream. Returns whether it started one.
     fn admit(&mut self, now: Instant) -> bool {
         let Stage::Open(tunnel) = &self.stage else { return false };
         let Some(inputs) = self.streams.next(tunnel) else { return false };
@@ -183,8 +188,8 @@ impl OutboundLink {
         true
     }
 
-    /// The node at this address agrees to a link. Whether it is the one that was meant it says
-    /// itself: addresses are given to others, and a node that restarts is another.
+    /// Opens the tunnel after the peer has accepted the handshake. Checks the peer's instance ID
+    /// first, because addresses are reassigned and a restarted node has a new ID.
     fn agreed(&mut self, now: Instant, head: &ResponseHead) {
         if node::read_boot(&head.fields) != Some(self.boot) {
             return self.broken(Why::Reason(Reason::NotMine), Reason::NotMine);
@@ -205,7 +210,7 @@ impl OutboundLink {
                 self.meant = true;
                 self.actions.push_back(Action::LinkLeaving(self.boot));
             }
-            // We call by this link; the node calls by its own.
+            // This link carries only outgoing calls. The peer must use its own link.
             rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
             rpc::Action::Said { stream, tag: Some(call), word } => {
                 self.streams.said(stream, &word);
@@ -223,16 +228,17 @@ impl OutboundLink {
         }
     }
 
-    /// Answers a call that cannot be made here.
+    /// Resets a call as not started, so that the caller can safely retry it.
     fn bounce(&mut self, call: CallId, reason: Reason) {
         let reset = Reset { reason, started: false };
-        // The worker may have yet to hear that the link is closed, which is the last it hears.
+        // Insert the reset before a pending `Closed`, which must remain the last action.
         let closed = self.actions.pop_back_if(|last| matches!(last, Action::Closed));
         self.actions.push_back(Action::Answer(call, Word::Reset(reset)));
         self.actions.extend(closed);
     }
 
-    /// Tells the worker that it is down as soon as it is, and not only when it is closed.
+    /// Reports `LinkDown` to the worker as soon as the link starts closing. Returns whether it did
+    /// so now.
     fn is_ending(&mut self) -> bool {
         let (ending, reason) = match &self.stage {
             Stage::Open(tunnel) => (!tunnel.is_open(), tunnel.ending()),
@@ -249,13 +255,13 @@ impl OutboundLink {
         true
     }
 
-    /// It is over, because something broke.
+    /// Closes the link because of an error.
     fn broken(&mut self, why: Why, reason: Reason) {
         self.why.get_or_insert(why);
         self.fail(reason);
     }
 
-    /// It is over. Calls that still wait never started.
+    /// Closes the link, and resets the queued calls as not started.
     fn fail(&mut self, reason: Reason) {
         self.stage = Stage::Closed;
         self.due = None;
@@ -294,7 +300,8 @@ impl Connection for OutboundLink {
             return self.broken(why, Reason::UpstreamLost);
         }
         self.stage.tick(now);
-        // How long a link may take to open is not for a call to say.
+        // Queued calls do not time out while the link is opening, because the link has its own
+        // timeout.
         while self.due.is_none()
             && let Some(call) = self.streams.late(now)
         {
@@ -347,7 +354,7 @@ impl Connection for OutboundLink {
     }
 }
 
-/// Round trips that a link may take to open, if that is longer than `link_timeout`: those of TCP,
-/// of the keys and of the hello, the three for which TCP waits before it sends a lost packet again
-/// (RFC 6298, section 2.2), and one to spare.
+/// The number of round trips that a link may take to open, if that is longer than `link_timeout`.
+/// It allows one each for TCP, the key exchange and the hello, three for a TCP retransmission
+/// timeout (RFC 6298, section 2.2), and one spare.
 const TRIPS: u32 = 7;

@@ -1,4 +1,4 @@
-//! What an agent serves by its tunnel, and what is known of it.
+//! The registration state of an agent's tunnel.
 
 use crate::auth::Token;
 use crate::id::Boot;
@@ -12,46 +12,48 @@ use alloc::string::ToString as _;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// What an agent serves by its tunnel.
+/// The endpoint that a tunnel serves, and the tunnel's health and token.
 #[derive(Debug)]
 pub(super) struct Registration {
     pub(super) endpoint: EndpointId,
-    /// The node for whose tunnel it stands in, if it is a shortcut.
+    /// If the tunnel is a shortcut, the node whose tunnel it stands in for.
     pub(super) holder: Option<Boot>,
-    /// Whether the worker was told that it serves.
+    /// Whether the tunnel has been reported to the worker as serving.
     pub(super) serves: bool,
-    /// Whether the agent was asked to connect elsewhere.
+    /// Whether the agent has been asked to reconnect elsewhere.
     pub(super) asked: bool,
-    /// Whether its owner lets no calls through.
+    /// Whether the agent's user has paused the tunnel, so that it rejects calls.
     pub(super) paused: bool,
-    /// Since when it serves.
+    /// When the tunnel started serving.
     pub(super) since: Instant,
-    /// What the agent says of itself.
+    /// The identity that the agent sent in its hello.
     pub(super) agent: Option<rpc::Identity>,
     pub(super) rtt: Option<Duration>,
-    /// By when it should show that it is there, if it has yet to.
+    /// While the tunnel is suspect, the deadline for the agent to respond.
     pub(super) suspected: Option<Instant>,
-    /// By when a shortcut should say something, if it has not since a call was made.
+    /// The deadline for a shortcut to receive any data, if it has received none since a call was
+    /// sent.
     pub(super) awaited: Option<Instant>,
-    /// The token by which the tunnel is open, if one was asked for, and how long that lasts.
+    /// The token that authorizes the tunnel and its lease, if the port requires a token.
     pub(super) lease: Option<Box<(Token, Lease)>>,
-    /// Another one, which is being verified.
+    /// A replacement token that is being verified.
     pub(super) fresh: Option<Box<Token>>,
 }
 
 impl Registration {
-    /// Whom its token is for, if that is known.
+    /// Returns the subject of the tunnel's token, or an empty string if unknown.
     pub(super) fn subject(&self) -> &str {
         self.lease.as_deref().map_or("", |(_, lease)| lease.access().name())
     }
 
-    /// How long its agent may take to show that it is there.
+    /// Returns how long the agent may take to respond: two round trips plus 500 ms.
     pub(super) fn patience(&self) -> Duration {
         self.rtt.unwrap_or_default().saturating_mul(2).saturating_add(Duration::from_millis(500))
     }
 
-    /// A call is to be made. Returns whether it is a shortcut that has been silent for long after an earlier
-    /// one: there is another way, so nobody need wait for its heartbeat to fail.
+    /// Records that a call is about to be sent. Returns whether the tunnel is a shortcut that has
+    /// stayed silent for too long after an earlier call. Callers can use the link instead, so they
+    /// need not wait for the heartbeat to fail.
     pub(super) fn called(&mut self, now: Instant) -> bool {
         if self.holder.is_some() && self.awaited.is_none() {
             self.awaited = Some(now + self.patience());
@@ -59,7 +61,7 @@ impl Registration {
         self.serves && self.awaited.is_some_and(|due| due <= now)
     }
 
-    /// What people are told when it begins to serve.
+    /// Returns the event to log when the tunnel starts serving.
     pub(super) fn note(&self, peer: SocketAddr) -> Note {
         let (endpoint, subject) = (self.endpoint.to_string(), self.subject());
         if subject.is_empty() {

@@ -1,5 +1,5 @@
-//! A shortcut that runs through this node: two connections, each of which sends what the other has
-//! received, unread (`spec/shortcuts.md`).
+//! Splices a shortcut through this node: two connections that relay each other's bytes without
+//! parsing them (`spec/shortcuts.md`).
 
 use crate::host::Event;
 use crate::id::ConnId;
@@ -16,24 +16,24 @@ use alloc::sync::Arc;
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 
-/// One of the two connections.
+/// One of the two connections of a splice.
 #[derive(Debug)]
 pub(in crate::server) struct SpliceHalf {
     other: ConnId,
     role: Role,
     stage: Stage,
-    /// What the other has received.
+    /// Bytes received by the other half that are waiting to be sent.
     outbox: Outbox,
-    /// Bytes that were passed to the other, of which that has yet to say that they are sent.
+    /// The number of bytes passed to the other half for which it has not yet returned credit.
     in_flight: usize,
-    /// Bytes that are sent, of which the other has yet to hear.
+    /// The number of bytes sent for which credit has not yet been returned to the other half.
     sent: usize,
-    /// Whether its peer has sent FIN, and whether that of the other has.
+    /// Whether FIN has been received by this half, and by the other half.
     ended: (bool, bool),
-    /// When it is closed, unless it is open by then and its peer has said something.
+    /// When the connection times out. Data from the peer of an open splice extends this deadline.
     due: Instant,
     since: Instant,
-    /// How long its peer took to say anything.
+    /// The time until the peer's first data, used as an estimate of the round-trip time.
     round_trip: Option<Duration>,
     actions: VecDeque<Action>,
     limits: Arc<Limits>,
@@ -41,27 +41,27 @@ pub(in crate::server) struct SpliceHalf {
 
 #[derive(Debug)]
 enum Stage {
-    /// The first node is being dialled.
+    /// The connection to the entry node is being established.
     Connecting(Box<ClientHandshake>),
-    /// It is asked for the shortcut.
+    /// The shortcut handshake with the entry node is in progress.
     Asking(Box<ClientHandshake>),
     Open,
     Closed,
 }
 
-/// What one half says to the other.
+/// A message from one half of a splice to the other.
 #[derive(Debug)]
 pub(in crate::server) enum Passed {
-    /// Send this.
+    /// Bytes to send to the peer.
     Data(BytesMut),
-    /// So many more of your bytes are sent.
+    /// Flow-control credit: this many of the recipient's bytes have been sent.
     Credit(usize),
-    /// Nothing more will come.
+    /// The end of the stream: no more data follows.
     End,
 }
 
 impl SpliceHalf {
-    /// The connection of the agent, whose handshake is answered in `outbox`.
+    /// Creates the agent-facing half. `outbox` holds the response to the agent's handshake.
     pub(in crate::server) fn of_agent(
         now: Instant,
         other: ConnId,
@@ -84,7 +84,7 @@ impl SpliceHalf {
         }
     }
 
-    /// The connection to the first node, which is being dialled.
+    /// Creates the half that faces the entry node, which is being dialed.
     pub(in crate::server) fn to_node(
         now: Instant,
         other: ConnId,
@@ -95,7 +95,7 @@ impl SpliceHalf {
         Self { role: Role::Splice, stage, ..Self::of_agent(now, other, Outbox::new(), limits) }
     }
 
-    /// The other half says something.
+    /// Handles a message from the other half.
     pub(in crate::server) fn passed(&mut self, now: Instant, passed: Passed) {
         match passed {
             Passed::Data(bytes) => self.outbox.push(bytes),
@@ -109,7 +109,7 @@ impl SpliceHalf {
         }
     }
 
-    /// Ends it, with what is under way.
+    /// Closes this half, and discards any unsent data.
     fn close(&mut self) {
         if !self.is_closed() {
             self.stage = Stage::Closed;
@@ -118,7 +118,7 @@ impl SpliceHalf {
         }
     }
 
-    /// Nothing more comes of its peer.
+    /// Signals the end of the stream to the other half, once.
     fn end(&mut self) {
         if !core::mem::replace(&mut self.ended.0, true) {
             self.pass(Passed::End);
@@ -129,8 +129,9 @@ impl SpliceHalf {
         self.actions.push_back(Action::Pass(self.other, passed));
     }
 
-    /// The first node has answered. Its port is for nodes: what the agent says must not be read there
-    /// as anything but a tunnel.
+    /// Handles the entry node's handshake response. The splice opens only if that node confirms the
+    /// shortcut, because the agent's bytes must never be interpreted as requests on the gossip
+    /// port.
     fn answered(&mut self, now: Instant, event: &HandshakeEvent) {
         if let HandshakeEvent::Agreed(head) = event
             && ShortcutField::read(&head.fields).is_some()
@@ -177,7 +178,7 @@ impl Connection for SpliceHalf {
                     self.pass(Passed::Credit(sent));
                 }
             }
-            // The tunnel's frames tell whether it was cut short.
+            // Treat truncation like EOF: the tunnel's endpoints detect it from the framing.
             (Stage::Open, Event::Eof | Event::Truncated) => {
                 self.due = self.due.min(now + self.limits.linger_timeout);
                 self.end();
@@ -244,6 +245,7 @@ impl Connection for SpliceHalf {
     }
 }
 
-/// How long a peer may be silent. The two ends watch each other: this is for when both are gone.
+/// The number of heartbeat intervals for which a peer may be silent. The tunnel's two ends monitor
+/// each other, so this matters only when both are gone.
 const SILENT_HEARTBEATS: u32 = 6;
 const SILENCE_MIN: Duration = Duration::from_mins(1);

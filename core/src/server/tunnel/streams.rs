@@ -1,4 +1,4 @@
-//! The calls that go out by one tunnel, each a stream of it, and those that wait for that.
+//! Maps outgoing calls to the streams of one tunnel, and queues calls that wait for a free stream.
 
 use crate::http1::{framing, rules};
 use crate::id::StreamId;
@@ -14,46 +14,49 @@ use alloc::collections::VecDeque;
 use core::time::Duration;
 use hashbrown::HashTable;
 
-/// The calls that go out by one tunnel, until each has ended.
+/// The outgoing calls of one tunnel that are queued or in flight.
 #[derive(Default, Debug)]
 pub(super) struct Streams {
-    /// Those under way, which mostly end in this order too.
+    /// The calls in flight, in stream order. Most calls also end in this order.
     open: StreamMap<Open>,
-    /// Their streams, by a hash of the call. Only ever looked up, so its order decides nothing.
+    /// An index from call ID to stream. It is never iterated, so hash order cannot affect behavior.
     by_call: HashTable<StreamId>,
-    /// The last stream that was put there. Those behind it follow when a call is next looked for: most
-    /// callers say nothing but their request.
+    /// The last stream added to `by_call`. Later streams are indexed lazily on the next lookup,
+    /// because most callers send nothing after their request.
     indexed: StreamId,
-    /// Calls that the tunnel has yet to take, the oldest first.
+    /// The calls that are waiting for a free stream, oldest first.
     waiting: VecDeque<Waiting>,
 }
 
-/// A call that waits for the tunnel.
+/// A call that is waiting for a free stream.
 #[derive(Debug)]
 struct Waiting {
     call: CallId,
     until: Instant,
     request: Word,
-    /// What ends the request, if that was said: nothing else is, without credit.
+    /// The event that ends the request, if it has arrived. Without credit, the caller can send
+    /// nothing else.
     tail: Option<Word>,
 }
 
-/// A call under way.
+/// A call in flight.
 #[derive(Clone, Copy, Debug)]
 struct Open {
     call: CallId,
-    /// Whether the caller has said all.
+    /// Whether the caller has finished sending.
     asked: bool,
-    /// Whether the callee has.
+    /// Whether the callee has finished sending.
     said: bool,
-    /// Bytes of the body that are still to come, if nothing may follow them: the callee does not
-    /// know of upgrades with a body, and was asked for none.
+    /// The remaining bytes of the request body, if data after the body must be dropped. Set when an
+    /// upgrade offer was removed because the callee does not support upgrades with a body.
     left: Option<u64>,
 }
 
 impl Streams {
-    /// Has a call wait until then, and keeps its further words with it. Gives back a word that has
-    /// nothing to wait for: its call is under way; or four times `most` wait already.
+    /// Queues a request until `until`, or applies a later event to its queued call.
+    ///
+    /// Returns the event if it was not queued: either its call is already in flight, or the queue
+    /// holds four times `most` calls.
     pub(super) fn wait(
         &mut self,
         call: CallId,
@@ -85,17 +88,18 @@ impl Streams {
         None
     }
 
-    /// None of the calls that wait does so for longer than this.
+    /// Limits the deadline of every queued call to `until`.
     pub(super) fn hasten(&mut self, until: Instant) {
         self.waiting.iter_mut().for_each(|waiting| waiting.until = waiting.until.min(until));
     }
 
-    /// Whether a call waits.
+    /// Returns whether any call is queued.
     pub(super) fn is_awaited(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// What to tell the tunnel for the call that has waited for longest, if that is taken now.
+    /// Dequeues the oldest call if the tunnel has a free stream, and returns the tunnel inputs that
+    /// start it.
     pub(super) fn next(
         &mut self,
         tunnel: &tunnel::Machine<CallId>,
@@ -108,32 +112,32 @@ impl Streams {
         Some(request.into_iter().chain(tail))
     }
 
-    /// When the first call will have waited for too long.
+    /// Returns when the oldest queued call times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.waiting.front().map(|waiting| waiting.until)
     }
 
-    /// A call that has waited for too long.
+    /// Removes and returns the oldest queued call if it has timed out.
     pub(super) fn late(&mut self, now: Instant) -> Option<CallId> {
         let late = self.waiting.pop_front_if(|waiting| waiting.until <= now)?;
         self.shrink();
         Some(late.call)
     }
 
-    /// Gives up the calls that wait, and returns them.
+    /// Removes and returns all queued calls.
     pub(super) fn give_up(&mut self) -> impl Iterator<Item = CallId> + use<> {
         core::mem::take(&mut self.waiting).into_iter().map(|waiting| waiting.call)
     }
 
-    /// Gives back what a crowd took, once nobody waits.
+    /// Frees the queue's memory once it is empty.
     fn shrink(&mut self) {
         if self.waiting.is_empty() {
             self.waiting = VecDeque::new();
         }
     }
 
-    /// What to tell the tunnel when a caller says a word. Nothing, if the call is over, or its
-    /// caller has nothing more to say.
+    /// Converts a caller's stream event into a tunnel input. Returns `None` if the call has ended
+    /// or its request body is already complete.
     pub(super) fn ask(
         &mut self,
         call: CallId,
@@ -148,7 +152,8 @@ impl Streams {
             if left.is_some() {
                 head.fields.retain(|name, _| !rules::is(name, b"upgrade"));
             }
-            // One that is being closed refuses all calls, by the same number.
+            // A closing tunnel refuses every call under the same stream ID, so do not track the
+            // call.
             if tunnel.is_open() {
                 self.open.insert(stream, Open { call, asked: end, said: false, left });
             }
@@ -168,12 +173,13 @@ impl Streams {
         Some(rpc::Input::Say { stream, word })
     }
 
-    /// A callee has said this.
+    /// Records a stream event from the callee.
     pub(super) fn said(&mut self, stream: StreamId, word: &Word) {
         self.ended(stream, word, |open| open.said = true);
     }
 
-    /// Notes if a word ends one direction of a call, or all of it, and forgets it when nothing is left.
+    /// Records whether an event ends one direction of a call or resets it, and removes the call
+    /// once both directions have ended.
     fn ended(&mut self, stream: StreamId, word: &Word, mark: impl Fn(&mut Open)) {
         if ends(word)
             && let Some(open) = self.open.get_mut(stream)
@@ -191,20 +197,20 @@ impl Streams {
         }
     }
 
-    /// Gives back what calls took, if none is under way.
+    /// Frees the memory of the stream tables if no call is in flight.
     pub(super) fn shrink_open(&mut self) {
         if self.open.is_empty() {
             self.clear();
         }
     }
 
-    /// All that were made are over.
+    /// Forgets all calls in flight.
     pub(super) fn clear(&mut self) {
         self.open = StreamMap::new();
         self.by_call = HashTable::new();
     }
 
-    /// The stream of a call, if it is under way.
+    /// Returns the stream of a call in flight.
     fn find(&mut self, call: CallId) -> Option<StreamId> {
         let rehash = |stream: &StreamId| self.open.get(*stream).map_or(0, |open| hash(open.call));
         for (stream, open) in self.open.behind(self.indexed) {
@@ -216,26 +222,26 @@ impl Streams {
     }
 }
 
-/// The same in every run. Who makes calls collide has them searched one by one, and a tunnel has no more
-/// than its limit.
+/// Hashes a call ID deterministically. An attacker who forces collisions causes only a linear
+/// search, which the tunnel's stream limit bounds.
 fn hash(CallId { worker, conn, serial }: CallId) -> u64 {
     let numbers = [worker.0.into(), conn.number(), serial];
     numbers.into_iter().fold(0, |hash, number| splitmix64(hash ^ number))
 }
 
-/// What to tell a tunnel whose peer calls although it is there to be called.
+/// Returns the reset for a call from a peer that is only allowed to receive calls.
 pub(super) const fn decline(stream: StreamId) -> rpc::Input<CallId> {
     let reset = Reset { reason: Reason::NotImplemented, started: false };
     rpc::Input::Say { stream, word: Word::Reset(reset) }
 }
 
-/// How long a call waits for a tunnel that has as many as it may: where another could serve it too,
-/// not for long.
+/// Returns how long a call may wait for a free stream. The wait is short if other upstreams could
+/// serve the call.
 pub(super) const fn patience(others: bool) -> Duration {
     if others { Duration::from_millis(100) } else { Duration::from_secs(5) }
 }
 
-/// Whether a word is the last of its direction.
+/// Returns whether a stream event is the last one in its direction.
 fn ends(word: &Word) -> bool {
     match word {
         Word::Request { end, .. } | Word::Response { end, .. } | Word::Data { end, .. } => *end,

@@ -1,4 +1,4 @@
-//! Agents that come to a worker, and leave it.
+//! Registration and removal of a worker's agent tunnels.
 
 use super::Worker;
 use crate::id::{Boot, ConnId};
@@ -11,7 +11,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Worker {
-    /// Who has come as a client is an agent.
+    /// Converts a client connection into an agent connection after a registration on the proxy
+    /// port.
     pub(super) fn register(&mut self, conn: ConnId, admitted: Admitted) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
@@ -28,7 +29,8 @@ impl Worker {
         self.tell_step(conn);
     }
 
-    /// An agent's tunnel serves an endpoint: the node, and by it all workers, hear of it.
+    /// Records that a tunnel now serves `endpoint`, and notifies the control plane, which updates
+    /// all workers.
     pub(super) fn serves(
         &mut self,
         conn: ConnId,
@@ -52,7 +54,7 @@ impl Worker {
         }
     }
 
-    /// Tells an agent by which URLs clients reach its endpoint, if the node knows them.
+    /// Sends an agent the public URLs of its endpoint, if a public URL is configured.
     pub(super) fn tell_urls(&mut self, conn: ConnId, endpoint: &EndpointId) {
         let Some(url) = &self.settings.public_url else { return };
         let (now, urls) = (self.clock.now(), url.all(endpoint, &self.endpoints.hosts));
@@ -62,7 +64,7 @@ impl Worker {
         }
     }
 
-    /// Avoids a tunnel that may be dead, and asks it if it is one of this worker.
+    /// Avoids a tunnel that may be dead, and pings it if this worker owns it.
     pub(super) fn suspect(&mut self, place: Place) {
         self.loads.suspect(place);
         if let Place::Tunnel { worker, conn } = place
@@ -77,12 +79,12 @@ impl Worker {
         }
     }
 
-    /// Closes the tunnels of an endpoint, also those that are being left. Its agents may connect anew.
+    /// Closes all tunnels of an endpoint, including draining ones. The agents may reconnect.
     pub(super) fn disconnect(&mut self, endpoint: &EndpointId) {
         self.disconnect_if(|agent| agent.is_for(endpoint));
     }
 
-    /// Closes such tunnels, with what is under way.
+    /// Closes the tunnels that match a predicate, and aborts their calls in flight.
     pub(super) fn disconnect_if(&mut self, is_meant: impl Fn(&AgentConnection) -> bool) {
         for conn in self.conns.ids().collect::<Vec<_>>() {
             if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind)

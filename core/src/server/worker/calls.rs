@@ -1,4 +1,4 @@
-//! The calls between a worker's connections: where each goes, and its words on their way.
+//! Call routing within a worker: chooses a target for each call and delivers its stream events.
 
 use super::Worker;
 use crate::auth::RevokedName;
@@ -17,7 +17,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 impl Worker {
-    /// Begins a call, unless it is a client's and exceeds a quota. A second try is no other request.
+    /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count
+    /// against rate limits.
     pub(super) fn begin_call(&mut self, sought: Box<PendingCall>, token: Option<RevokedName>) {
         let role = self.conns.get(sought.call.conn).map(|entry| entry.connection().role());
         if role == Some(Role::Client)
@@ -31,12 +32,14 @@ impl Worker {
         self.begin(sought, false);
     }
 
-    /// Begins a call at the best upstream. One that is not found here is sought at the node,
-    /// which hears of new upstreams first: an agent that is online can be reached from every
-    /// worker. What another node forwarded goes to a tunnel of this one or nowhere.
+    /// Starts a call at the best upstream.
+    ///
+    /// If this worker has no upstream, it asks the control plane, which learns of new upstreams
+    /// first. That makes an agent reachable from every worker as soon as it is online. A call
+    /// forwarded by another node goes only to a local tunnel, and is never forwarded again.
     pub(super) fn begin(&mut self, mut sought: Box<PendingCall>, node_asked: bool) {
         let caller = self.conns.get(sought.call.conn).map(Entry::connection);
-        // Who is an agent by now has no use for what it asked before.
+        // Drop the call if its connection has since closed or become an agent connection.
         let asks = |caller: &&dyn Connection| !caller.is_closed() && caller.role() != Role::Agent;
         let Some(caller) = caller.filter(asks) else { return };
         let forwarded = caller.role() != Role::Client;
@@ -57,7 +60,8 @@ impl Worker {
         let tried = sought.tried;
         let upstreams = self.routes.get(&sought.endpoint);
         let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
-        // Who has signed in on a connection is served by the same agent for as long as it is there.
+        // With connection-bound authentication, keep the client on the same agent while that agent
+        // is available.
         let client = sought.head.fields.get(rules::CONNECTION);
         let mut find = |refused_at: &[Tried]| {
             let others = (!refused_at.is_empty()).then(|| without(upstreams, refused_at));
@@ -68,7 +72,8 @@ impl Worker {
         };
         let mut found = find(&refused_at);
         if found.is_none() && node_asked {
-            // Who served no more may do so again, now that the call has waited for news.
+            // The call has waited for a route update, so targets that were stale may serve the
+            // endpoint again.
             refused_at.retain(|refused| refused.failure != Failure::Stale);
             found = find(&refused_at);
         }
@@ -79,7 +84,8 @@ impl Worker {
         self.send(*sought, found, forwarded, may_shortcut);
     }
 
-    /// Sends a call to the upstream that was chosen, if any was, or by a shortcut to that.
+    /// Sends a call to the chosen upstream, through a shortcut if possible. With no upstream,
+    /// notifies the caller instead.
     fn send(
         &mut self,
         sought: PendingCall,
@@ -114,7 +120,8 @@ impl Worker {
         }
     }
 
-    /// Tells a caller of this worker where its call goes, if anywhere. Returns whether it still is to.
+    /// Notifies a caller on this worker of its call's target, if any. Returns whether the call
+    /// should still be sent.
     fn placed(&mut self, call: CallId, place: Option<Placement>) -> bool {
         let now = self.clock.now();
         let Some(entry) = self.conns.get_mut(call.conn) else { return false };
@@ -123,8 +130,10 @@ impl Worker {
         goes
     }
 
-    /// Sends a caller's word to the tunnel. Another node's request does not wait there for its turn:
-    /// it would keep a place on the link from all others that come by it.
+    /// Sends a caller's stream event to the target.
+    ///
+    /// A request forwarded by another node is not queued at a full tunnel, because it would occupy
+    /// a stream of the link that other calls need.
     pub(super) fn ask(&mut self, place: Place, call: CallId, word: Word) {
         let waits = !matches!(word, Word::Request { .. })
             || self
@@ -147,8 +156,8 @@ impl Worker {
         }
     }
 
-    /// Hands a caller's word to a tunnel of this worker, where it may have to wait; a call for one that
-    /// is gone never started.
+    /// Delivers a caller's stream event to a tunnel of this worker. `waits` allows a request to be
+    /// queued there. If the tunnel has closed, a request is reset as not started.
     pub(super) fn asked(&mut self, conn: ConnId, call: CallId, word: Word, waits: bool) {
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
             agent.asked(self.clock.now(), call, word, waits, &self.routes);
@@ -159,8 +168,9 @@ impl Worker {
         }
     }
 
-    /// A tunnel passes on a word. If that begins a response, those come next who get the following ones,
-    /// most of which are a head and a body. Its own `caller` is in the cache.
+    /// When a tunnel emits a response head, prefetches the connections of the next callers into the
+    /// CPU cache. Most responses consist of two events, a head and a body. The current `caller` is
+    /// already cached.
     pub(super) fn prefetch_callers(&self, tunnel: ConnId, caller: ConnId, word: &Word) {
         if let (Word::Response { .. }, Some(tunnel)) = (word, self.conns.get(tunnel)) {
             let calls = (1..).step_by(2).map_while(|others| tunnel.connection().upcoming(others));
@@ -168,12 +178,12 @@ impl Worker {
         }
     }
 
-    /// Sends a callee's word to the caller.
+    /// Sends a callee's stream event to the caller.
     pub(super) fn answer(&mut self, call: CallId, mut word: Word) {
         if call.worker == self.id {
             return self.answered(call, word);
         }
-        // That worker may take long to hear it.
+        // The other worker may be slow to take the message, so avoid pinning a whole read buffer.
         if let Word::Data { bytes, .. } = &mut word {
             unpin(bytes);
         }
@@ -181,7 +191,8 @@ impl Worker {
         self.actions.push_back(Action::Letter { to, letter: Letter::Answer { call, word } });
     }
 
-    /// Hands a callee's word to a caller of this worker. If it is gone, its reset is on its way.
+    /// Delivers a callee's stream event to a caller on this worker. If the caller has closed, the
+    /// event is dropped: the caller's reset is already in transit.
     pub(super) fn answered(&mut self, call: CallId, word: Word) {
         let now = self.clock.now();
         if let Some(entry) = self.conns.get_mut(call.conn) {
@@ -191,8 +202,10 @@ impl Worker {
     }
 }
 
-/// The upstreams that are left for a call which was refused at these places: another node may hold
-/// several, and has not tried them all if a body followed.
+/// Returns the upstreams that remain for a call after the refusals in `refused_at`.
+///
+/// A remote node stays eligible for one attempt per upstream that it holds, because it does not try
+/// all of them itself if the request has a body.
 fn without(upstreams: &[Upstream], refused_at: &[Tried]) -> Vec<Upstream> {
     let left = |u: &&Upstream| {
         let mut refusals = refused_at.iter().filter(|refused| refused.place == u.place);

@@ -1,4 +1,4 @@
-//! What a worker counts, and when.
+//! Updates a worker's metrics and connection counts.
 
 use super::Worker;
 use crate::host::{Action, Event, Port};
@@ -12,7 +12,7 @@ use crate::server::tally::{LinkState, PortTally, Relayed, Requests, Tally};
 use crate::varint::wide;
 
 impl Tally {
-    /// Something happened on a socket.
+    /// Counts the bytes of a socket event.
     pub(super) fn saw(&mut self, role: Role, event: &Event) {
         let port = self.port(role);
         match event {
@@ -22,7 +22,7 @@ impl Tally {
         }
     }
 
-    /// A call goes there.
+    /// Counts a call sent to `place`.
     pub(super) fn sent_to(&mut self, place: Place) {
         if place.is_remote() {
             self.calls.by_link += 1;
@@ -31,13 +31,13 @@ impl Tally {
         }
     }
 
-    /// Another node has forwarded a call.
+    /// Counts the start of a call forwarded by another node.
     pub(super) fn begin_relayed(&mut self) {
         self.relayed.accepted += 1;
         self.relayed.in_flight += 1;
     }
 
-    /// A call that another node forwarded is over.
+    /// Counts the end of a call forwarded by another node.
     pub(super) fn end_relayed(&mut self, answered: bool, stalls: u64) {
         let relayed = &mut self.relayed;
         relayed.in_flight = relayed.in_flight.saturating_sub(1);
@@ -61,23 +61,23 @@ impl Tally {
 }
 
 impl Worker {
-    /// Connections, of all kinds.
+    /// Returns the number of open connections of all kinds.
     pub fn connections(&self) -> usize {
         self.conns.len()
     }
 
-    /// Connections to other nodes and from them, which stay while nobody calls.
+    /// Returns the number of connections to and from other nodes. Links stay open while idle.
     pub fn links(&self) -> usize {
         let link = |entry: &&Entry| matches!(entry.kind, Kind::Outbound(_) | Kind::Inbound(_));
         self.conns.iter().map(|(_, entry)| entry).filter(link).count()
     }
 
-    /// Calls under way that clients and other nodes began here.
+    /// Returns the number of calls in flight that clients and other nodes started on this worker.
     pub fn calls(&self) -> u64 {
         self.loads.total()
     }
 
-    /// Counts a connection as what it is now.
+    /// Updates the per-role connection counts to match the connection's current role.
     pub(super) fn count(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let now = Some(entry.connection().role());
@@ -100,28 +100,29 @@ impl Worker {
         }
     }
 
-    /// What became of all requests of clients so far.
+    /// Returns the counts of all client requests so far, by outcome.
     pub fn counts(&self) -> Counts {
         let Requests { accepted, answered, failed, .. } = &self.tally.requests;
         let under_way = self.under_way(|role| role == Role::Client);
         Counts { begun: *accepted, answered: *answered, failed: failed.total(), under_way }
     }
 
-    /// What became of the calls that other nodes forwarded here so far, each of which is one of
-    /// their requests.
+    /// Returns the counts of all calls forwarded by other nodes so far, by outcome. Each such call
+    /// is a client request on the forwarding node.
     pub fn relayed(&self) -> Counts {
         let Relayed { accepted, answered, failed, .. } = self.tally.relayed;
         let under_way = self.under_way(|role| role != Role::Client);
         Counts { begun: accepted, answered, failed, under_way }
     }
 
-    /// Calls that came by connections with these roles and are not over.
+    /// Returns the number of calls in flight on connections whose role matches `counts`.
     fn under_way(&self, counts: impl Fn(Role) -> bool) -> u64 {
         let all = self.conns.iter().map(|(_, entry)| entry.connection());
         all.filter(|one| counts(one.role())).map(|one| wide(one.under_way())).sum()
     }
 
-    /// What it has counted so far, for its operator.
+    /// Returns a snapshot of the worker's metrics.
+    #[doc(alias("counters", "metrics"))]
     pub fn tally(&self) -> Tally {
         let mut tally = self.tally.clone();
         (tally.calls.on_tunnels, tally.calls.on_links) = self.loads.totals();
@@ -148,7 +149,7 @@ impl Worker {
         wide(self.serving.values().filter(ends).count())
     }
 
-    /// Tells people, and counts what is counted of it.
+    /// Updates the metrics for an event and logs it, unless log throttling suppresses it.
     pub(super) fn note(&mut self, mut note: Note) {
         if let Note::Request(request) = &mut note {
             let exceeds = request.reason == Some(Reason::QuotaExceeded);
@@ -176,16 +177,16 @@ impl Worker {
         self.actions.push_back(Action::Note(note));
     }
 
-    /// Counts who was refused at this port. Says whether people are to be told, and of how many they were
-    /// not before.
+    /// Counts a refusal on `port`. If it should be logged, returns the number of similar refusals
+    /// that were suppressed before it.
     fn refused(&mut self, port: Port, reason: Reason) -> Option<u64> {
         self.tally.refused.add(reason, 1);
-        // Of that they are told by the name of the quota.
+        // Exceeded quotas are logged separately, under the quota's name.
         let named = reason == Reason::QuotaExceeded;
         if named { None } else { self.refusals.tell(port, reason, self.clock.now()) }
     }
 
-    /// A request of a client has come, or a call that another node forwarded.
+    /// Counts the start of a client request or of a call forwarded by another node.
     pub(super) fn begun(&mut self, conn: ConnId) {
         let role = self.conns.get(conn).map(|entry| entry.connection().role());
         self.begun_by(role);
@@ -199,15 +200,15 @@ impl Worker {
         }
     }
 
-    /// What was open at the port for such is an agent's now.
+    /// Moves an open connection from the port of role `was` to the upstream port's count, after it
+    /// has become an agent connection.
     pub(super) fn recount(&mut self, was: Role) {
         let port = self.tally.port(was);
         port.open = port.open.saturating_sub(1);
         self.tally.ports.upstream.open += 1;
     }
 
-    /// A connection is gone, and with it whatever it was about, which is told and counted like
-    /// anything else.
+    /// Accounts for a removed connection. Its aborted calls are counted and logged like any others.
     pub(super) fn gone(&mut self, mut entry: Entry) {
         let connection = entry.connection_mut();
         let role = connection.role();
@@ -221,7 +222,7 @@ impl Worker {
                     self.tally.end_relayed(answered, stalls);
                 }
                 connection::Action::Note(note) => self.note(*note),
-                // Its callees hear of it from their own connections, which end as well.
+                // Callees need no notification here, because their own connections are closing too.
                 connection::Action::Begin(..)
                 | connection::Action::Charge(..)
                 | connection::Action::Claim(..)

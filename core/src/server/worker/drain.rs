@@ -1,4 +1,4 @@
-//! The steps of a worker's drain.
+//! The steps of a worker's graceful shutdown.
 
 use super::Worker;
 use crate::host::{Action, Port};
@@ -9,28 +9,30 @@ use crate::time::Instant;
 use crate::varint::wide;
 use alloc::vec::Vec;
 
-/// How far a drain is.
+/// The shutdown state of a worker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Life {
     Serving,
-    /// New requests are still taken until a time, because load balancers retire late. Each moves it,
-    /// but not beyond the second.
+    /// New requests are still accepted until the first time, so that load balancers can deregister
+    /// the node. Each request extends that time, up to the second one.
     Lingering(Instant, Instant),
-    /// Clients finish what is under way.
+    /// Clients are finishing their requests in flight.
     Draining,
-    /// Whoever called is gone, and the node knows.
+    /// No callers remain, and the control plane has been notified.
     Quiet,
-    /// Tunnels are being closed; what is left of them at the time is dropped.
+    /// Tunnels are closing. Any that remain at the deadline are dropped.
     Parting(Instant),
-    /// They are gone. Other nodes consult this one until they know that it is, too.
+    /// The tunnels are closed. Other nodes still send sync requests until they learn that this node
+    /// has left.
     Parted,
-    /// They know it; what is left at the time is dropped.
+    /// The cluster has learned that this node has left. Connections that remain at the deadline are
+    /// dropped.
     Leaving(Instant),
     Over,
 }
 
 impl Worker {
-    /// Does something to each connection.
+    /// Applies `act` to every connection, and schedules each for polling.
     pub(super) fn each(&mut self, mut act: impl FnMut(&mut Entry, Instant)) {
         let now = self.clock.now();
         let ids: Vec<ConnId> = self.conns.ids().collect();
@@ -42,12 +44,12 @@ impl Worker {
         }
     }
 
-    /// Tells each connection that another step has begun.
+    /// Notifies every connection that a shutdown step has started.
     fn each_step(&mut self, step: Step) {
         self.each(|entry, now| entry.connection_mut().drain(now, step));
     }
 
-    /// Tells a connection that was just accepted how far a drain is.
+    /// Notifies a new connection of the current shutdown step, if any.
     pub(super) fn tell_step(&mut self, conn: ConnId) {
         let step = match self.life {
             Life::Serving => return,
@@ -64,7 +66,8 @@ impl Worker {
         }
     }
 
-    /// The first step of a drain: agents connect elsewhere, clients are served as before.
+    /// Starts the first shutdown step: agents are asked to reconnect elsewhere, and clients are
+    /// served as before.
     pub(super) fn linger(&mut self) {
         if self.life != Life::Serving {
             return;
@@ -77,14 +80,16 @@ impl Worker {
         self.each_step(Step::Announce);
     }
 
-    /// A client asks for something: whoever sent it here does not know yet that the node drains.
+    /// Extends the drain delay after a client request, which shows that the load balancer still
+    /// routes to this node.
     pub(super) fn linger_on(&mut self) {
         if let Life::Lingering(until, last) = &mut self.life {
             *until = (*until).max((self.clock.now() + self.settings.drain_delay).min(*last));
         }
     }
 
-    /// Asks so many agents, any of those that were not asked before, to connect elsewhere.
+    /// Asks `count` random agents to reconnect elsewhere. Skips shortcuts and agents that were
+    /// already asked.
     pub(super) fn shed(&mut self, count: u64) {
         if self.life != Life::Serving {
             return;
@@ -106,35 +111,36 @@ impl Worker {
         }
     }
 
-    /// The second step: clients and other nodes finish what is under way.
+    /// Starts the second shutdown step: clients and other nodes finish their calls in flight.
     fn drain(&mut self) {
         self.life = Life::Draining;
         self.unlisten(&[Port::Proxy, Port::Upstream]);
         self.each_step(Step::Finish);
     }
 
-    /// Closes these ports, and that which sends clients to them.
+    /// Stops listening on `ports` and on the redirect port.
     fn unlisten(&mut self, ports: &[Port]) {
         let redirect = self.settings.redirect.map(|_| Port::Redirect);
         let ports = ports.iter().copied().chain(redirect);
         self.actions.extend(ports.map(Action::Unlisten));
     }
 
-    /// The third step: no worker has clients that need the tunnels. Until the node has left it is
-    /// a member, so that others consult it.
+    /// Starts the third shutdown step: closes the tunnels, which no worker's clients need anymore.
+    /// The gossip port stays open, because the node is a cluster member until it has left.
     pub(super) fn part(&mut self) {
         if matches!(self.life, Life::Parting(_) | Life::Parted | Life::Leaving(_) | Life::Over) {
             return;
         }
         self.life = Life::Parting(self.clock.now() + self.settings.limits.linger_timeout);
         self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin]);
-        // What goes by a splice is not known here, but one without calls would have been left.
+        // Calls on a splice are not visible here. Count one for each splice, because an idle one
+        // would already have been closed.
         let splices = self.conns.iter().filter(|(_, one)| one.connection().role() == Role::Splice);
         self.write_node(Letter::Parted(self.loads.total() + wide(splices.count())));
         self.each_step(Step::Close);
     }
 
-    /// The last step: the others know that the node has left.
+    /// Starts the last shutdown step, once the cluster has learned that the node has left.
     pub(super) fn leave(&mut self) {
         if matches!(self.life, Life::Leaving(_) | Life::Over) {
             return;
@@ -145,7 +151,7 @@ impl Worker {
         self.each_step(Step::Leave);
     }
 
-    /// Moves a drain on when what it waits for has come.
+    /// Advances the shutdown when the connections that it waits for have closed.
     pub(super) fn settle_life(&mut self) {
         if self.life == Life::Draining && self.callers == 0 && !self.listening {
             self.life = Life::Quiet;
@@ -163,7 +169,7 @@ impl Worker {
         }
     }
 
-    /// Moves a drain on when its time has come.
+    /// Advances the shutdown when the current step times out.
     pub(super) fn tick_life(&mut self, now: Instant) {
         if self.due().is_none_or(|until| until > now) {
             return;
@@ -179,7 +185,7 @@ impl Worker {
         }
     }
 
-    /// Drops connections that others have not closed.
+    /// Drops the remaining connections whose role matches `late`.
     fn drop_all(&mut self, late: impl Fn(Role) -> bool) {
         let late = self.conns.iter().filter(|(_, entry)| late(entry.connection().role()));
         let late: Vec<ConnId> = late.map(|(conn, _)| conn).collect();

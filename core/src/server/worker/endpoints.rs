@@ -1,4 +1,4 @@
-//! What an operator says of endpoints while the node runs.
+//! Reloading of endpoint rules at run time.
 
 use super::Worker;
 use crate::endpoints::EndpointRules;
@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Worker {
-    /// These rules hold for all requests that come from now on.
+    /// Replaces the endpoint rules for all future requests.
     pub(super) fn take_rules(&mut self, rules: Arc<EndpointRules>) {
         let before = core::mem::replace(&mut self.endpoints, rules);
         self.refusals.forget_rules();

@@ -1,4 +1,5 @@
-//! Room for one more connection: whoever has long been idle, or stalled, makes it.
+//! Eviction at the connection limit: closes the longest idle or stalled connections to admit new
+//! ones.
 
 use super::{Entry, Worker};
 use crate::id::ConnId;
@@ -8,29 +9,29 @@ use crate::varint::wide;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// Those that were the first to go when they were looked for.
+/// A cached ranking of the best connections to evict.
 #[derive(Default, Debug)]
 pub(super) struct EvictionCandidates {
-    /// The very first last.
+    /// The candidates, with the next one to evict at the end.
     ranked: Vec<(EvictionOrder, ConnId)>,
     at: Instant,
-    /// There were too few, and until then none are looked for.
+    /// After a scan found too few candidates, the time before which no new scan runs.
     none_until: Instant,
 }
 
-/// Who goes first: the least.
+/// The eviction priority of a connection. The smallest value is evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum EvictionOrder {
-    /// Nothing is lost with it.
+    /// An idle connection, which can be closed without losing a request.
     Idle(Instant),
     Stalled(Instant),
-    /// It may be about to ask.
+    /// A connection that has only just become idle, and may be about to send a request.
     JustIdle(Instant),
 }
 
 impl Worker {
-    /// Closes connections with which nothing is done until there is room for one more, if there
-    /// are enough of them. It may go so far `beyond` the limit.
+    /// Evicts inactive connections until a new connection fits, provided that there are enough of
+    /// them. The connection limit is raised by `beyond`.
     pub(super) fn make_room(&mut self, beyond: usize) {
         let (now, most) =
             (self.clock.now(), self.settings.limits.connections.saturating_add(beyond));
@@ -42,7 +43,8 @@ impl Worker {
             if ranked.len() <= excess || now.since(*at) > RANKED_FOR {
                 let all = self.conns.iter();
                 *ranked = all.filter_map(|(conn, entry)| Some((rank(entry, now)?, conn))).collect();
-                // To look through all of them for each one would take long.
+                // Keep a batch of candidates, because scanning all connections for each eviction
+                // would be slow.
                 ranked.sort_unstable();
                 ranked.truncate(excess + LOOKED_UP);
                 ranked.reverse();
@@ -51,7 +53,8 @@ impl Worker {
             }
             let enough = ranked.len() > excess;
             let Some((was, conn)) = ranked.pop_if(|_| enough) else {
-                // A thousand are looked through in far less than a millisecond.
+                // Wait 1 ms per 1,000 connections before the next scan, far longer than the scan
+                // itself takes.
                 *none_until = now + RANKED_FOR.min(Duration::from_millis(wide(most / 1_000)));
                 return;
             };
@@ -77,10 +80,11 @@ fn rank(entry: &Entry, now: Instant) -> Option<EvictionOrder> {
     }
 }
 
-/// How long it may take to connect and to ask.
+/// How long a peer may take to send a request after connecting.
 const MOMENT: Duration = Duration::from_secs(1);
-/// For so long the socket of a slow reader takes nothing: it does so in steps of some 64 KiB.
+/// How long a connection must make no progress to count as stalled. A slow reader's socket accepts
+/// data in steps of about 64 KiB, with long pauses in between.
 const STALLED: Duration = Duration::from_secs(5);
-/// Connections that are found at once, and for how long they count as the first to go.
+/// The number of extra eviction candidates that one scan caches. They stay valid for `RANKED_FOR`.
 const LOOKED_UP: usize = 64;
 const RANKED_FOR: Duration = Duration::from_millis(100);

@@ -1,4 +1,5 @@
-//! A worker's links to other nodes: one to each at most, dialled by the first call for it.
+//! A worker's outbound links: at most one to each other node, dialed by the first call that needs
+//! it.
 
 use super::Worker;
 use crate::host::{Action, Wire};
@@ -22,33 +23,33 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// What a worker knows of the other nodes, and its links to them.
+/// A worker's view of the other nodes, and its links to them.
 #[derive(Debug)]
 pub(super) struct Links {
     peers: Arc<Peers>,
-    /// Links by which calls can be made, or will be.
+    /// The links that are up or still opening.
     open: BTreeMap<Boot, ConnId>,
-    /// Nodes to which this worker's link failed. Never one that is no peer.
+    /// The backoff state of nodes to which a link failed. Contains only current peers.
     avoided: BTreeMap<Boot, Avoided>,
-    /// Nodes whose outage was told, by this worker or by one that saw it first.
+    /// Nodes whose outage has been logged, by this worker or by the worker that noticed it first.
     outages: BTreeSet<Boot>,
-    /// Nodes that have said on this worker's link that they want no new calls.
+    /// Nodes that have announced on this worker's link that they are draining.
     leaving: BTreeSet<Boot>,
     ids: ConnIds,
     dialed: u64,
 }
 
-/// A node that is avoided, or was.
+/// The backoff state of a node whose link has failed.
 #[derive(Clone, Copy, Debug)]
 struct Avoided {
     until: Instant,
     span: Duration,
-    /// Since when a link to it stands, if one does.
+    /// When the current link to the node came up, if there is one.
     up: Option<Instant>,
 }
 
 impl Links {
-    /// No other nodes.
+    /// Creates the state with no peers.
     pub(super) fn new() -> Self {
         Self {
             peers: Arc::default(),
@@ -61,13 +62,14 @@ impl Links {
         }
     }
 
-    /// How many nodes agents can connect to, this one included, counted no further than they care.
+    /// Returns the number of nodes that agents can connect to, including this one, capped at
+    /// `NODES_TOLD_MAX`.
     pub(super) fn nodes(&self) -> usize {
         let stays = |peer: &&Peer| peer.standing != PeerHealth::Leaving;
         1 + self.peers.values().filter(stays).take(NODES_TOLD_MAX - 1).count()
     }
 
-    /// Whether `boot` should be chosen, as far as this worker knows. Nothing, if it is no peer.
+    /// Returns the health of node `boot` from this worker's view, or `None` if it is not a peer.
     pub(super) fn standing(&self, boot: Boot, now: Instant) -> Option<PeerHealth> {
         let peer = self.peers.get(&boot)?;
         let avoided = self.avoided.get(&boot).is_some_and(|avoided| now < avoided.until);
@@ -78,9 +80,11 @@ impl Links {
         })
     }
 
-    /// A link to `boot` failed: it is avoided for a while, twice as long as the last time unless
-    /// the link had stood for long. Returns whether that is news: what fails while it is avoided
-    /// anyway was tried for want of others.
+    /// Avoids node `boot` after a link failure, with exponential backoff. The backoff resets if the
+    /// link had been up for a long time.
+    ///
+    /// Returns whether this starts a new backoff period. A failure during the period does not,
+    /// because the node was then only tried as a last resort.
     fn avoid(&mut self, boot: Boot, now: Instant, limits: &Limits) -> bool {
         if !self.peers.contains_key(&boot) {
             return false;
@@ -97,28 +101,29 @@ impl Links {
         true
     }
 
-    /// A link to `boot` stands: it is avoided no more, until it breaks.
+    /// Stops avoiding node `boot`, because a link to it is up.
     fn up(&mut self, boot: Boot, now: Instant) {
         if let Some(avoided) = self.avoided.get_mut(&boot) {
             (avoided.until, avoided.up) = (now, Some(now));
         }
     }
 
-    /// No call can be made by this link any more. There may be a newer one already.
+    /// Removes a link that can carry no more calls, unless a newer link has already replaced it.
     pub(super) fn down(&mut self, boot: Boot, conn: ConnId) {
         if self.open.get(&boot) == Some(&conn) {
             self.open.remove(&boot);
         }
     }
 
-    /// A connection that was dialled is gone.
+    /// Releases the ID of a closed outbound connection.
     pub(super) fn release(&mut self, conn: ConnId) {
         self.ids.release(conn);
     }
 }
 
 impl Worker {
-    /// The node says who the others are. Links to those that are no more are closed.
+    /// Applies a new peer list from the control plane, and closes links to nodes that are no longer
+    /// in it.
     pub(super) fn meet(&mut self, peers: Arc<Peers>) {
         self.links.avoided.retain(|boot, _| peers.contains_key(boot));
         self.links.outages.retain(|boot| peers.contains_key(boot));
@@ -143,7 +148,7 @@ impl Worker {
         }
     }
 
-    /// Tells an agent how many nodes it can connect to.
+    /// Sends an agent the number of nodes that it can connect to.
     pub(super) fn tell_nodes(&mut self, conn: ConnId) {
         let (now, nodes) = (self.clock.now(), self.links.nodes());
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
@@ -152,7 +157,8 @@ impl Worker {
         }
     }
 
-    /// Another worker could not reach a node, or was cut off from it.
+    /// Avoids a node whose link failed on another worker, unless this worker's own link to it is
+    /// up.
     pub(super) fn shun(&mut self, boot: Boot) {
         let linked = self.links.open.get(&boot).is_some_and(|conn| self.is_up(*conn));
         if !linked {
@@ -161,7 +167,7 @@ impl Worker {
         }
     }
 
-    /// Sends a caller's word to another node.
+    /// Sends a caller's stream event to another node, dialing a link if a new call needs one.
     pub(super) fn ask_node(&mut self, boot: Boot, call: CallId, word: Word) {
         let begins = matches!(word, Word::Request { .. });
         let open = self.links.open.get(&boot).copied();
@@ -174,7 +180,7 @@ impl Worker {
                 let reset = Reset { reason: Reason::UpstreamLost, started: false };
                 self.answer(call, Word::Reset(reset));
             }
-            // Its link is gone, and its reset on its way.
+            // The call's link has closed, and the caller's reset is already in transit.
             None => {}
         }
     }
@@ -187,7 +193,8 @@ impl Worker {
         Some(conn)
     }
 
-    /// Has another node dialled, if it is known. Returns the connection, its address and its seed.
+    /// Dials another node if it is a known peer. Returns the connection ID, the address and an RNG
+    /// seed for the connection.
     pub(super) fn dial_peer(&mut self, boot: Boot) -> Option<(ConnId, SocketAddr, Seed)> {
         let to = self.links.peers.get(&boot)?.addr;
         let conn = self.links.ids.issue();
@@ -207,7 +214,7 @@ impl Worker {
         }
     }
 
-    /// A node has said by our link that it wants no new calls.
+    /// Records that a node has announced on the link that it accepts no new calls.
     pub(super) fn link_leaving(&mut self, boot: Boot) {
         if self.links.peers.contains_key(&boot) {
             self.links.leaving.insert(boot);
@@ -224,19 +231,19 @@ impl Worker {
             self.write_node(Letter::LinkLost(boot));
         }
         let Some(node) = self.node_name(boot) else { return };
-        // An outage is told once: not of each call that tries anew, nor by each worker.
+        // Log an outage once, not for every retry or on every worker.
         let told = broken && (!self.links.outages.insert(boot) || !news);
         if !told {
             self.actions.push_back(Action::Note(Note::LinkDown { node, why }));
         }
     }
 
-    /// What another node is called, if it is known.
+    /// Returns the name of another node, if it is a known peer.
     pub(super) fn node_name(&self, boot: Boot) -> Option<String> {
         self.links.peers.get(&boot).map(|peer| peer.id.clone())
     }
 
-    /// How the links are.
+    /// Returns the link state for each node that has a link or is avoided.
     pub(super) fn link_states(&self) -> Vec<(Boot, LinkState)> {
         let now = self.clock.now();
         let open = self.links.open.iter().map(|(boot, conn)| {
@@ -248,13 +255,13 @@ impl Worker {
         open.chain(avoided.map(|(boot, _)| (*boot, LinkState::Avoided))).collect()
     }
 
-    /// Whether calls can be made by this link now.
+    /// Returns whether the link `conn` can carry calls now.
     fn is_up(&self, conn: ConnId) -> bool {
         let kind = self.conns.get(conn).map(|entry| &entry.kind);
         matches!(kind, Some(Kind::Outbound(link)) if link.is_up())
     }
 
-    /// Tells one of our links something.
+    /// Applies a function to an outbound link, and schedules the link for polling.
     fn tell_link(&mut self, conn: ConnId, tell: impl FnOnce(&mut OutboundLink)) {
         if let Some(Kind::Outbound(link)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
             tell(link);
@@ -263,5 +270,6 @@ impl Worker {
     }
 }
 
-/// An agent has no use for more nodes than it has tunnels for one endpoint.
+/// The largest node count sent to agents. An agent cannot use more nodes than it has tunnels per
+/// endpoint.
 const NODES_TOLD_MAX: usize = crate::agent::TUNNELS_MAX;

@@ -1,4 +1,4 @@
-//! A worker: connections and the calls between them.
+//! The worker state machine, which owns connections and routes calls between them.
 
 mod agents;
 mod calls;
@@ -47,57 +47,57 @@ use shortcuts::{RelayCounts, Splices};
 use status::StatusQueries;
 use tokens::Tokens;
 
-/// One thread's share of a node: its connections, and the calls between them.
+/// The state machine of one worker thread: its connections, and the calls between them.
 ///
-/// Clients' connections are served before tunnels within a turn, so that all the calls which a
-/// turn begins on one tunnel share a message.
+/// Within an event loop turn, client connections are served before tunnels. All calls that the turn
+/// starts on one tunnel can then share a WebSocket message.
 #[derive(Debug)]
 pub struct Worker {
     id: WorkerId,
     conns: ConnMap<Entry>,
-    /// How many connections there are of those who call: clients' and other nodes'.
+    /// The number of connections that can start calls: clients, inbound links and splices.
     callers: usize,
-    /// How many consultations of other nodes are under way.
+    /// The number of sync requests and status queries from other nodes that are in progress.
     consultations: usize,
     routes: Arc<Routes>,
     links: Links,
     loads: Loads,
     relay_counts: RelayCounts,
     splices: Splices,
-    /// Its tunnels that serve, in the order in which an operator is shown them.
+    /// The worker's serving tunnels, in the order in which the status API lists them.
     serving: BTreeMap<(EndpointId, u64), ConnId>,
     agenda: Agenda<ConnId>,
-    /// Clients' and operators' connections that may have something to ask for.
+    /// Client and admin connections that need to be polled.
     touched: VecDeque<ConnId>,
-    /// Agents' and other nodes' connections that may.
+    /// Agent and node connections that need to be polled.
     touched_tunnels: VecDeque<ConnId>,
     actions: VecDeque<Action<Letter>>,
     clock: Monotonic,
-    /// What time of day it is, as far as anybody has said.
+    /// The latest wall-clock time from the driver, if any.
     wall: Option<Wall>,
     seed: Seed,
     dice: Dice,
-    /// Draws the agents that are asked to move.
+    /// The RNG that selects agents to move when rebalancing.
     rebalance_dice: Dice,
     accepted: u64,
     evictable: EvictionCandidates,
     tally: Tally,
     refusals: Refusals,
     tokens: Tokens,
-    /// What is said of endpoints now.
+    /// The current endpoint rules.
     endpoints: Arc<EndpointRules>,
-    /// Who has asked for how much of late.
+    /// The token buckets for rate limits.
     rates: Rates,
     status_queries: StatusQueries,
     ready: bool,
-    /// Whether clients may still come.
+    /// Whether the proxy port may still deliver new connections.
     listening: bool,
     life: Life,
     settings: Arc<Settings>,
 }
 
 impl Worker {
-    /// A worker without connections, routes or readiness.
+    /// Creates a worker that has no connections or routes and is not ready yet.
     pub fn new(now: Instant, id: WorkerId, settings: Arc<Settings>, seed: &Seed) -> Self {
         let mut clock = Monotonic::default();
         clock.advance(now);
@@ -207,7 +207,7 @@ impl Worker {
         }
     }
 
-    /// Notes that a connection may have something to ask for.
+    /// Schedules a connection for polling, because it may have new actions.
     fn touch(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         if !core::mem::replace(&mut entry.touched, true) {
@@ -223,7 +223,7 @@ impl Worker {
         }
     }
 
-    /// Carries out what one touched connection asks for. Returns whether there was one.
+    /// Serves the next connection that is scheduled for polling. Returns `false` if there is none.
     fn step(&mut self) -> bool {
         let next = self.touched.pop_front().or_else(|| self.touched_tunnels.pop_front());
         let Some(conn) = next else { return false };
@@ -234,7 +234,7 @@ impl Worker {
         true
     }
 
-    /// Carries out all that a connection asks for.
+    /// Polls a connection and performs all its actions.
     fn serve(&mut self, conn: ConnId) {
         while let Some(entry) = self.conns.get_mut(conn)
             && let Some(action) = entry.connection_mut().poll()
@@ -299,7 +299,7 @@ impl Worker {
         }
     }
 
-    /// Tells the driver and the agenda what has changed about a connection.
+    /// Reports a connection's I/O interest to the driver, and its deadline to the timer queue.
     fn look(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         entry.tell(conn, &mut self.actions);
@@ -421,10 +421,11 @@ impl Machine for Worker {
             Input::Letter(letter) => self.letter(letter),
             Input::Wall(wall) => self.wall = Some(wall),
             Input::Unlistened(port) => self.listening &= port != Port::Proxy,
-            // A worker asks for no names and has no UDP socket.
+            // A worker makes no DNS lookups and has no UDP socket.
             Input::Resolved { .. } | Input::Datagram { .. } => {}
         }
-        // Tunnels wait: a call that was handed to one counts as started, and a later input may be its end.
+        // Serve only clients early. A call written to a tunnel counts as started, and a later input
+        // of this turn may close that tunnel.
         if host::goes_on_early(self.touched.len(), self.actions.len()) {
             while !self.touched.is_empty() && self.step() {}
         }

@@ -1,4 +1,5 @@
-//! Quotas, as a worker keeps them: it counts requests itself, and asks its node about all else.
+//! Quota enforcement in a worker. Rate limits are checked locally, and all other quotas by the
+//! control plane.
 
 use super::Worker;
 use crate::auth::RevokedName;
@@ -15,8 +16,9 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 
 impl Worker {
-    /// Somebody has connected. If there may be only so many of his address, the node is asked whether he
-    /// is one too many. Proxies in front connect for many.
+    /// Asks the control plane to check a new connection against the per-address connection quota,
+    /// if one is configured. Trusted proxies are exempt, because they connect on behalf of many
+    /// clients.
     pub(super) fn claim_connection(&mut self, conn: ConnId, port: Port, peer: IpAddr) {
         let quota = Quota::of_port(port).filter(|quota| self.settings.quotas.get(*quota).is_some());
         let Some(quota) = quota.filter(|_| !self.settings.trusts(peer)) else { return };
@@ -27,7 +29,7 @@ impl Worker {
         self.write_node(Letter::Usage(Usage::Claimed(self.id, conn, None, Vec::from([claim]))));
     }
 
-    /// An agent wants one more tunnel for an endpoint.
+    /// Asks the control plane to grant the quota claims of a new tunnel for `endpoint`.
     pub(super) fn claim(&mut self, conn: ConnId, endpoint: EndpointId, claims: Vec<Claim>) {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.standing = Standing::Counted;
@@ -36,14 +38,14 @@ impl Worker {
         }
     }
 
-    /// A connection that was counted is gone.
+    /// Releases the quota claims of a closed connection, if it had any.
     pub(super) fn release(&mut self, conn: ConnId, standing: Standing) {
         if standing != Standing::Uncounted {
             self.write_node(Letter::Usage(Usage::Released(self.id, conn)));
         }
     }
 
-    /// The node has said something of quotas.
+    /// Handles a quota decision or rate limit update from the control plane.
     pub(super) fn ruled(&mut self, ruling: Ruling) {
         let now = self.clock.now();
         let (conn, ruling) = match ruling {
@@ -58,7 +60,7 @@ impl Worker {
         let allowed = ruling.as_ref().copied().map_err(|exceeded| exceeded.claim.quota);
         if !is_new {
             entry.connection_mut().ruled(now, 0, allowed);
-            // What made its token valid may have changed in the meantime.
+            // Verify the token again, because keys or rules may have changed during the wait.
             for (port, token) in entry.connection_mut().tokens() {
                 self.verify(conn, port, token);
             }
@@ -74,8 +76,8 @@ impl Worker {
         }
     }
 
-    /// Closes a connection without a word: there are so many of its address that telling all of them
-    /// would be too much.
+    /// Closes a connection without a response. Its address is so far over the quota that answering
+    /// every connection would cost too much.
     fn drop_excess(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get(conn) else { return };
         let role = entry.connection().role();
@@ -84,7 +86,8 @@ impl Worker {
         self.remove(conn);
     }
 
-    /// Counts a request of an address, and says whether it may go on.
+    /// Counts a request against its address's rate limit, and delivers the result to the
+    /// connection.
     pub(super) fn charge(&mut self, conn: ConnId, serial: u64, address: IpAddr) {
         let ruling = self.spend(Quota::AddressRequests, || Owner::at(address));
         if let Some(entry) = self.conns.get_mut(conn) {
@@ -92,7 +95,7 @@ impl Worker {
         }
     }
 
-    /// Counts a call of a client, who has shown a token of this subject.
+    /// Counts a client's call against the rate limits of its token's subject and of its endpoint.
     pub(super) fn charge_call(
         &mut self,
         endpoint: &EndpointId,
@@ -104,7 +107,7 @@ impl Worker {
         self.spend(Quota::EndpointRequests, || Owner::Endpoint(endpoint.clone()))
     }
 
-    /// Takes a request from a quota, if there is such a quota.
+    /// Counts one request against a rate limit, if that limit is configured.
     fn spend(&mut self, quota: Quota, owner: impl FnOnce() -> Owner) -> Result<(), Quota> {
         let Some(most) = self.settings.quotas.get(quota) else { return Ok(()) };
         let claim = Claim { quota, owner: owner() };
@@ -116,7 +119,7 @@ impl Worker {
         Err(quota)
     }
 
-    /// Tells people, now and then.
+    /// Logs an exceeded quota, subject to log throttling.
     fn exceeded(&mut self, claim: &Claim) {
         if let Some(suppressed) = self.refusals.tell_quota(claim.quota, self.clock.now()) {
             let (quota, owner) = (claim.quota.key(), claim.owner.text());
@@ -124,7 +127,7 @@ impl Worker {
         }
     }
 
-    /// Tells the node of what was asked for since it was told last.
+    /// Sends pending rate limit usage to the control plane.
     pub(super) fn tell_usage(&mut self) {
         if let Some(news) = self.rates.news() {
             self.write_node(Letter::Usage(Usage::Spent(news)));

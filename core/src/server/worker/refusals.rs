@@ -1,4 +1,4 @@
-//! Which refusals of peers are told: strangers do not write the log as fast as they connect.
+//! Log throttling for refusals, so that unauthenticated peers cannot flood the log.
 
 use crate::host::Port;
 use crate::quotas::Quota;
@@ -9,36 +9,38 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::time::Duration;
 
-/// What was told lately of each port and reason, of each rule for endpoints and reason, and of each
+/// The log throttles for refusals: one per port and reason, per endpoint rule and reason, and per
 /// quota.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     ports: BTreeMap<(Port, Reason), Throttle>,
     rules: BTreeMap<(String, Reason), Throttle>,
     quotas: BTreeMap<Quota, Throttle>,
-    /// When a second began, and how many requests beyond a quota have ended in it.
+    /// The start of the current one-second window, and the number of over-quota requests in it.
     exceeding: (Instant, u32),
 }
 
 impl Refusals {
-    /// Whether to tell of a refusal at this port for this reason, and of how many it was not told
-    /// before.
+    /// Throttles logging of a refusal on `port`. If the refusal should be logged, returns the
+    /// number of refusals suppressed before it.
     pub(super) fn tell(&mut self, port: Port, reason: Reason, now: Instant) -> Option<u64> {
         self.ports.entry((port, reason)).or_default().tell(now, QUIET)
     }
 
-    /// The same of a refusal by a rule for endpoints.
+    /// Throttles logging of a refusal by an endpoint rule. Returns the suppressed count if the
+    /// refusal should be logged.
     pub(super) fn tell_rule(&mut self, rule: &str, reason: Reason, now: Instant) -> Option<u64> {
         self.rules.entry((rule.into(), reason)).or_default().tell(now, QUIET)
     }
 
-    /// The same of a quota that is exceeded, by whomever.
+    /// Throttles logging of an exceeded quota, across all owners. Returns the suppressed count if
+    /// the event should be logged.
     pub(super) fn tell_quota(&mut self, quota: Quota, now: Instant) -> Option<u64> {
         self.quotas.entry(quota).or_default().tell(now, QUIET)
     }
 
-    /// Whether to tell of a request that was beyond a quota: of some, so that they can be found, and not
-    /// of all.
+    /// Returns whether to log a request that exceeded a quota. A few are logged each second, so
+    /// that they can be found without flooding the log.
     pub(super) fn tell_request(&mut self, now: Instant) -> bool {
         let (since, count) = &mut self.exceeding;
         if *since + SECOND <= now {
@@ -48,14 +50,14 @@ impl Refusals {
         *count <= EXCEEDING_MAX
     }
 
-    /// There are other rules from now on.
+    /// Resets the per-rule throttles after the endpoint rules have changed.
     pub(super) fn forget_rules(&mut self) {
         self.rules.clear();
     }
 }
 
-/// How long nothing is told of a port and reason after something was.
+/// How long similar refusals are suppressed after one has been logged.
 const QUIET: Duration = Duration::from_secs(10);
 const SECOND: Duration = Duration::from_secs(1);
-/// Requests beyond a quota of which a worker tells in a second.
+/// The maximum number of over-quota requests that a worker logs per second.
 const EXCEEDING_MAX: u32 = 10;

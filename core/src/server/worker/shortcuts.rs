@@ -1,4 +1,5 @@
-//! Shortcuts, as a worker offers them, splices them and makes up for their loss (`spec/shortcuts.md`).
+//! Shortcuts in a worker: offering them, splicing them, and failing over when one is lost
+//! (`spec/shortcuts.md`).
 
 use super::Worker;
 use crate::head::Fields;
@@ -19,8 +20,8 @@ use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use core::time::Duration;
 
-/// How many calls have come by a link for a tunnel in this period. The frequent pairs are found in bounded
-/// memory (Misra and Gries, 1982).
+/// Counts the forwarded calls for each pair of link and tunnel in the current period. The
+/// Misra-Gries algorithm (1982) finds the frequent pairs in bounded memory.
 #[derive(Debug, Default)]
 pub(super) struct RelayCounts {
     calls: BTreeMap<(ConnId, Place), u32>,
@@ -28,7 +29,7 @@ pub(super) struct RelayCounts {
 }
 
 impl RelayCounts {
-    /// Counts one more. Says whether they have just become `many`.
+    /// Counts one call for `pair`. Returns whether the count has just reached `many`.
     fn count(&mut self, now: Instant, pair: (ConnId, Place), many: u32) -> bool {
         if self.until.is_none_or(|until| until <= now) {
             *self = Self { calls: BTreeMap::new(), until: Some(now + PERIOD) };
@@ -47,7 +48,8 @@ impl RelayCounts {
 }
 
 impl Worker {
-    /// A call that came by this link goes to this tunnel.
+    /// Counts a call forwarded from `link` to `tunnel`, and offers the agent a shortcut once there
+    /// are enough such calls.
     pub(super) fn count_relayed(&mut self, link: ConnId, endpoint: &EndpointId, tunnel: Place) {
         let (now, many) = (self.clock.now(), self.settings.shortcut_requests);
         if let Some(Kind::Inbound(inbound)) = self.conns.get(link).map(|entry| &entry.kind)
@@ -59,12 +61,12 @@ impl Worker {
         }
     }
 
-    /// How many tunnels this node holds for an endpoint.
+    /// Returns the number of tunnels that this node holds for `endpoint`.
     fn tunnels_of(&self, endpoint: &EndpointId) -> usize {
         self.routes.get(endpoint).iter().filter(|one| !one.place.is_remote()).count()
     }
 
-    /// Tells the agent of a tunnel whether it should have a shortcut to this node.
+    /// Offers the agent of `tunnel` a shortcut to node `first`, or withdraws the offer.
     pub(super) fn offer_shortcut(&mut self, tunnel: Place, first: Boot, wanted: bool) {
         let Place::Tunnel { worker, conn } = tunnel else { return };
         if worker != self.id {
@@ -76,7 +78,8 @@ impl Worker {
         }
     }
 
-    /// An agent that was let in wants a shortcut to run through this node.
+    /// Splices an admitted agent's shortcut through this node, or closes the connection if that is
+    /// not possible.
     pub(super) fn splice(&mut self, conn: ConnId, admitted: Admitted) {
         let (now, Admitted { endpoint, answer, token, shortcut }) = (self.clock.now(), admitted);
         let its = self.splices.values().filter(|(_, other)| *other == endpoint).count();
@@ -112,7 +115,7 @@ impl Worker {
         }
     }
 
-    /// One half of a splice says something to this one.
+    /// Delivers a message from one half of a splice to the other half, `to`.
     pub(super) fn pass(&mut self, to: ConnId, passed: Passed) {
         if let Some(Kind::Splice(half)) = self.conns.get_mut(to).map(|entry| &mut entry.kind) {
             half.passed(self.clock.now(), passed);
@@ -120,7 +123,8 @@ impl Worker {
         }
     }
 
-    /// Has the agent leave this connection, if it is spliced: on that nothing can be said to it.
+    /// If `conn` is spliced, asks its agent to close it by withdrawing the shortcut on the
+    /// endpoint's regular tunnels. This node cannot send frames on a spliced connection.
     pub(super) fn expire_splice(&mut self, conn: ConnId) {
         let Some((first, endpoint)) = self.splices.get(&conn).cloned() else { return };
         for upstream in Arc::clone(&self.routes).get(&endpoint) {
@@ -128,7 +132,8 @@ impl Worker {
         }
     }
 
-    /// What has come as another node is the splice of an agent.
+    /// Converts a connection from another node into an agent connection, because it carries a
+    /// spliced shortcut.
     pub(super) fn accept_splice(&mut self, conn: ConnId, request: &Request) {
         if let Some(entry) = self.conns.get_mut(conn)
             && let Kind::Inbound(link) = &mut entry.kind
@@ -141,8 +146,11 @@ impl Worker {
         }
     }
 
-    /// A call was lost on a shortcut, and so may its holder be. Notes in the call what to make of that node,
-    /// and says whether it goes on now. If not, it waits for news.
+    /// Prepares the retry of a call that was lost on a shortcut, whose `holder` node may be down
+    /// too.
+    ///
+    /// Sets `call.tried` to control whether the holder is chosen again. Returns `true` to retry
+    /// now, or `false` to wait for a route update.
     pub(super) fn reroute_lost(&self, holder: Boot, call: &mut PendingCall, waited: bool) -> bool {
         let is_well = |place| match place {
             Place::Node(boot) => {
@@ -157,19 +165,20 @@ impl Worker {
             let last = Tried { place, failure: Failure::Unreached };
             call.tried = (better || !is_well(place)).then_some(last);
         } else if others.next().is_some() {
-            // By that it waits although others are known.
+            // Mark the holder as stale, so that the call waits for a route update even though other
+            // upstreams are known.
             call.tried = Some(Tried { place, failure: Failure::Stale });
         }
         waited || better
     }
 
-    /// Closes the shortcuts that run through nodes which are no longer known.
+    /// Closes the shortcuts that are spliced through nodes that are no longer peers.
     pub(super) fn close_orphaned_shortcuts(&mut self, peers: &Peers) {
         self.disconnect_if(|agent| agent.spliced_by().is_some_and(|by| !peers.contains_key(&by)));
     }
 }
 
-/// The agents' connections that a worker has spliced: to which node, and for which endpoint.
+/// The agent connections that a worker splices, each with its entry node and endpoint.
 pub(super) type Splices = BTreeMap<ConnId, (Boot, EndpointId)>;
 
 const PERIOD: Duration = Duration::from_secs(10);

@@ -1,5 +1,5 @@
-//! Status queries: answers to operators, and to other nodes that ask for theirs, put together from
-//! what the node and its other workers report by letters within a time.
+//! Answers status queries from operators and other nodes. The result is assembled from the parts
+//! that the control plane and the other workers report before a timeout.
 
 use super::Worker;
 use crate::host::{Action, Address};
@@ -22,25 +22,25 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::ops::Bound;
 
-/// The status queries that a worker has under way.
+/// The status queries that a worker has in progress.
 #[derive(Default, Debug)]
 pub(super) struct StatusQueries {
     open: BTreeMap<AskId, StatusQuery>,
     asked: u64,
-    /// What each other worker said last that it had counted. It stands for one that is silent, so
-    /// that no counter ever falls.
+    /// The counters that each worker last reported. They stand in for a worker that does not reply,
+    /// so that no counter ever decreases.
     last: BTreeMap<WorkerId, Tally>,
 }
 
-/// One query, and what has come for its answer.
+/// One status query, and the parts of its result received so far.
 #[derive(Debug)]
 struct StatusQuery {
-    /// The connection that asked.
+    /// The connection that sent the query.
     asker: ConnId,
     query: Query,
     format: Format,
     parts: BTreeMap<WorkerId, WorkerPart>,
-    /// What the node said, and of how many workers there is a part.
+    /// The control plane's part, and the number of worker parts to expect.
     node: Option<(NodePart, u16)>,
     due: Instant,
 }
@@ -50,14 +50,14 @@ impl StatusQuery {
         self.node.as_ref().is_some_and(|(_, workers)| self.silent(*workers) == 0)
     }
 
-    /// Of so many workers, those that have said nothing.
+    /// Returns how many of the `workers` workers have not replied yet.
     fn silent(&self, workers: u16) -> u16 {
         workers.saturating_sub(u16::try_from(self.parts.len()).unwrap_or(u16::MAX))
     }
 }
 
 impl Worker {
-    /// Finds something out for the connection that asks, of another node if one is named.
+    /// Starts a status query for the connection `asker`, on another node if `node` names one.
     pub(super) fn inquire(
         &mut self,
         asker: ConnId,
@@ -82,14 +82,14 @@ impl Worker {
         self.write_node(Letter::Inquire(Box::new(Inquiry { by: self.id, ask, query, node })));
     }
 
-    /// Another worker of this node puts an answer together.
+    /// Sends this worker's part of a status query to the worker that assembles the result.
     pub(super) fn asked_by(&mut self, inquiry: &Inquiry) {
         let part = Part::Worker(self.id, self.part_of(&inquiry.query));
         let letter = Letter::Reported(inquiry.ask, Box::new(part));
         self.actions.push_back(Action::Letter { to: Address::Worker(inquiry.by), letter });
     }
 
-    /// A part of an answer has come.
+    /// Handles one part of a status query's result.
     pub(super) fn reported(&mut self, ask: AskId, part: Part) {
         let Some(pending) = self.status_queries.open.get_mut(&ask) else { return };
         match part {
@@ -111,7 +111,8 @@ impl Worker {
         }
     }
 
-    /// When an answer must do with what there is.
+    /// Returns when the first status query times out and is answered with the parts received so
+    /// far.
     pub(super) fn status_due(&self) -> Option<Instant> {
         self.status_queries.open.values().map(|pending| pending.due).min()
     }
@@ -145,7 +146,7 @@ impl Worker {
         }
     }
 
-    /// What this worker has to say.
+    /// Returns this worker's part of the result of `query`.
     fn part_of(&self, query: &Query) -> WorkerPart {
         match query {
             Query::Metrics => WorkerPart::Tally(Box::new(self.tally())),
@@ -164,7 +165,7 @@ impl Worker {
         }
     }
 
-    /// The first tunnels behind the last piece.
+    /// Returns this worker's first tunnels after the page cursor.
     fn tunnels(&self, paging: &Paging) -> WorkerPart {
         let after = paging.after.as_deref().and_then(tunnel_key);
         let from = after.map_or(Bound::Unbounded, |(endpoint, worker, number)| {
@@ -184,7 +185,7 @@ impl Worker {
         WorkerPart::Tunnels(rows, self.serving.len())
     }
 
-    /// The answer, from what there is.
+    /// Assembles the result of a query from the parts received.
     fn assemble(&mut self, pending: StatusQuery) -> Result<Report, Reason> {
         let StatusQuery { query, format, parts, node, .. } = pending;
         let (node, workers) = node.ok_or(Reason::NodeTimeout)?;
@@ -210,7 +211,7 @@ impl Worker {
             (Query::Revoke(revocation), NodePart::Nothing) => {
                 Report::Revoked(revocation, tunnels(parts, 0, silent).total)
             }
-            // The node answers what it was asked.
+            // Not expected: the control plane's part always matches the query.
             (
                 Query::Metrics
                 | Query::Nodes(_)
@@ -243,7 +244,7 @@ impl Worker {
     }
 }
 
-/// Counts the links of all workers to each node.
+/// Sums the link states of all workers for each node.
 fn count_links(nodes: &mut [NodeRow], parts: BTreeMap<WorkerId, WorkerPart>) {
     let mut counts = BTreeMap::new();
     for part in parts.into_values() {
@@ -262,7 +263,7 @@ fn count_links(nodes: &mut [NodeRow], parts: BTreeMap<WorkerId, WorkerPart>) {
     }
 }
 
-/// The first of all workers' tunnels.
+/// Merges the tunnels of all workers into one page.
 fn tunnels(parts: BTreeMap<WorkerId, WorkerPart>, limit: usize, silent: u16) -> Listing<TunnelRow> {
     let mut all = Vec::new();
     let mut total = 0;
@@ -277,6 +278,6 @@ fn tunnels(parts: BTreeMap<WorkerId, WorkerPart>, limit: usize, silent: u16) -> 
     Listing { silent, ..listing(total, all.into_iter(), limit, cursor) }
 }
 
-/// Status queries of a worker at once. Operators are few; whoever asks more often is told that
-/// the node is over its limits.
+/// The maximum number of concurrent status queries per worker. Operators need few, and further
+/// queries are refused as overloaded.
 const QUERIES_MAX: usize = 64;

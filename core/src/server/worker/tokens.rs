@@ -1,4 +1,4 @@
-//! Tokens that connections show, and what the verifier has said of them.
+//! Token verification in a worker: sends tokens to the verifier and caches the results.
 
 use super::Worker;
 use crate::auth::{Grant, Revocation, Token};
@@ -11,23 +11,24 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// What is known of tokens.
+/// A worker's token cache and pending verifications.
 #[derive(Debug, Default)]
 pub(super) struct Tokens {
-    /// Those that were valid when they were verified.
+    /// The cache of successfully verified tokens.
     valid: BTreeMap<(Port, Token), Access>,
-    /// Those that are being verified, and whose connections wait for that.
+    /// The tokens being verified, each with the connections that wait for the result.
     asked: BTreeMap<(Port, Token), Vec<ConnId>>,
 }
 
 impl Worker {
-    /// A connection asks what a token allows at this port. It is told now, or when the verifier has
-    /// answered, which it always does.
+    /// Verifies a token for a connection. The result is delivered immediately from the cache, or
+    /// when the verifier replies, which it always does.
     pub(super) fn verify(&mut self, conn: ConnId, port: Port, token: Token) {
         self.ask_verifier(conn, port, token, false);
     }
 
-    /// The same. One that was valid is never too many.
+    /// Verifies a token, using the cache if possible. A previously valid token (`again`) is exempt
+    /// from the limit on pending verifications.
     fn ask_verifier(&mut self, conn: ConnId, port: Port, token: Token, again: bool) {
         let now = self.clock.now();
         let shown = (port, token);
@@ -50,7 +51,7 @@ impl Worker {
         self.actions.push_back(Action::Letter { to: Address::Verifier, letter });
     }
 
-    /// The verifier has answered.
+    /// Caches the verifier's result, and delivers it to the waiting connections.
     pub(super) fn verified(&mut self, shown: &(Port, Token), found: Result<Arc<Grant>, Reason>) {
         let Some(waiting) = self.tokens.asked.remove(shown) else { return };
         let now = self.clock.now();
@@ -59,7 +60,8 @@ impl Worker {
             if self.tokens.valid.len() >= VALID_MAX {
                 self.tokens.valid.retain(|_, access| !access.is_over(now));
             }
-            // Those that are left are as good as any: one of them is verified again.
+            // If the cache is still full, evict an arbitrary token. It is verified again on its
+            // next use.
             if self.tokens.valid.len() >= VALID_MAX {
                 self.tokens.valid.pop_first();
             }
@@ -70,7 +72,8 @@ impl Worker {
         }
     }
 
-    /// What made tokens valid has changed: all that are in use are verified again.
+    /// Clears the cache and verifies all tokens in use again, after keys, rules or revocations have
+    /// changed.
     pub(super) fn verify_again(&mut self) {
         self.tokens.valid.clear();
         let ids: Vec<ConnId> = self.conns.ids().collect();
@@ -82,7 +85,7 @@ impl Worker {
         }
     }
 
-    /// Operators have ended this: cuts what clients have under way by it.
+    /// Applies a revocation to every connection, which aborts the affected calls in flight.
     pub(super) fn revoked(&mut self, revocation: &Revocation) {
         let (now, ids) = (self.clock.now(), self.conns.ids().collect::<Vec<_>>());
         for conn in ids {
@@ -102,7 +105,8 @@ impl Worker {
     }
 }
 
-/// Valid tokens of which a worker knows that: each of up to 16 KiB, and its owner's.
+/// The maximum number of tokens in a worker's cache. Each entry holds a token of up to 16 KiB and
+/// its claims.
 const VALID_MAX: usize = 4_096;
-/// Tokens of new requests that are being verified at once.
+/// The maximum number of pending verifications for new requests.
 const ASKED_MAX: usize = 1_024;

@@ -1,4 +1,4 @@
-//! The token by which a client asks, at a port that wants one.
+//! Token authorization of client requests on ports that require a token.
 
 use super::Exchange;
 use crate::auth::{Revocation, RevokedName, Token};
@@ -13,27 +13,28 @@ use crate::server::client::Client;
 use crate::server::connection::{Action, Admitted};
 use alloc::boxed::Box;
 
-/// The token that a client has shown last.
+/// The token that a client presented most recently, and its verification state.
 #[derive(Debug)]
 pub(in crate::server::client) struct Shown {
     at: (Port, Token),
-    /// What it allows, once that is known.
+    /// The token's permissions, once it is verified.
     access: Option<Access>,
-    /// Whether that may have changed since.
+    /// Whether keys or rules have changed since the token was verified.
     stale: bool,
-    /// What waits for that.
+    /// The request that is waiting for the verification.
     pub(super) wanted: Option<Wanted>,
-    /// The endpoint that was asked for by it last.
+    /// The endpoint that was last requested with the token.
     endpoint: EndpointId,
 }
 
 impl Shown {
-    /// The token.
+    /// Returns the presented token.
     pub(super) const fn token(&self) -> &Token {
         &self.at.1
     }
 
-    /// What is known of it, for another request that may show it; nothing, if that may have changed.
+    /// Copies the verification result for another request that may present the same token. Returns
+    /// `None` if the result is missing or stale.
     pub(in crate::server::client) fn known(&self) -> Option<Box<Self>> {
         let access = self.access.clone().filter(|_| !self.stale)?;
         let (at, endpoint) = (self.at.clone(), self.endpoint.clone());
@@ -41,12 +42,12 @@ impl Shown {
     }
 }
 
-/// What a client wants, and is allowed if its token covers it.
+/// An operation that a client may perform if its token covers the endpoint.
 #[derive(Debug)]
 pub(super) enum Wanted {
-    /// To have a request answered, without a body if that is its end.
+    /// Proxy a request to the endpoint. The flag is `true` if the request has no body.
     Call(EndpointId, RequestHead, bool),
-    /// To serve an endpoint. If it must not, that is a request without an answer of a service.
+    /// Register as an agent for the endpoint. A refused registration is logged as a failed request.
     Registration(Box<(Admitted, Record)>, bool),
 }
 
@@ -60,7 +61,7 @@ impl Wanted {
 }
 
 impl Exchange {
-    /// Lets a client have what it wants if its token allows that: now, or when that is known.
+    /// Performs `wanted` if the token allows it, either immediately or after the token is verified.
     pub(super) fn admit(
         &mut self,
         client: &mut Client,
@@ -71,18 +72,19 @@ impl Exchange {
         let token = match token {
             Ok(Some(token)) => token,
             Ok(None) => {
-                // What was shown before has nothing to do with it.
+                // This request needs no token, so forget the token of any earlier request.
                 self.shown = None;
                 return self.decide(client, wanted, Ok(None));
             }
             Err(reason) => return self.decide(client, wanted, Err(reason)),
         };
         let (now, at) = (client.clock.now(), (at, token));
-        // Most clients show one token again and again.
+        // Fast path: most clients present the same token on every request.
         if let Some(shown) = self.shown.as_mut().filter(|shown| !shown.stale && shown.at == at)
             && let Some(access) = shown.access.as_ref().filter(|access| !access.is_over(now))
         {
-            // And most of them for one endpoint, which it has covered a moment ago.
+            // Most also request the same endpoint, which has already been checked against the
+            // token.
             if matches!(&wanted, Wanted::Call(endpoint, ..) if *endpoint == shown.endpoint) {
                 return self.decide(client, wanted, Ok(None));
             }
@@ -114,7 +116,7 @@ impl Exchange {
             None => Ok(None),
         });
         if access.is_err() {
-            // What strangers show is not kept.
+            // Do not keep the token of an unauthorized client in memory.
             self.shown = None;
         }
         match (wanted, access) {
@@ -133,7 +135,7 @@ impl Exchange {
             (Wanted::Registration(wanted, _), Ok(token)) if !client.leaving => {
                 self.registration = Some(Box::new(Admitted { token, ..wanted.0 }));
             }
-            // Who is refused may ask for something else, as any client.
+            // After a refused registration, the connection remains an ordinary client connection.
             (Wanted::Registration(wanted, end), access) => {
                 self.open(client, end, false, wanted.1);
                 self.refuse(client, access.err().unwrap_or(Reason::Draining));
@@ -141,13 +143,14 @@ impl Exchange {
         }
     }
 
-    /// Whose token the client has shown, if it matters how often.
+    /// Returns the subject of the client's token, if there is a per-token rate limit.
     pub(super) fn subject(&self, client: &Client) -> Option<RevokedName> {
         client.settings.quotas.get(Quota::TokenRequests)?;
         self.shown.as_ref()?.access.as_ref()?.subject().cloned()
     }
 
-    /// What a client wanted is answered, or not wanted any more.
+    /// Drops the operation that waits for a rate limit check or token verification, because the
+    /// request was answered or canceled.
     pub(super) fn want_nothing(&mut self) {
         self.charged = None;
         if let Some(shown) = &mut self.shown {
@@ -155,7 +158,7 @@ impl Exchange {
         }
     }
 
-    /// It is known what a token allows.
+    /// Handles the result of verifying a token.
     pub(in crate::server::client) fn verified(
         &mut self,
         client: &mut Client,
@@ -171,15 +174,16 @@ impl Exchange {
         }
         match access.and_then(|access| access.to(&shown.endpoint)) {
             Ok(access) => (shown.access, shown.stale) = (Some(access), false),
-            // What was allowed goes on, unless somebody says that it must not; and also if the token has
-            // ended since.
+            // An authorized request continues if the verifier cannot decide, or if the token has
+            // merely expired since the request started.
             Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
             Err(_) if shown.access.as_ref().is_some_and(|access| access.is_over(now)) => {}
             Err(reason) => self.refuse(client, reason),
         }
     }
 
-    /// Operators have ended this. What is under way by it is cut, also if its token has ended since.
+    /// Aborts the request in flight if `revocation` applies to it, even if its token has since
+    /// expired.
     pub(in crate::server::client) fn revoked(
         &mut self,
         client: &mut Client,
@@ -195,8 +199,8 @@ impl Exchange {
         }
     }
 
-    /// What made its token valid has changed: returns it if something is under way by it that ends
-    /// with it.
+    /// Marks the token as stale after keys or rules have changed. Returns the token if a request or
+    /// registration in progress depends on it.
     pub(in crate::server::client) fn token(&mut self) -> Option<(Port, Token)> {
         let used = self.call.is_some() || self.registration.is_some();
         let shown = self.shown.as_mut()?;

@@ -1,4 +1,4 @@
-//! What holds of the balance of upstreams whatever comes and goes, and two examples.
+//! Property tests for the rebalancer under random arrivals and departures, and two example tests.
 
 use super::*;
 use crate::id::{ConnIds, Side, WorkerId};
@@ -6,12 +6,12 @@ use crate::routing::EndpointId;
 use crate::seed::Seed;
 use crate::varint::{narrow, wide};
 
-/// One node's balance, and what it should know.
+/// One node's rebalancer, together with the true state to compare it with.
 struct Node {
     balance: Balance,
     routes: Routes,
     ids: ConnIds,
-    /// Its tunnels, of which each serves one endpoint.
+    /// The node's tunnels, each with the endpoint that it serves.
     held: Vec<(EndpointId, Place)>,
 }
 
@@ -26,7 +26,7 @@ impl Node {
         self.balance.watch(now);
     }
 
-    /// An agent comes to a worker, and says so as often as that.
+    /// Connects an agent to `worker`, and reports the same change `times` times.
     fn come(&mut self, now: Instant, worker: usize, endpoint: EndpointId, times: u64) {
         let worker = WorkerId(u16::try_from(worker).expect("few"));
         let place = Place::Tunnel { worker, conn: self.ids.issue() };
@@ -37,13 +37,13 @@ impl Node {
         self.held.push((endpoint, place));
     }
 
-    /// An agent comes to some worker, for one of a few endpoints.
+    /// Connects an agent to a random worker, for one of 20 endpoints.
     fn come_by_chance(&mut self, now: Instant, dice: &mut Dice) {
         let worker = any(dice, self.balance.tunnels.len());
         self.come(now, worker, endpoint(dice.below(20)), 1 + dice.below(2));
     }
 
-    /// One of its agents leaves.
+    /// Disconnects a random agent. Returns `false` if there is none.
     fn go(&mut self, now: Instant, dice: &mut Dice) -> bool {
         if self.held.is_empty() {
             return false;
@@ -53,7 +53,7 @@ impl Node {
         true
     }
 
-    /// What is counted is what is there.
+    /// Asserts that the rebalancer's counts match the routes.
     fn check(&self) {
         let all = |count: fn(&[Upstream]) -> u64| -> u64 {
             (0..20).map(|at| count(self.routes.get(&endpoint(at)))).sum()
@@ -75,7 +75,7 @@ fn remote(upstreams: &[Upstream]) -> u64 {
     far.map(|upstream| u64::from(upstream.weight)).sum()
 }
 
-/// Another node serves an endpoint with this weight.
+/// Returns the change by which another node serves an endpoint with `weight`.
 fn elsewhere(boot: u64, number: u64, weight: u32) -> Change {
     let (endpoint, place) = (endpoint(number), Place::Node(Boot(boot)));
     match weight {
@@ -146,7 +146,8 @@ fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
     }
 }
 
-/// As agents behind a load balancer: who is asked to leave comes back to any node, its own too.
+/// Models agents behind a load balancer: an agent that is asked to move reconnects to a random
+/// node, possibly the same one.
 #[test]
 fn a_cluster_comes_to_rest_with_no_node_far_above_its_share() {
     for seed in 0..60 {
@@ -184,14 +185,14 @@ fn a_cluster_comes_to_rest_with_no_node_far_above_its_share() {
         let held: Vec<usize> = nodes.iter().map(|node| node.held.len()).collect();
         assert!(last < 240, "seed {seed}: still moving after {last} s: {held:?}");
         let share = agents.div_ceil(wide(count));
-        // Each of twenty endpoints may be known more coarsely than it is.
+        // Allow for gossip rounding down the upstream counts of the 20 endpoints.
         let most = share + permille(share, 200) + 8;
         let fine = held.iter().all(|held| wide(*held) <= most);
         assert!(fine, "seed {seed}: {held:?}, and the share is {share}");
     }
 }
 
-/// Each hears what all others hold.
+/// Simulates gossip: delivers each node's upstream counts to all other nodes.
 fn tell(nodes: &mut [Node], now: Instant) {
     for (from, number) in (0..nodes.len()).flat_map(|from| (0..20).map(move |at| (from, at))) {
         let own = local(nodes[from].routes.get(&endpoint(number)));
@@ -202,7 +203,7 @@ fn tell(nodes: &mut [Node], now: Instant) {
     }
 }
 
-/// A node at whose workers there are so many agents, each with an endpoint of its own.
+/// Creates a node whose two workers have the given numbers of agents, each with its own endpoint.
 fn holding(agents: [u64; 2]) -> Node {
     let mut node = Node::new(SETTINGS, 2, Seed::from_u64(1).roll());
     for (worker, count) in agents.into_iter().enumerate() {
@@ -241,6 +242,6 @@ fn agents_that_come_back_are_left_alone_for_a_while() {
     assert!((32..=80).contains(&again), "{again}");
 }
 
-/// A node parts with a tenth in a second, and keeps five.
+/// Test settings: a node moves a tenth of its upstreams per second, and keeps at least five.
 const SETTINGS: Rebalance =
     Rebalance { threshold_permille: Some(200), rate_permille: 100, least: 5 };

@@ -1,5 +1,4 @@
-//! The calls that an agent is asked for, and their wait for a tunnel that has as many as it may, or may
-//! be dead.
+//! Sends calls to an agent, and queues them while its tunnel is at its stream limit or may be dead.
 
 use super::AgentConnection;
 use crate::reason::Reason;
@@ -12,8 +11,10 @@ use crate::time::Instant;
 use crate::tunnel::stage::Stage;
 
 impl AgentConnection {
-    /// A caller's word, of a call that `waits` or not if the tunnel has as many as it may, and for
-    /// less long if the `routes` know of others that could serve it too.
+    /// Handles a stream event from a caller.
+    ///
+    /// If the tunnel is at its stream limit, a request is queued only if `waits` is set. The queue
+    /// timeout is shorter if `routes` has other upstreams for the endpoint.
     pub(in crate::server) fn asked(
         &mut self,
         now: Instant,
@@ -30,12 +31,14 @@ impl AgentConnection {
             }
             let others = || routes.get(&registration.endpoint).len() > 1;
             let until = match (&word, registration.suspected) {
-                // Another node cannot know that this tunnel is drawn only if nothing else serves.
+                // The forwarding node is unaware that this tunnel is suspect, so queue its call
+                // until the agent responds or the ping times out.
                 (Word::Request { .. }, Some(due)) if !waits && others() => Some(due.max(now)),
                 (Word::Request { .. }, Some(_)) if !tunnel.is_busy() => None,
                 (Word::Request { .. }, _) if registration.paused => None,
                 _ => (waits && (tunnel.is_busy() || self.streams.is_awaited()))
-                    // The wait for a response begins behind it, and is to be the longer one.
+                    // The response timeout starts after the queue wait, and must be the longer of
+                    // the two.
                     .then(|| {
                         now + patience(others()).min(self.settings.limits.response_timeout / 2)
                     }),
@@ -48,18 +51,18 @@ impl AgentConnection {
                 self.stage.rpc(now, input);
             }
         } else if matches!(word, Word::Request { .. }) {
-            // It came too late.
+            // The tunnel closed before the request arrived.
             self.bounce(call, Reason::UpstreamLost);
         }
     }
 
-    /// Answers a call that was not made.
+    /// Resets a call as not started, so that the caller can safely retry it.
     pub(super) fn bounce(&mut self, call: CallId, reason: Reason) {
         let reset = Reset { reason, started: false };
         self.actions.push_back(Action::Answer(call, Word::Reset(reset)));
     }
 
-    /// Makes the calls that have waited, as far as the tunnel takes them. Returns whether it took any.
+    /// Starts as many queued calls as the tunnel accepts. Returns whether it started any.
     pub(super) fn admit(&mut self, now: Instant) -> bool {
         let mut any = false;
         while let Stage::Open(tunnel) = &self.stage

@@ -1,4 +1,4 @@
-//! How long an agent's tunnel lasts, by the token that has opened it (`spec/tokens.md`).
+//! Binds the lifetime of an agent's tunnel to its token (`spec/tokens.md`).
 
 use super::{AgentConnection, Stage, Waiting};
 use crate::auth::{Revocation, Token};
@@ -10,7 +10,8 @@ use alloc::boxed::Box;
 use alloc::string::String;
 
 impl AgentConnection {
-    /// What a token allows, or why it is not valid: one that has just been shown, or that of the tunnel.
+    /// Handles the result of verifying the token of a handshake, a replacement token, or the
+    /// tunnel's current token.
     pub(super) fn heed_access(
         &mut self,
         now: Instant,
@@ -35,8 +36,9 @@ impl AgentConnection {
         } else if let Some(registration) = &mut self.registration
             && let Some(token) = registration.fresh.take_if(|token| **token == at.1)
         {
-            // If it is not as good as the one that the agent had, that one still counts; and also if
-            // the tunnel is counted for its owner: then the agent connects anew in time.
+            // Keep the current token if the replacement does not cover the endpoint, or if it has
+            // another subject while tunnels are counted per subject. The agent then reconnects when
+            // the current token expires.
             let counted = self.settings.quotas.counts_tunnels_by_token();
             let may_follow = |lease: &Lease, access: &Access| {
                 !lease.is_over() && (!counted || lease.access().subject() == access.subject())
@@ -55,7 +57,7 @@ impl AgentConnection {
         {
             match access.and_then(|access| access.to(&registration.endpoint)) {
                 Ok(access) => lease.renew(access),
-                // It was valid, and nobody can say that it is not.
+                // The token was valid and the verifier cannot decide now, so keep the tunnel open.
                 Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
                 Err(reason) => {
                     self.leave();
@@ -65,9 +67,10 @@ impl AgentConnection {
         }
     }
 
-    /// Operators have ended this.
+    /// Closes the tunnel if `revocation` applies to it and its lease is in the grace period.
     pub(super) fn heed_revocation(&mut self, now: Instant, revocation: &Revocation) {
-        // Tunnels by valid tokens are verified again; one in its last minute is not.
+        // Tunnels with a valid token are closed when the token is verified again. That does not
+        // happen during the grace period.
         let mut lease = self.registration.iter().filter_map(|one| one.lease.as_deref());
         if lease.any(|(_, lease)| lease.is_over()) && self.is_ended_by(revocation) {
             self.leave();
@@ -75,7 +78,7 @@ impl AgentConnection {
         }
     }
 
-    /// Whether this ends its tunnel.
+    /// Returns whether `revocation` applies to this tunnel.
     pub(in crate::server) fn is_ended_by(&self, revocation: &Revocation) -> bool {
         self.registration.as_ref().is_some_and(|one| {
             let grant = one.lease.as_deref().map(|(_, lease)| lease.access().grant());
@@ -83,7 +86,7 @@ impl AgentConnection {
         })
     }
 
-    /// Does what is due because the token has ended.
+    /// Performs the actions that are due because the token has expired.
     pub(super) fn tick_lease(&mut self, now: Instant) {
         while let Some(registration) = &mut self.registration
             && let Some((_, lease)) = registration.lease.as_deref_mut()
@@ -97,7 +100,8 @@ impl AgentConnection {
         }
     }
 
-    /// Closes a tunnel that was only there for calls under way, if there are none. Returns whether it did.
+    /// Closes a tunnel with an expired lease once its last call has finished. Returns whether it
+    /// closed the tunnel.
     pub(super) fn close_if_spent(&mut self, now: Instant) -> bool {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let over = lease.is_some_and(|(_, lease)| lease.is_over());

@@ -1,4 +1,4 @@
-//! An agent's opening handshake: whether it is let in, and what it serves then.
+//! An agent's opening handshake: admission, token verification, quotas and registration.
 
 use super::{AgentConnection, Registration, Stage, Waiting};
 use crate::host::Port;
@@ -14,13 +14,13 @@ use alloc::boxed::Box;
 use alloc::string::ToString as _;
 
 impl AgentConnection {
-    /// Carries out what the handshake asks for.
+    /// Processes the events of the handshake.
     pub(super) fn open(&mut self, now: Instant) {
         while let Stage::Opening(handshake) = &mut self.stage {
             match handshake.poll(now) {
                 Some(handshake::Event::Requested(request)) => self.requested(now, &request),
                 Some(handshake::Event::Malformed(reason)) => self.refuse(now, reason),
-                // Agents ask nothing.
+                // Only other nodes send queries, so this does not occur for agents.
                 Some(handshake::Event::Asked(..)) => {}
                 Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
                 Some(handshake::Event::Closed) => self.close(Reason::Closed),
@@ -45,7 +45,7 @@ impl AgentConnection {
         }
     }
 
-    /// Registers an agent, unless the node has to say first whether that is one too many.
+    /// Registers an agent, after asking the control plane if any tunnel quota applies.
     pub(super) fn claim(&mut self, now: Instant, admitted: Admitted) {
         let subject = admitted.token.as_ref().and_then(|(_, access)| access.subject());
         let claims = self.settings.quotas.tunnel(&admitted.endpoint, subject);
@@ -87,7 +87,8 @@ impl AgentConnection {
         self.refuse_as(now, reason, Note::Refused { port, peer, reason, suppressed: 0 });
     }
 
-    /// The same of an agent that would serve this endpoint, by a token of this subject if that is known.
+    /// Refuses an agent's handshake, and logs the endpoint and the token's subject, which may be
+    /// empty.
     pub(super) fn refuse_agent(
         &mut self,
         now: Instant,

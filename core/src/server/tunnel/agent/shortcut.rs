@@ -1,4 +1,4 @@
-//! What an agent's connection has to do with shortcuts (`spec/shortcuts.md`).
+//! Shortcut support for agent connections (`spec/shortcuts.md`).
 
 use super::{AgentConnection, ServerHandshake, Stage};
 use crate::head::ResponseHead;
@@ -12,13 +12,15 @@ use bytes::BytesMut;
 use core::net::SocketAddr;
 
 impl AgentConnection {
-    /// Tells the agent whether it should have a shortcut to this node.
+    /// Offers the agent a shortcut to node `first`, or withdraws the offer.
     pub(in crate::server) fn offer_shortcut(&mut self, now: Instant, first: Boot, wanted: bool) {
         self.stage.rpc(now, rpc::Input::Shortcut(first, wanted));
     }
 
-    /// Answers the handshake, and leaves the connection to a splice, unless it has ended. Returns where the
-    /// agent is, what else it has sent, and what is to be sent to it.
+    /// Accepts the handshake and hands the socket over to a splice.
+    ///
+    /// Returns the agent's address, the bytes received after the handshake, and the unsent output.
+    /// Returns `None` if the agent has already closed its side.
     pub(in crate::server) fn switch_to_raw(
         &mut self,
         now: Instant,
@@ -28,7 +30,8 @@ impl AgentConnection {
         (!ended).then_some((self.peer, early, outbox))
     }
 
-    /// Its handshake has begun as another node's, which asks so.
+    /// Continues a handshake that started on the gossip port, where another node sent `request` to
+    /// splice a shortcut.
     pub(in crate::server::tunnel) fn take_over_splice(
         &mut self,
         now: Instant,
@@ -40,17 +43,17 @@ impl AgentConnection {
         self.open(now);
     }
 
-    /// The node for whose tunnel it stands in, if it is a shortcut.
+    /// If the tunnel is a shortcut, returns the node whose tunnel it stands in for.
     pub(in crate::server) fn holder(&self) -> Option<Boot> {
         self.registration.as_ref()?.holder
     }
 
-    /// The node through which it runs, if it does.
+    /// If the tunnel is a spliced shortcut, returns the node that it is spliced through.
     pub(in crate::server) fn spliced_by(&self) -> Option<Boot> {
         self.holder().filter(|_| self.spliced)
     }
 
-    /// Which way it takes, as a shortcut.
+    /// Returns whether the tunnel, as a shortcut, is direct or spliced.
     pub(super) const fn shortcut_kind(&self) -> ShortcutKind {
         if self.spliced { ShortcutKind::Spliced } else { ShortcutKind::Direct }
     }
