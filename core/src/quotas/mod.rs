@@ -64,16 +64,20 @@ impl Quota {
     const fn told(self) -> &'static str {
         match self {
             Self::ClientConnections | Self::AgentConnections => {
-                "your address has as many connections as it may have"
+                "too many connections from your address: close one, or retry later"
             }
-            Self::AddressRequests => "your address asks more often in a second than it may",
-            Self::TokenRequests => "your token asks more often in a second than it may",
-            Self::EndpointRequests => {
-                "this endpoint is asked more often in a second than it may be"
+            Self::AddressRequests => "rate limit exceeded for your address: retry later",
+            Self::TokenRequests => "rate limit exceeded for your token: retry later",
+            Self::EndpointRequests => "rate limit exceeded for this endpoint: retry later",
+            Self::TokenTunnels => {
+                "too many tunnels for your token: close one, or ask for a higher quota"
             }
-            Self::TokenTunnels => "your token has as many tunnels as it may have",
-            Self::TokenEndpoints => "your token serves as many endpoints as it may",
-            Self::EndpointTunnels => "this endpoint has as many tunnels as it may have",
+            Self::TokenEndpoints => {
+                "too many endpoints for your token: stop serving one, or ask for a higher quota"
+            }
+            Self::EndpointTunnels => {
+                "too many tunnels for this endpoint: close one, or ask for a higher quota"
+            }
         }
     }
 

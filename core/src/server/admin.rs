@@ -21,7 +21,7 @@ use alloc::sync::Arc;
 
 /// An HTTP/1 connection to the admin port.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct AdminConnection {
     http: http1::Machine,
     actions: VecDeque<Action>,
@@ -271,8 +271,8 @@ impl Connection for AdminConnection {
 }
 
 /// The error message for a revoke or disconnect request to an admin port without authentication.
-const NO_TOKENS: &str = "this port asks for no tokens, so that nobody can end anything here: \
-    admin.auth.keys-file or admin.auth.rules-file has to say which are valid";
+const NO_TOKENS: &str = "cannot revoke or disconnect because the admin port has no authentication: \
+    set admin.auth.keys-file or admin.auth.rules-file";
 
 /// Builds an error response, with an `Allow` header if the method is not allowed.
 fn refusal(reason: Reason, asked: &RequestHead) -> Reply {

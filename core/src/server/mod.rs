@@ -38,5 +38,5 @@ pub use tally::{
 pub use worker::Worker;
 
 /// The former name of [`PendingCall`].
-#[deprecated(note = "it is called PendingCall")]
+#[deprecated(note = "renamed to `PendingCall`")]
 pub type Sought = PendingCall;

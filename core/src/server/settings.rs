@@ -18,7 +18,7 @@ use ipnet::IpNet;
 
 /// The settings of a node, shared by all its workers.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a decision of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Settings {
     /// The node's name, which appears in logs, in gossip and in the `Via` header.
     pub node_id: String,

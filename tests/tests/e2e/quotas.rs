@@ -19,7 +19,7 @@ fn whoever_asks_for_too_much_is_told_when_to_ask_again(on: &Runtime) {
     assert_eq!(exceeded.code(), "quota_exceeded");
     assert_eq!(exceeded.head.get("retry-after"), Some("1"));
     let told = exceeded.text();
-    assert!(told.contains("your address asks more often in a second than it may"), "{told}");
+    assert!(told.contains("rate limit exceeded for your address"), "{told}");
     ask_until(&mut client, "", 502);
     server.process.wait_for("the quota by its name", |line| {
         let named = line.contains("a quota is used up") && line.contains("127.0.0.1");

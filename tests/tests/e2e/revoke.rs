@@ -132,5 +132,5 @@ fn whoever_has_no_token_ends_nothing(on: &Runtime) {
     let ended = operate(on, &server, &folder, &["revoke", "endpoint", "a"]);
     assert_eq!(ended.status.code(), Some(1));
     let said = ended.stderr.join(" ");
-    assert!(said.contains("asks for no tokens") && said.contains("unauthenticated"), "{said}");
+    assert!(said.contains("has no authentication") && said.contains("unauthenticated"), "{said}");
 }

@@ -198,6 +198,6 @@ mod tests {
     fn an_answer_to_an_operator_may_be_as_long_as_the_longest_piece_of_a_list() {
         let whole = |progress| matches!(progress, Progress::Over(Ok((200, _))));
         assert!(whole(told(3_500_000)));
-        assert!(!whole(told(STATUS_MAX + (1 << 18))), "and has a bound");
+        assert!(!whole(told(STATUS_MAX + (1 << 18))), "the response size must be limited");
     }
 }

@@ -292,7 +292,7 @@ mod tests {
             ),
             (
                 "/status/endpoints/A?node=x",
-                status(Query::Endpoint("a".parse().expect("a name")), Some("x")),
+                status(Query::Endpoint("a".parse().expect("valid endpoint ID")), Some("x")),
             ),
             ("/status/endpoints/", Err(Reason::InvalidEndpoint)),
             ("/status/endpoints/a/b", Err(Reason::InvalidEndpoint)),
@@ -379,7 +379,7 @@ mod tests {
             ["nodes?limit=7&after=n", "tunnels?limit=1&after=a:1:2", "endpoints/a", "gossip"]
         {
             let path = format!("/status/{path}");
-            let (query, node) = inquiry(&path).expect("a question");
+            let (query, node) = inquiry(&path).expect("valid status query");
             assert_eq!((target(&query), node), (format!("{PREFIX}{path}"), None));
         }
     }

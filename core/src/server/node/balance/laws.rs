@@ -28,7 +28,7 @@ impl Node {
 
     /// Connects an agent to `worker`, and reports the same change `times` times.
     fn come(&mut self, now: Instant, worker: usize, endpoint: EndpointId, times: u64) {
-        let worker = WorkerId(u16::try_from(worker).expect("few"));
+        let worker = WorkerId(u16::try_from(worker).expect("small count fits"));
         let place = Place::Tunnel { worker, conn: self.ids.issue() };
         let put = Change::Put(endpoint.clone(), Upstream { place, weight: 1 });
         for _ in 0..times {
@@ -60,7 +60,10 @@ impl Node {
         };
         assert_eq!(self.balance.own, all(|upstreams| step(local(upstreams))));
         assert_eq!(self.balance.others.values().sum::<u64>(), all(remote));
-        assert!(self.balance.others.values().all(|held| *held > 0), "the others are forgotten");
+        assert!(
+            self.balance.others.values().all(|held| *held > 0),
+            "nodes without upstreams must be removed"
+        );
         for (worker, count) in (0..).map(WorkerId).zip(&self.balance.tunnels) {
             let here =
                 |place: &Place| matches!(place, Place::Tunnel { worker: at, .. } if *at == worker);
@@ -85,7 +88,7 @@ fn elsewhere(boot: u64, number: u64, weight: u32) -> Change {
 }
 
 fn endpoint(number: u64) -> EndpointId {
-    EndpointId::parse(alloc::format!("e{number}").as_bytes()).expect("a fine name")
+    EndpointId::parse(alloc::format!("e{number}").as_bytes()).expect("valid endpoint ID")
 }
 
 fn any(dice: &mut Dice, count: usize) -> usize {
@@ -95,7 +98,7 @@ fn any(dice: &mut Dice, count: usize) -> usize {
 fn draw(dice: &mut Dice) -> Rebalance {
     let threshold = [None, Some(0), Some(100), Some(200), Some(1000)];
     let threshold_permille = threshold[any(dice, 5)];
-    let rate_permille = u32::try_from(dice.below(1200)).expect("small");
+    let rate_permille = u32::try_from(dice.below(1200)).expect("small value fits");
     Rebalance { threshold_permille, rate_permille, least: dice.below(30) }
 }
 
@@ -104,7 +107,7 @@ fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
     for seed in 0..300 {
         let mut dice = Seed::from_u64(seed).roll();
         let settings = draw(&mut dice);
-        let workers = u16::try_from(1 + dice.below(4)).expect("few");
+        let workers = u16::try_from(1 + dice.below(4)).expect("small count fits");
         let mut node = Node::new(settings, workers, Seed::from_u64(seed).fork("balance").roll());
         let mut now = Instant::from_nanos(1);
         let mut asked = VecDeque::new();
@@ -116,7 +119,7 @@ fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
                 4 => _ = node.go(now, &mut dice),
                 5 => {
                     let (boot, number) = (1 + dice.below(4), dice.below(20));
-                    let weight = u32::try_from(dice.below(12)).expect("small");
+                    let weight = u32::try_from(dice.below(12)).expect("small value fits");
                     node.change(now, &elsewhere(boot, number, weight));
                 }
                 _ => {}
@@ -124,14 +127,17 @@ fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
             node.check();
             let well = dice.below(4);
             let due = node.balance.deadline();
-            assert!(due.is_none() || settings.threshold_permille.is_some(), "it is switched off");
+            assert!(
+                due.is_none() || settings.threshold_permille.is_some(),
+                "no check may be scheduled while rebalancing is disabled"
+            );
             let Some(surplus) = node.balance.look(now, (1..=well).map(Boot)) else { continue };
             let count: u64 = surplus.workers.iter().sum();
-            let threshold = settings.threshold_permille.expect("it is switched on");
-            assert!(due.is_some_and(|due| due <= now), "it looks when it said it would");
-            assert!(looked.is_none_or(|at| now >= at + EVERY), "once in a second");
+            let threshold = settings.threshold_permille.expect("rebalancing is enabled");
+            assert!(due.is_some_and(|due| due <= now), "a check must not run before its deadline");
+            assert!(looked.is_none_or(|at| now >= at + EVERY), "at most one check per second");
             looked = Some(now);
-            assert!(well > 0, "it is not alone");
+            assert!(well > 0, "rebalancing needs a healthy peer");
             asked.retain(|(at, _): &(Instant, u64)| *at + MOVES_WITHIN > now);
             let moving: u64 = asked.iter().map(|(_, count)| count).sum();
             let most = (surplus.share + permille(surplus.share, threshold)).max(settings.least);
@@ -139,7 +145,7 @@ fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
             assert!(count <= permille(node.balance.own, settings.rate_permille).max(1));
             assert_eq!(surplus.begins, asked.is_empty());
             for (of, held) in surplus.workers.iter().zip(&node.balance.tunnels) {
-                assert!(of <= held, "seed {seed}: of {held} are asked {of}");
+                assert!(of <= held, "seed {seed}: asked {of} of {held} tunnels to move");
             }
             asked.push_back((now, count));
         }
@@ -152,7 +158,7 @@ fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
 fn a_cluster_comes_to_rest_with_no_node_far_above_its_share() {
     for seed in 0..60 {
         let mut dice = Seed::from_u64(seed).fork("cluster").roll();
-        let count = usize::try_from(2 + dice.below(4)).expect("few");
+        let count = usize::try_from(2 + dice.below(4)).expect("small count fits");
         let make = |at| Node::new(SETTINGS, 2, Seed::from_u64(seed).fork_at("node", at).roll());
         let mut nodes: Vec<Node> = (0..).map(make).take(count).collect();
         let mut now = Instant::from_nanos(1);
@@ -219,9 +225,10 @@ fn holding(agents: [u64; 2]) -> Node {
 fn what_is_asked_of_each_worker_is_in_proportion_to_what_it_holds() {
     let mut node = holding([900, 100]);
     let others = core::iter::once(Boot(1));
-    let surplus = node.balance.look(Instant::ZERO + EVERY, others).expect("all is here");
+    let surplus =
+        node.balance.look(Instant::ZERO + EVERY, others).expect("this node holds all upstreams");
     assert_eq!((surplus.held, surplus.share, surplus.begins), (1000, 500, true));
-    assert_eq!(surplus.workers.iter().sum::<u64>(), 100, "a tenth");
+    assert_eq!(surplus.workers.iter().sum::<u64>(), 100, "a tenth should move");
     assert!((80..=99).contains(&surplus.workers[0]), "{surplus:?}");
 }
 
@@ -235,7 +242,7 @@ fn agents_that_come_back_are_left_alone_for_a_while() {
         surplus.map_or(0, |surplus| surplus.workers.iter().sum::<u64>())
     };
     let first: u64 = (0..60).map(|_| second()).sum();
-    assert!((32..=80).contains(&first), "32, and those on their way: {first}");
+    assert!((32..=80).contains(&first), "expected 32 plus those still moving: {first}");
     let pause: u64 = (0..500).map(|_| second()).sum();
     assert_eq!(pause, 0);
     let again: u64 = (0..200).map(|_| second()).sum();
