@@ -1,118 +1,125 @@
-//! Every bound and every time-out, in one place. `spec/limits.md` holds the table, and a test
-//! reads it.
+//! Resource limits and timeouts. `spec/limits.md` lists their defaults and configuration keys.
 
 use core::time::Duration;
 
-/// Bounds on what a peer can make a process hold, and on how long it may take.
+/// Limits on the resources that a peer can make a process use, and timeouts for waiting on peers.
 ///
-/// One value is shared by all machines of a process, behind an `Arc`.
+/// All state machines in a process share one value through an `Arc`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Bytes of one request or response head, and of one trailer section.
+    /// Maximum size in bytes of a request or response head (start line and headers), and of a
+    /// trailer section.
     pub head_bytes: usize,
-    /// Fields of one head or trailer section.
+    /// Maximum number of headers in a message, and of fields in a trailer section.
     pub head_fields: usize,
-    /// Bytes of one chunk-size line with its extensions (RFC 9112, section 7.1.1).
+    /// Maximum size in bytes of a chunk-size line, including extensions (RFC 9112, section 7.1.1).
     pub chunk_line_bytes: usize,
-    /// Bytes waiting in one connection's outbox above which nothing more is put there, control
-    /// frames and heads aside. A fast tunnel frames twice as much of the data that it holds.
+    /// High-water mark of a connection's write buffer, in bytes. Above it, only control frames and
+    /// message heads are queued. A high-throughput tunnel may queue twice this much data.
     pub outbox_bytes: usize,
-    /// Bytes of one data frame's payload.
+    /// Maximum payload size in bytes of an outgoing data frame.
     pub frame_bytes: usize,
-    /// Bytes of one WebSocket message that is sent; a message that is received may be longer,
-    /// because it is taken piece by piece.
+    /// Maximum size in bytes of an outgoing WebSocket message. Incoming messages may be larger,
+    /// because they are processed incrementally.
     pub message_bytes: usize,
-    /// Calls at once on one tunnel, for each side that calls.
+    /// Maximum number of concurrent calls on a tunnel, in each direction.
     pub streams: usize,
-    /// Requests at once on one connection of a client that speaks HTTP/2, unless `streams` is less.
+    /// Maximum number of concurrent requests on a client's HTTP/2 connection. `streams` applies
+    /// instead if it is lower.
     pub client_streams: usize,
-    /// Bytes that the peer may send on a new stream before it is granted more.
+    /// Initial flow-control window of a stream, in bytes.
     pub window_bytes: usize,
-    /// Bytes that one stream's window may grow to.
+    /// Maximum flow-control window of a stream, in bytes.
     pub window_bytes_max: usize,
-    /// Bytes that all streams of one tunnel may be granted together.
+    /// Maximum sum of the flow-control windows of all streams on a tunnel, in bytes.
     pub tunnel_bytes: usize,
-    /// Request bytes that are held for a second try.
+    /// Maximum number of request body bytes that are buffered for a retry.
     pub replay_bytes: usize,
-    /// Bytes of a WebSocket connection that are read and thrown away after it was closed.
+    /// Maximum number of bytes to read and discard after closing a WebSocket connection.
     pub linger_bytes: usize,
-    /// Connections of one worker, all ports together.
+    /// Maximum number of connections per worker, across all ports.
     pub connections: usize,
-    /// Consultations of other nodes at once on one worker, each of up to 1 MiB.
+    /// Maximum number of concurrent gossip sync requests from other nodes per worker. Each can use
+    /// up to 1 MiB.
     pub consults: usize,
-    /// Bytes of an endpoint ID: always 128, whatever this says.
-    #[deprecated(note = "an endpoint ID has at most 128 bytes, which nothing changes")]
+    /// Unused. The maximum length of an endpoint ID is always 128 bytes.
+    #[deprecated(note = "has no effect: endpoint IDs are always limited to 128 bytes")]
     pub endpoint_bytes: usize,
-    /// Idle connections to one service that an agent keeps.
+    /// Maximum number of idle connections that an agent keeps open to one service.
     pub pool_idle: usize,
-    /// Attempts to register that one worker of an agent has under way, from dialling to the
-    /// first round trip. Far fewer than a server has room for in its queue.
+    /// Maximum number of concurrent registration attempts per agent worker, each counted from
+    /// connecting until the first round trip. The default is well below a server's listen backlog.
     pub dials: usize,
 
-    /// For the head of a request, from its first byte (or the connection's start).
+    /// Maximum time to receive a request head, from its first byte or, for the first request, from
+    /// the start of the connection.
     pub head_timeout: Duration,
-    /// For the response head, from the last request byte that was forwarded.
+    /// Maximum time to wait for the response head after forwarding the last request byte.
     pub response_timeout: Duration,
-    /// For a request's body that has stopped arriving.
+    /// Maximum time to wait for more of a request body.
     pub body_timeout: Duration,
-    /// For a response's body that has stopped arriving. Longer than that of requests: streams of
-    /// events are silent for minutes, and a client can leave at any time.
+    /// Maximum time to wait for more of a response body. The default is longer than `body_timeout`,
+    /// because event streams can be idle for minutes and the client can disconnect at any time.
     pub stall_timeout: Duration,
-    /// For a client, or a service, that has stopped taking bytes.
+    /// Maximum time to wait for a client or service to read more data.
     pub write_timeout: Duration,
-    /// For a service that is spoken with by HTTP/2 and says nothing after a request, before it is
-    /// asked whether it is there; and as long again for it to answer that.
+    /// Time without any data from an HTTP/2 service after a request before the agent probes the
+    /// connection. The service has the same time again to acknowledge the probe.
     pub silence_timeout: Duration,
-    /// For the other end of a tunnel that has stopped taking bytes.
+    /// Maximum time to wait for a tunnel's peer to read more data.
     pub tunnel_write_timeout: Duration,
-    /// For a client connection between two requests.
+    /// Maximum time that a client connection may be idle between requests.
     pub idle_timeout: Duration,
-    /// For an agent's idle connection to its service.
+    /// Time for which an agent keeps an idle connection to its service open.
     pub pool_timeout: Duration,
-    /// For the WebSocket handshake and the hello, on both sides.
+    /// Maximum time for the WebSocket handshake and the HELLO exchange, on both sides.
     pub handshake_timeout: Duration,
-    /// For dialling one address.
+    /// Maximum time to connect to one address.
     pub dial_timeout: Duration,
-    /// How long an attempt to register counts among `dials`: a server that says nothing must not
-    /// keep the endpoints away from those that answer.
+    /// Time after which a registration attempt no longer counts toward `dials`, so that an
+    /// unresponsive server does not delay registration with responsive ones.
     pub slow_dial: Duration,
-    /// For a link to another node, from dialling to the hello: calls wait for it.
+    /// Maximum time to establish a link to another node, from connecting until its HELLO. Calls
+    /// wait for the link during this time.
     pub link_timeout: Duration,
-    /// For a consultation of another node, from its head to the end of the answer. Longer than
-    /// anybody waits for it.
+    /// Maximum time for another node's gossip sync request, from the request head to the end of the
+    /// response. The default is longer than the requesting node waits.
     pub consult_timeout: Duration,
-    /// How long a worker avoids a node to which its link failed; doubles with each failure.
+    /// Initial time for which a worker avoids a node after a link failure. The time doubles with
+    /// each failure.
     pub avoid_min: Duration,
-    /// The longest time for which a worker avoids a node, and how long a link must stand before
-    /// that begins anew.
+    /// Maximum time for which a worker avoids a node. A link that stays up this long resets the
+    /// backoff.
     pub avoid_max: Duration,
-    /// For the parts of an answer to an operator, from the node and its workers.
+    /// Maximum time to collect the data for an admin response from the node and its workers.
     pub status_timeout: Duration,
-    /// For another node's answer to an operator of this one, from dialling on.
+    /// Maximum time for an admin request that is forwarded to another node, including connecting.
     pub status_remote_timeout: Duration,
-    /// How long a silent peer is waited for after the last word to it, and a close handshake may
-    /// take.
+    /// Maximum time to wait for a silent peer after sending it the last data, and for a close
+    /// handshake.
     pub linger_timeout: Duration,
-    /// How long a client may go on sending a request that was answered early, so that it comes to
-    /// read the answer.
+    /// Maximum time to read and discard the rest of a request after an early response, so that the
+    /// client can finish sending and then read the response.
     pub discard_timeout: Duration,
-    /// How long a client that has sent its FIN waits for a silent response.
+    /// Maximum time to wait for more of the response after the client has half-closed its
+    /// connection (sent FIN).
     pub half_close_timeout: Duration,
-    /// Between two pings; a peer that is silent for two of them is lost.
+    /// Interval between pings. A peer that sends nothing for two intervals is considered lost.
     pub heartbeat: Duration,
-    /// The first wait before an agent dials again; doubles with each failure.
+    /// Initial bound of an agent's reconnect delay (exponential backoff with full jitter). The
+    /// bound doubles with each failure.
     pub backoff_min: Duration,
-    /// The longest wait before an agent dials again.
+    /// Maximum reconnect delay of an agent that is offline.
     pub backoff_max: Duration,
-    /// How long a tunnel must hold before the agent's wait starts over.
+    /// Time that a tunnel must stay up before the agent resets its reconnect backoff.
     pub backoff_reset: Duration,
-    /// How long an agent that has moved goes on serving its old tunnel: others have yet to hear
-    /// where it is.
+    /// Time for which an agent keeps serving its old tunnel after moving to another node, while the
+    /// new route propagates through the cluster.
     pub leave_delay: Duration,
 }
 
 impl Default for Limits {
-    #[expect(deprecated, reason = "a field that is no limit any more has a value all the same")]
+    #[expect(deprecated, reason = "the deprecated field still needs a value")]
     fn default() -> Self {
         Self {
             head_bytes: 64 * 1024,

@@ -1,172 +1,176 @@
-//! Why something ended or was refused, and how each peer is told.
+//! Error reasons, and the HTTP, WebSocket, RPC and gRPC codes that report them.
 
 use thiserror::Error;
 
-/// Why a request, a call, a tunnel or a connection ended otherwise than well.
+/// The reason why a request, call, tunnel or connection failed, was rejected or was closed.
 ///
-/// Every reason maps to exactly one HTTP status, one WebSocket close code, one RPC code and one
-/// stable name; `spec/errors.md` holds the table, and a test reads it.
+/// Each reason maps to exactly one HTTP status, one WebSocket close code, one RPC code and one
+/// stable error code. `spec/errors.md` lists them.
+// Messages are copied unescaped into JSON and `grpc-message`: avoid `"`, `\` and `%`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Error)]
 #[non_exhaustive]
 pub enum Reason {
-    // What cannot be read.
-    /// The request is not HTTP/1.
-    #[error("the request could not be read as HTTP")]
+    // Malformed input.
+    /// The request is not valid HTTP.
+    #[error("the request is not valid HTTP")]
     BadRequest,
-    /// The length of the body is stated in a way that two parsers could read differently.
+    /// The request's body framing is malformed, or two parsers could interpret it differently.
     #[error("the request's body framing is ambiguous or malformed")]
     BadFraming,
-    /// The request names no endpoint.
+    /// The request does not specify an endpoint.
     #[error(
-        "the request names no endpoint: send x-pico-endpoint or a host like <endpoint>.<domain>"
+        "the request specifies no endpoint: set the x-pico-endpoint header or use a host like \
+         <endpoint>.<domain>"
     )]
     MissingEndpoint,
-    /// The endpoint is named twice, or with bytes that no endpoint ID has.
-    #[error("the endpoint ID must be 1 to 128 letters, digits, '-', '.', '_' or '~', given once")]
+    /// The request specifies the endpoint twice, or the endpoint ID is invalid.
+    #[error(
+        "invalid endpoint ID: specify it once, using 1 to 128 letters, digits, '-', '.', '_' or \
+         '~' (not starting with '~')"
+    )]
     InvalidEndpoint,
-    /// The service's response is not HTTP/1.
-    #[error("the service gave no response that could be passed on")]
+    /// The service sent an invalid HTTP response, or closed the connection without a response.
+    #[error("the service sent an invalid response or none: check the agent's log")]
     BadResponse,
-    /// A frame, block or message that cannot be decoded.
+    /// A frame, header block or message could not be decoded.
     #[error("a frame could not be decoded")]
     BadFrame,
-    /// Text that is not UTF-8.
-    #[error("a text message is not UTF-8")]
+    /// A WebSocket text message or close reason is not valid UTF-8.
+    #[error("a text message is not valid UTF-8")]
     BadText,
 
-    // What broke the rules.
-    /// The path is not one that this port serves.
-    #[error("nothing is served at this path")]
+    // Rejected requests and protocol violations.
+    /// The port does not serve this path, or an endpoint rule does not allow it.
+    #[error("path not found")]
     NotFound,
-    /// A parameter in the query of a path that is unknown, doubled or out of range.
-    #[error("a query parameter is unknown, given twice or out of range")]
+    /// A query parameter is unknown, repeated or out of range.
+    #[error("a query parameter is unknown, repeated or out of range")]
     InvalidQuery,
-    /// The method is not one that this path takes.
-    #[error("this path does not take that method")]
+    /// The request method is not allowed for this path.
+    #[error("the method is not allowed for this path")]
     MethodNotAllowed,
-    /// The path speaks WebSocket only, with the subprotocol `pico.rpc.v1`.
-    #[error("this path speaks WebSocket version 13 with the subprotocol pico.rpc.v1")]
+    /// The path requires a WebSocket upgrade with the subprotocol `pico.rpc.v1`.
+    #[error("this path requires WebSocket version 13 with the subprotocol pico.rpc.v1")]
     UpgradeRequired,
-    /// CONNECT, or a transfer coding that is not known.
-    #[error("this method or transfer coding is not implemented")]
+    /// The request uses CONNECT or an unsupported transfer coding.
+    #[error("the method or transfer coding is not supported")]
     NotImplemented,
-    /// No token or password, or one that is bad or expired.
-    #[error("a valid token, or a name and its password, is required")]
+    /// The token or password is missing, invalid or expired.
+    #[error("a valid token, or a username and password, is required")]
     Unauthenticated,
-    /// The token does not cover this endpoint, or the client's address may not ask for it.
-    #[error("this endpoint is not allowed to this token, or to this address")]
+    /// The token does not grant access to the endpoint, or the client's IP address is not allowed.
+    #[error("access to this endpoint is denied for this token or IP address")]
     Forbidden,
-    /// A well-formed frame at a moment when it is not allowed.
+    /// The peer sent a well-formed frame that is not allowed in the current state.
     #[error("the peer sent a frame that is not allowed in this state")]
     ProtocolError,
-    /// More data than was granted.
-    #[error("the peer sent more than it was granted")]
+    /// The peer sent more data than its flow-control credit allows.
+    #[error("the peer exceeded its flow-control credit")]
     FlowControl,
-    /// A kind of message that is not taken here.
-    #[error("only binary messages are taken here")]
+    /// The peer sent a WebSocket text message where only binary messages are supported.
+    #[error("only binary WebSocket messages are supported")]
     UnsupportedData,
-    /// No protocol version that both sides speak.
-    #[error("no protocol version in common")]
+    /// The two peers have no protocol version in common.
+    #[error("the peers have no protocol version in common: upgrade the older one")]
     VersionMismatch,
 
-    // Limits and time.
-    /// A request or response head over the limit.
-    #[error(
-        "the head exceeds the limits on size or number of fields (proxy.limit.head, \
-             proxy.limit.headers)"
-    )]
+    // Limits and timeouts.
+    /// The headers or trailers exceed the limit on their size or number.
+    #[error("the headers are too large or too many (proxy.limit.head, proxy.limit.headers)")]
     HeadTooLarge,
-    /// A request target that leaves no room for a head.
-    #[error("the request target exceeds the limit on the size of a head (proxy.limit.head)")]
+    /// The request line alone exceeds the size limit for a request head.
+    #[error("the request URL is too long (proxy.limit.head)")]
     TargetTooLong,
-    /// The request has passed through Pico again and again.
-    #[error("the request goes round in a loop: the endpoint's service leads back here")]
+    /// The request has passed through Pico repeatedly, which indicates a forwarding loop.
+    #[error("request loop detected: the endpoint's service forwards requests back to Pico")]
     LoopDetected,
-    /// The head did not arrive in time.
-    #[error("the request's head did not arrive in time (proxy.timeout.head)")]
+    /// The request headers did not arrive within the timeout.
+    #[error("timed out waiting for the request headers (proxy.timeout.head)")]
     HeadTimeout,
-    /// The body stopped arriving.
-    #[error("the request's body stopped arriving (proxy.timeout.body)")]
+    /// No more of the body arrived within the timeout.
+    #[error("timed out waiting for more of the request body (proxy.timeout.body)")]
     BodyTimeout,
-    /// The response did not begin in time, or the request was not taken.
+    /// The service did not start its response in time, or stopped reading the request.
     #[error(
-        "the service did not begin its response in time (proxy.timeout.response), or stopped \
-         reading the request (service.timeout.write)"
+        "timed out waiting for the service to respond (proxy.timeout.response) or to read the \
+         request (service.timeout.write)"
     )]
     UpstreamTimeout,
-    /// The peer stopped taking bytes.
-    #[error("the peer stopped taking bytes")]
+    /// The peer did not read any data within the write timeout.
+    #[error("timed out waiting for the peer to read data")]
     WriteTimeout,
-    /// Nothing was heard from the peer for two heartbeats.
-    #[error("nothing was heard from the peer for two heartbeats")]
+    /// Nothing was received from the peer for two heartbeat intervals.
+    #[error("no data received from the peer for two heartbeat intervals")]
     HeartbeatTimeout,
-    /// The connection was idle for as long as idle connections are kept.
+    /// The connection reached the idle timeout.
     #[error("the connection was idle for too long")]
     IdleTimeout,
-    /// A message over the limit.
-    #[error("a message or frame exceeds the limit")]
+    /// The peer closed the tunnel with WebSocket close code 1009 (message too big).
+    #[error("a message or frame exceeds the size limit")]
     MessageTooBig,
-    /// More calls at once than the tunnel allows.
-    #[error("more calls at once than this tunnel allows")]
+    /// The tunnel's limit on concurrent calls was reached.
+    #[error("too many concurrent calls on this tunnel")]
     StreamLimit,
-    /// The node is over its limits.
-    #[error("this node is over its limits")]
+    /// The node or the endpoint's tunnels have reached a capacity limit.
+    #[error("the server or the endpoint is overloaded: retry later")]
     Overloaded,
-    /// Somebody has all that one address, token or endpoint may have.
-    #[error("this is more than one client, token or endpoint may have of this node")]
+    /// A client address, token or endpoint exceeded its rate limit or quota.
+    #[error("rate limit or quota exceeded for this client, token or endpoint: retry later")]
     QuotaExceeded,
 
-    // What was not there.
-    /// Nobody serves the endpoint.
-    #[error("no upstream of this endpoint can be reached")]
+    // Unavailable destinations.
+    /// No agent serves the endpoint, or none is reachable. The request did not reach a service.
+    #[error("no agent is available for this endpoint")]
     NoUpstream,
-    /// The upstream went away before its response began.
-    #[error("the upstream was lost before its response began")]
+    /// The tunnel or link was lost before the response started. The request may have reached the
+    /// service.
+    #[error("the connection to the agent was lost before the response started")]
     UpstreamLost,
-    /// The agent cannot reach the service.
+    /// The agent cannot connect to its service.
     #[error("the agent cannot reach the local service")]
     ServiceUnreachable,
-    /// The endpoint is not held here: the route was stale.
-    #[error("the endpoint is not held by this node")]
+    /// A request was forwarded to a node that has no tunnel for the endpoint: the route was stale.
+    #[error("this node has no tunnel for the endpoint")]
     NotMine,
-    /// No node of this name is in the cluster.
-    #[error("no node of this name is in the cluster, as far as this node knows")]
+    /// The cluster has no live node with the requested ID.
+    #[error("no live node with this ID was found in the cluster")]
     UnknownNode,
-    /// Another node could not be asked.
+    /// An admin request could not be forwarded to another node.
     #[error("the other node could not be reached")]
     NodeUnreachable,
-    /// Another node, or a part of this one, has not answered in time.
-    #[error("the node did not answer in time")]
+    /// Another node, or this node's control plane, did not respond to an admin request in time.
+    #[error("timed out waiting for the node to respond")]
     NodeTimeout,
-    /// Whoever could check the token cannot be asked.
-    #[error("tokens cannot be verified at the moment")]
+    /// The token cannot be verified at the moment, for example because the issuer's keys are
+    /// unavailable.
+    #[error("token verification is temporarily unavailable: retry later")]
     VerifierUnavailable,
 
-    // What somebody asked for.
-    /// The node or agent is draining, and nobody else can serve.
-    #[error("what would serve this is shutting down")]
+    // Shutdown, cancellation and other causes.
+    /// The node or agent is shutting down gracefully, and no other upstream is available.
+    #[error("the server or agent is shutting down")]
     Draining,
-    /// The endpoint's owner lets no requests through for a while.
-    #[error("the owner of this endpoint has paused it")]
+    /// The agent's owner has paused the endpoint.
+    #[error("the endpoint is paused by its owner")]
     Paused,
-    /// The caller lost interest.
-    #[error("the caller gave up")]
+    /// The caller canceled the call, for example by closing its connection.
+    #[error("the caller canceled the request")]
     Canceled,
-    /// The connection was lost without a word.
+    /// The connection broke without an orderly close.
     #[error("the connection was lost")]
     ConnectionLost,
-    /// A clean end.
+    /// The connection or tunnel was closed normally.
     #[error("closed")]
     Closed,
-    /// A defect of Pico's own.
-    #[error("an internal error")]
+    /// Pico hit an internal error, or a newer peer sent an unknown RPC code.
+    #[error("internal error")]
     Internal,
 }
 
-/// The codes by which each kind of peer is told one [`Reason`]: a row of `spec/errors.md`.
+/// The codes that represent one [`Reason`] in each protocol: a row of `spec/errors.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Codes {
-    /// The stable name, as clients, logs and metrics see it.
+    /// The stable error code that appears in error responses, logs and metrics.
     pub code: &'static str,
     /// The HTTP status code.
     pub status: u16,
@@ -177,7 +181,7 @@ pub struct Codes {
 }
 
 impl Codes {
-    /// The status by which a gRPC client is told, which depends on the HTTP status.
+    /// Returns the gRPC status code, which is derived from the HTTP status.
     pub const fn grpc(&self) -> u8 {
         match self.status {
             400 => 3,
@@ -193,12 +197,12 @@ impl Codes {
     }
 }
 
-/// The earlier name of [`Codes`].
-#[deprecated(note = "it is called `Codes`")]
+/// Deprecated alias of [`Codes`].
+#[deprecated(note = "renamed to `Codes`")]
 pub type Told = Codes;
 
 impl Reason {
-    /// Every reason, in the order of its RPC code.
+    /// All reasons, indexed by RPC code.
     pub const ALL: [Self; 45] = [
         Self::Closed,
         Self::Internal,
@@ -247,7 +251,8 @@ impl Reason {
         Self::Paused,
     ];
 
-    /// The codes of this reason.
+    /// Returns the error code, HTTP status, WebSocket close code and RPC code for this reason.
+    #[doc(alias = "codes")]
     pub const fn told(self) -> Codes {
         let (code, status, close, rpc) = match self {
             Self::Closed => ("closed", 502, 1000, 0),
@@ -299,8 +304,8 @@ impl Reason {
         Codes { code, status, close, rpc }
     }
 
-    /// The reason that `code` stands for on the wire. A code that this version does not know is
-    /// [`Internal`](Self::Internal): newer peers may have more.
+    /// Returns the reason for an RPC code. An unknown code, which a newer peer may send, maps to
+    /// [`Internal`](Self::Internal).
     pub fn from_rpc(code: u64) -> Self {
         let known = usize::try_from(code).ok().and_then(|at| Self::ALL.get(at));
         known.copied().unwrap_or(Self::Internal)

@@ -1,101 +1,105 @@
-//! What is wrong with a response that was refused: for whoever has to mend the service.
+//! Diagnostics for invalid responses, to help the service's owner find the problem.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use http::StatusCode;
 
-/// Where a response is not as it must be, and how. It repeats no value of a field, which may be a
-/// secret.
+/// The location and cause of an error in a service's response. Never contains header values, which
+/// may be secret.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Defect {
-    /// The line of the head, counted from 1; nothing if it is no single one.
+    /// The line number in the response head, starting at 1, or `None` if the error is not specific
+    /// to one line.
     pub line: Option<usize>,
-    /// The name of that line's field, or how a status line begins, in printable characters and at
-    /// most [`WORD_BYTES`] bytes of it. Empty if there is none.
+    /// The header name, or the first word of the status line: at most [`WORD_BYTES`] bytes of the
+    /// input, with non-printable bytes escaped. Empty if neither applies.
     pub word: String,
-    /// What is wrong.
+    /// The kind of error.
     pub cause: Cause,
 }
 
-/// What can be wrong with a response.
+/// The ways in which a service's response can be invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Cause {
-    /// The first line is none of HTTP/1.
-    #[error("a status line like HTTP/1.1 200 OK is expected")]
+    /// The first line is not an HTTP/1 status line.
+    #[error("expected a status line like HTTP/1.1 200 OK")]
     StatusLine,
-    /// A line does not begin as a field does.
-    #[error("a field's name and a colon are expected")]
+    /// A header line does not start with a valid name and a colon.
+    #[error("expected a header name followed by a colon")]
     Name,
-    /// A byte that a value must not have.
-    #[error("there is a control character in the value")]
+    /// A header value contains a forbidden byte.
+    #[error("the header value contains a control character")]
     Value,
-    /// The head has too many bytes.
-    #[error("the head is longer than an agent takes")]
+    /// The response head exceeds the agent's size limit.
+    #[error("the response headers exceed the agent's size limit")]
     TooLong,
-    /// The head has too many fields.
-    #[error("the head has more fields than an agent takes")]
+    /// The response has more headers than the agent's limit.
+    #[error("the response has more headers than the agent allows")]
     TooManyFields,
-    /// The connection ended instead of a response.
-    #[error("the connection ended without an answer")]
+    /// The connection was closed before any of the response arrived.
+    #[error("the connection closed without a response")]
     Silence,
-    /// The connection ended in the head.
-    #[error("the connection ended before the head did")]
+    /// The connection was closed in the middle of the response head.
+    #[error("the connection closed before the end of the response headers")]
     ShortHead,
-    /// The length of the body is no number, or two numbers.
-    #[error("one length in digits is expected")]
+    /// `Content-Length` is not a number, or has conflicting values.
+    #[error("expected a single decimal number")]
     Length,
-    /// The transfer coding is not the one that everybody knows.
-    #[error("no other coding than chunked is taken, and none in HTTP/1.0")]
+    /// The transfer coding is not `chunked`, or is used in HTTP/1.0.
+    #[error("only the chunked transfer coding is supported, and not in HTTP/1.0")]
     Coding,
-    /// A 101 to a protocol that was not offered.
-    #[error("a 101 is for a protocol that the request offers")]
+    /// A 101 response switches to a protocol that the request did not offer.
+    #[error("the 101 response must name a protocol that the request offered")]
     Switch,
-    /// Too many options of the connection.
-    #[error("there are more options than can be meant")]
+    /// The `Connection` header has too many options.
+    #[error("too many connection options")]
     Options,
-    /// No end of interim responses.
-    #[error("there are more interim responses than can be meant")]
+    /// The service sent too many interim (1xx) responses.
+    #[error("too many interim (1xx) responses")]
     Interim,
-    /// The body's chunks cannot be told apart.
-    #[error("a chunk or a trailer of the body is malformed")]
+    /// The chunked encoding or the trailer section is malformed.
+    #[error("the response body has a malformed chunk or trailer")]
     Chunk,
-    /// The connection ended in the body.
-    #[error("the connection ended before the body did")]
+    /// The connection was closed in the middle of the response body.
+    #[error("the connection closed before the end of the response body")]
     ShortBody,
-    /// It is none of HTTP/2, by which the service was asked.
-    #[error("HTTP/2 is expected, which the service does not speak")]
+    /// The agent used HTTP/2, but the service did not respond in HTTP/2.
+    #[error("the request used HTTP/2, but the service does not support it")]
     NoHttp2,
-    /// It is of HTTP/2, by which the service was not asked.
-    #[error("the service speaks HTTP/2 only: say protocol: h2c")]
+    /// The agent used HTTP/1, but the service responded in HTTP/2.
+    #[error("the service only supports HTTP/2: set protocol: h2c")]
     NoHttp1,
-    /// It breaks a rule of HTTP/2.
-    #[error("a field or a frame is not as HTTP/2 allows, or the head is too large")]
+    /// The response violates the HTTP/2 protocol, or its headers are too large.
+    #[error("the response has an invalid HTTP/2 header or frame, or its headers are too large")]
     BadHttp2,
-    /// The agent takes it, and its node does not.
-    #[error("the head or the trailers exceed the node's proxy.limit.head or proxy.limit.headers")]
+    /// The headers or trailers are within the agent's limits but exceed the node's.
+    #[error(
+        "the response headers or trailers exceed the server's proxy.limit.head or \
+         proxy.limit.headers"
+    )]
     TooLargeForNode,
 }
 
-/// Bytes of a line that a [`Defect`] repeats.
+/// Maximum number of bytes that a [`Defect`] quotes from the invalid line.
 pub const WORD_BYTES: usize = 40;
 
 impl Defect {
-    /// One of the response as a whole.
+    /// Creates a defect that applies to the whole response.
     pub(crate) fn of_all(cause: Cause) -> Self {
         Self { line: None, word: String::new(), cause }
     }
 
-    /// One of all fields of this name.
+    /// Creates a defect that applies to all headers named `name`.
     pub(super) fn of_field(name: &str, cause: Cause) -> Self {
         Self { line: None, word: name.into(), cause }
     }
 
-    /// What a head breaks the grammar by, which need not be whole.
+    /// Diagnoses a response head that the parser rejected. The head may be incomplete.
     pub(super) fn of_head(text: &[u8], fields_max: usize) -> Self {
         let lines = || text.split_inclusive(|byte| *byte == b'\n').enumerate();
-        // SETTINGS, with which each server of HTTP/2 begins.
+        // Every HTTP/2 server starts with a SETTINGS frame.
         if matches!(text, [0, 0, _, 4, 0, 0, 0, 0, 0, ..]) {
             return Self::of_all(Cause::NoHttp1);
         }
@@ -105,7 +109,7 @@ impl Defect {
             }
         }
         let whole = text.ends_with(b"\n\r\n") || text.ends_with(b"\n\n");
-        // The status line and the empty one are no fields.
+        // The status line and the final empty line do not count as headers.
         let many = whole && lines().count() > fields_max.saturating_add(2);
         Self::of_all(if many { Cause::TooManyFields } else { Cause::ShortHead })
     }
@@ -123,7 +127,7 @@ impl fmt::Display for Defect {
     }
 }
 
-/// What is wrong with one line, as the parser sees it that has refused the head.
+/// Parses line `at` of a rejected head on its own and returns its error, if any.
 fn cause(at: usize, line: &[u8]) -> Option<Cause> {
     let mut text = Vec::new();
     if at == 0 && line.trim_ascii().is_empty() && line.ends_with(b"\n") {
@@ -132,7 +136,7 @@ fn cause(at: usize, line: &[u8]) -> Option<Cause> {
     if at > 0 {
         text.extend_from_slice(b"HTTP/1.1 200 OK\r\n");
     }
-    // Behind the first field a line may go on with the one before.
+    // After the first header, a line may continue the previous one (obsolete line folding).
     if at > 1 && matches!(line, [b' ' | b'\t', ..]) {
         text.extend_from_slice(b"folded:");
     }
@@ -153,7 +157,7 @@ fn cause(at: usize, line: &[u8]) -> Option<Cause> {
     }
 }
 
-/// How a line begins, up to what may be a value.
+/// Returns the escaped first word of a line, stopping before anything that could be a value.
 fn word(line: &[u8]) -> String {
     let plain = |byte: &&u8| !b" \t\r\n:=".contains(byte);
     let word = line.iter().take_while(plain).take(WORD_BYTES);
@@ -168,26 +172,29 @@ mod tests {
     #[test]
     fn a_defect_names_its_line_and_no_value() {
         let cases: [(&[u8], &str); 10] = [
-            (b"\0\0\x06\x04\0\0\0\0\0\0\x03", "the service speaks HTTP/2 only"),
-            (b"\n", "line 1, a status line"),
-            (b"SSH-2.0-x\r\n\r\n", "line 1, SSH-2.0-x: a status line like HTTP/1.1 200 OK is"),
-            (b"\x15\x03\x03\x00\x02", "line 1, \\x15\\x03\\x03\\x00\\x02: a status line"),
-            (b"HTTP/1.1 099 No\r\n\r\n", "line 1, HTTP/1.1: a status line"),
+            (b"\0\0\x06\x04\0\0\0\0\0\0\x03", "the service only supports HTTP/2"),
+            (b"\n", "line 1, expected a status line"),
+            (b"SSH-2.0-x\r\n\r\n", "line 1, SSH-2.0-x: expected a status line like HTTP/1.1 200"),
+            (b"\x15\x03\x03\x00\x02", "line 1, \\x15\\x03\\x03\\x00\\x02: expected a status line"),
+            (b"HTTP/1.1 099 No\r\n\r\n", "line 1, HTTP/1.1: expected a status line"),
             (
                 b"HTTP/1.1 200 OK\r\nA: b\r\nSet-Cookie secret\r\n\r\n",
-                "line 3, Set-Cookie: a field's",
+                "line 3, Set-Cookie: expected a header name",
             ),
             (
                 b"HTTP/1.1 200 OK\r\nA: b\r\n c\r\nX: se\x01cret\r\n\r\n",
-                "line 4, X: there is a control",
+                "line 4, X: the header value contains a control",
             ),
-            (b"HTTP/1.1 200 OK\nA: b\n\n", "the head has more fields"),
-            (b"HTTP/1.1 200 OK\r\nA: b", "the connection ended before the head did"),
-            (b"HTTP/1.1 2", "the connection ended before the head did"),
+            (b"HTTP/1.1 200 OK\nA: b\n\n", "the response has more headers"),
+            (
+                b"HTTP/1.1 200 OK\r\nA: b",
+                "the connection closed before the end of the response headers",
+            ),
+            (b"HTTP/1.1 2", "the connection closed before the end of the response headers"),
         ];
-        for (text, told) in cases {
+        for (text, expected) in cases {
             let defect = Defect::of_head(text, 0).to_string();
-            assert!(defect.starts_with(told), "{defect}");
+            assert!(defect.starts_with(expected), "{defect}");
             assert!(!defect.contains("cret"), "{defect}");
         }
     }

@@ -1,4 +1,4 @@
-//! Answers that Pico gives itself.
+//! Responses that the node generates itself.
 
 use super::status::Written;
 use crate::head::{Fields, ResponseHead};
@@ -8,20 +8,21 @@ use bytes::BytesMut;
 use core::fmt::Display;
 use http::StatusCode;
 
-/// The response that tells a client `reason`: status, fields and JSON body (`spec/errors.md`).
+/// Builds the error response for `reason`, with a JSON body (see `spec/errors.md`).
 pub(crate) fn refusal(reason: Reason, request_id: &str) -> Reply {
     explained(reason, &reason, request_id)
 }
 
-/// The same with another sentence for people, which JSON takes as it is.
+/// Builds the error response for `reason` with a custom message. The message is not escaped, so it
+/// must be valid inside a JSON string.
 pub(super) fn explained(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
-    let told = reason.told();
-    let code = told.code;
+    let codes = reason.told();
+    let code = codes.code;
     let body =
         format!("{{\"error\":\"{why}\",\"code\":\"{code}\",\"request_id\":\"{request_id}\"}}\n");
     let mut fields = Fields::with_capacity(4, 128);
     fields.push(b"content-type", b"application/json");
-    if matches!(told.status, 429 | 503) {
+    if matches!(codes.status, 429 | 503) {
         fields.push(b"retry-after", b"1");
     }
     if reason == Reason::UpgradeRequired {
@@ -32,30 +33,30 @@ pub(super) fn explained(reason: Reason, why: &dyn Display, request_id: &str) -> 
     } else if reason == Reason::Unauthenticated {
         fields.push(b"www-authenticate", b"Bearer");
     }
-    respond(told.status, fields, &body)
+    respond(codes.status, fields, &body)
 }
 
-/// The same for who calls by gRPC: all of it stands in the head (`spec/errors.md`).
+/// Builds the error response for a gRPC call: headers only, with no body (see `spec/errors.md`).
 pub(super) fn grpc(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
     let mut fields = grpc_status(reason, why, request_id);
     fields.push_front(b"content-type", b"application/grpc");
     (ResponseHead::new(StatusCode::OK, b"OK", fields), BytesMut::new())
 }
 
-/// The fields that end a call by gRPC.
+/// Builds the `grpc-status` and `grpc-message` fields that end a failed gRPC call.
 pub(super) fn grpc_status(reason: Reason, why: &dyn Display, request_id: &str) -> Fields {
-    let told = reason.told();
+    let codes = reason.told();
     let mut fields = Fields::with_capacity(3, 192);
-    fields.push(b"grpc-status", format!("{}", told.grpc()).as_bytes());
-    let message = format!("{why} ({}, request {request_id})", told.code);
+    fields.push(b"grpc-status", format!("{}", codes.grpc()).as_bytes());
+    let message = format!("{why} ({}, request {request_id})", codes.code);
     fields.push(b"grpc-message", message.as_bytes());
     fields
 }
 
-/// A response that is ready to go out: its head and its body.
+/// A complete response: its head and its body.
 pub(crate) type Reply = (ResponseHead, BytesMut);
 
-/// A page for operators. Browsers let it load nothing but what this port serves.
+/// Builds an admin port response. Its Content Security Policy only allows resources from that port.
 pub(super) fn page(written: &Written) -> Reply {
     let mut fields = Fields::with_capacity(6, 320);
     fields.push(b"content-type", written.kind.as_bytes());
@@ -65,7 +66,7 @@ pub(super) fn page(written: &Written) -> Reply {
     sized(StatusCode::OK, fields, &written.bytes)
 }
 
-/// What another node has said to an operator.
+/// Builds a JSON response that relays another node's reply to an admin request.
 pub(super) fn json(status: u16, bytes: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(3, 96);
     fields.push(b"content-type", b"application/json");
@@ -73,33 +74,33 @@ pub(super) fn json(status: u16, bytes: &[u8]) -> Reply {
     sized(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), fields, bytes)
 }
 
-/// A response of Pico's own with a text for a body.
+/// Builds a plain-text response.
 pub(super) fn plain(status: u16, text: &str) -> Reply {
     let mut fields = Fields::with_capacity(2, 64);
     fields.push(b"content-type", b"text/plain; charset=utf-8");
     respond(status, fields, text)
 }
 
-/// Nothing but that a request has come here.
+/// Builds an empty 200 response.
 pub(super) fn empty() -> Reply {
     sized(StatusCode::OK, Fields::with_capacity(1, 32), b"")
 }
 
-/// What was asked for is there.
+/// Builds a redirect to `location`.
 pub(super) fn moved(status: u16, location: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(2, 48 + location.len());
     fields.push(b"location", location);
     respond(status, fields, "")
 }
 
-/// A request as it was seen here (RFC 9110, section 9.3.8).
+/// Builds the response to TRACE, which echoes the received request (RFC 9110, section 9.3.8).
 pub(super) fn echo(request: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(2, 64);
     fields.push(b"content-type", b"message/http");
     sized(StatusCode::OK, fields, request)
 }
 
-/// A response with these bytes, which another node wants.
+/// Builds a binary response to another node's request.
 pub(super) fn bytes(bytes: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(2, 64);
     fields.push(b"content-type", b"application/octet-stream");
@@ -108,7 +109,7 @@ pub(super) fn bytes(bytes: &[u8]) -> Reply {
 }
 
 fn respond(status: u16, fields: Fields, body: &str) -> Reply {
-    let status = StatusCode::from_u16(status).expect("the table holds valid status codes");
+    let status = StatusCode::from_u16(status).expect("callers pass valid status codes");
     sized(status, fields, body.as_bytes())
 }
 
@@ -118,7 +119,7 @@ fn sized(status: StatusCode, mut fields: Fields, body: &[u8]) -> Reply {
     (ResponseHead::new(status, phrase.as_bytes(), fields), BytesMut::from(body))
 }
 
-/// What a browser may do with a page of the admin port (CSP, level 3): run the script and apply
-/// the style that this port serves, ask this port, and nothing else.
+/// The Content Security Policy (level 3) of the admin pages. It allows scripts, styles and requests
+/// only from the same origin, and images only from `data:` URLs.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";

@@ -155,11 +155,20 @@ fn a_connection_to_a_service_that_is_done_with_ends_by_fin() {
 #[test]
 fn nonsense_and_silence_from_the_service_are_bad_responses() {
     for (answer, why) in [
-        (&b"SSH-2.0-OpenSSH\r\n\r\n"[..], "line 1, SSH-2.0-OpenSSH: a status line like "),
-        (b"HTTP/1.1 200 OK\r\nSet-Cookie s=1\r\n\r\n", "line 2, Set-Cookie: a field's name and "),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n", "Content-Length: one length in digits"),
-        (b"HTTP/1.1 200 OK\r\nContent-", "the connection ended before the head did"),
-        (b"", "the connection ended without an answer"),
+        (&b"SSH-2.0-OpenSSH\r\n\r\n"[..], "line 1, SSH-2.0-OpenSSH: expected a status line like "),
+        (
+            b"HTTP/1.1 200 OK\r\nSet-Cookie s=1\r\n\r\n",
+            "line 2, Set-Cookie: expected a header name ",
+        ),
+        (
+            b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n",
+            "Content-Length: expected a single decimal",
+        ),
+        (
+            b"HTTP/1.1 200 OK\r\nContent-",
+            "the connection closed before the end of the response headers",
+        ),
+        (b"", "the connection closed without a response"),
     ] {
         let (mut rig, mut node) = up();
         let call = node.call(&mut rig, "GET", &[], true);
