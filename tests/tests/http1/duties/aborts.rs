@@ -45,9 +45,9 @@ impl Event {
 /// The columns of the table of one node, in their order.
 const AT_ONE: [(&str, Event); 7] = [
     ("client resets", Event::ClientResets),
-    ("client finishes", Event::ClientFinishes),
+    ("client sends FIN", Event::ClientFinishes),
     ("service resets", Event::ServiceResets),
-    ("service finishes", Event::ServiceFinishes),
+    ("service sends FIN", Event::ServiceFinishes),
     ("agent is lost", Event::AgentIsLost),
     ("node drains", Event::NodeDrains),
     ("agent drains", Event::AgentDrains),
@@ -56,15 +56,15 @@ const AT_ONE: [(&str, Event); 7] = [
 /// Those of the table of two.
 const OVER_A_LINK: [(&str, Event); 11] = [
     ("client resets", Event::ClientResets),
-    ("client finishes", Event::ClientFinishes),
+    ("client sends FIN", Event::ClientFinishes),
     ("service resets", Event::ServiceResets),
-    ("service finishes", Event::ServiceFinishes),
+    ("service sends FIN", Event::ServiceFinishes),
     ("agent is lost", Event::AgentIsLost),
     ("agent drains", Event::AgentDrains),
-    ("client's node drains", Event::NodeDrains),
-    ("client's node is killed", Event::NodeIsKilled),
-    ("agent's node drains", Event::HomeDrains),
-    ("agent's node is killed", Event::HomeIsKilled),
+    ("entry node drains", Event::NodeDrains),
+    ("entry node is killed", Event::NodeIsKilled),
+    ("owning node drains", Event::HomeDrains),
+    ("owning node is killed", Event::HomeIsKilled),
     ("link is lost", Event::LinkIsLost),
 ];
 
@@ -72,10 +72,10 @@ const OVER_A_LINK: [(&str, Event); 11] = [
 const POINTS: [(&str, usize, usize); 8] = [
     ("before the head", 0, 0),
     ("in the head", 1, 0),
-    ("in the request's body", 2, 0),
+    ("in the request body", 2, 0),
     ("waiting for the response", 3, 0),
     ("after an interim response", 3, 1),
-    ("in the response's body", 3, 2),
+    ("in the response body", 3, 2),
     ("in the trailers", 3, 3),
     ("upgraded", 2, 2),
 ];
@@ -204,11 +204,11 @@ impl Scene {
             if self.upgraded { finished } else { heard.ends_with("\r\n0\r\nX-T: 1\r\n\r\n") };
         let begun = heard.contains("HTTP/1.1 200 ") || self.upgraded;
         match () {
-            () if matches!(event, Event::ClientResets | Event::NodeIsKilled) => "gone".into(),
+            () if matches!(event, Event::ClientResets | Event::NodeIsKilled) => "n/a".into(),
             () if !code(heard).is_empty() => format!("{} {}", status(heard), code(heard)),
             () if begun && whole && self.upgraded && !heard.ends_with("bye") => "FIN".into(),
-            () if begun && whole => "whole".into(),
-            () if begun && (closed || finished) => "cut".into(),
+            () if begun && whole => "complete".into(),
+            () if begun && (closed || finished) => "truncated".into(),
             () if closed || finished => "closed".into(),
             () => "nothing".into(),
         }
@@ -231,12 +231,12 @@ impl Scene {
         let heard_all = self.heard[1].ends_with(if self.upgraded { "bye" } else { "hellohello" });
         let finished = self.way.agent.finished.contains(&service);
         match () {
-            () if event == Event::ServiceResets => "gone".into(),
-            () if said_all && heard_all => "whole".into(),
+            () if event == Event::ServiceResets => "n/a".into(),
+            () if said_all && heard_all => "complete".into(),
             () if self.upgraded && finished && !self.way.agent.closed.contains(&service) => {
                 "FIN".into()
             }
-            () if self.way.agent.closed.contains(&service) => "cut".into(),
+            () if self.way.agent.closed.contains(&service) => "truncated".into(),
             () => "nothing".into(),
         }
     }

@@ -1,5 +1,5 @@
-//! The duties of an intermediary, each shown on the whole way between a client's bytes and a
-//! service's, with the bytes cut everywhere; and the tables of `spec/http.md` that name them.
+//! End-to-end tests of the RFC requirements for an intermediary, with the input split at every
+//! position, and of the tables in `spec/http.md`.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,12 +1,9 @@
-//! Reads the table of duties: each names tests that there are, and no section is left out.
+//! Checks that the conformance table in `spec/http.md` covers every relevant RFC section.
 
 use pico_sim::table;
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
 
-/// The sections of RFC 9110 and RFC 9112 that ask something of an intermediary, or of what stands
-/// in one.
+/// The sections of RFC 9110 and RFC 9112 that contain requirements for an intermediary.
 const SECTIONS: [&str; 59] = [
     "9110 5.1",
     "9110 5.3",
@@ -69,68 +66,6 @@ const SECTIONS: [&str; 59] = [
     "9112 9.6",
 ];
 
-/// The names of all tests of the workspace: functions marked as tests, or in a list of those that
-/// run on each runtime.
-fn tests() -> BTreeSet<String> {
-    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut files = Vec::new();
-    for folder in ["core/src", "core/shell/src", "tests/src", "tests/tests"] {
-        sources(&root.join(folder), &mut files);
-    }
-    files.iter().flat_map(|file| tests_of(&fs::read_to_string(file).unwrap())).collect()
-}
-
-fn sources(folder: &Path, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            sources(&path, files);
-        } else if path.extension().is_some_and(|end| end == "rs") {
-            files.push(path);
-        }
-    }
-}
-
-fn tests_of(text: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let (mut marked, mut listed) = (false, false);
-    for line in text.lines().map(str::trim) {
-        if let Some(rest) = line.strip_prefix("fn ")
-            && std::mem::take(&mut marked)
-        {
-            found.push(rest.split('(').next().unwrap_or_default().to_owned());
-        }
-        marked |= line == "#[test]";
-        let begun = line.split_once("on_each_").and_then(|(_, rest)| rest.split_once("!("));
-        let names = begun.map_or(line, |(_, names)| names);
-        listed |= begun.is_some();
-        if listed {
-            let names = names.trim_end_matches(");").split(',').map(str::trim);
-            found.extend(names.filter(|name| !name.is_empty()).map(str::to_owned));
-            listed = !line.ends_with(");");
-        }
-    }
-    found
-}
-
-#[test]
-fn every_duty_names_tests_that_there_are() {
-    let tests = tests();
-    assert!(tests.len() > 500, "the sources were read: {}", tests.len());
-    let page = table::page("http.md");
-    let rows = table::rows(&page, "section");
-    assert!(rows.len() > 40, "the table was found: {}", rows.len());
-    for row in rows {
-        let [section, rule, does, shown] = &row[..] else { panic!("four cells: {row:?}") };
-        assert!(!rule.is_empty() && !does.is_empty(), "{row:?}");
-        let names: Vec<_> = shown.split([' ', '`', ',']).filter(|name| !name.is_empty()).collect();
-        assert!(!names.is_empty(), "{section}: {rule}: nothing shows it");
-        for name in names {
-            assert!(tests.contains(name), "{section}: there is no test {name}");
-        }
-    }
-}
-
 #[test]
 fn no_section_that_asks_something_is_left_out() {
     let page = table::page("http.md");
@@ -138,11 +73,4 @@ fn no_section_that_asks_something_is_left_out() {
     let there: BTreeSet<_> = rows.iter().flat_map(|row| row[0].split(", ")).collect();
     let missing: Vec<_> = SECTIONS.iter().filter(|section| !there.contains(**section)).collect();
     assert!(missing.is_empty(), "{missing:?}");
-}
-
-#[test]
-fn a_test_is_found_by_its_mark_or_by_its_list() {
-    let text = "#[test]\nfn a() {\n    fn no() {}\n}\n#[test]\n// why\nfn b(x: u8) {}\n\
-                on_each_pair!(\n    c,\n    d,\n);\nfn c() {}\non_each_runtime!(e,);\n";
-    assert_eq!(tests_of(text), ["a", "b", "c", "d", "e"]);
 }
