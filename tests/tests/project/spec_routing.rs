@@ -94,7 +94,7 @@ fn an_endpoint_has_the_url_that_the_table_says() {
         let found = match url {
             Some(Some(url)) => url,
             Some(None) => "none".into(),
-            None => "no such setting".into(),
+            None => "invalid setting".into(),
         };
         assert_eq!(found, *expected, "{setting} {endpoint}");
     }
