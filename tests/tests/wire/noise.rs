@@ -1,4 +1,4 @@
-//! Wires under the keys of a cluster, end by end (`spec/link.md`, "Wires").
+//! Wires under the keys of a cluster, end by end (`spec/link.md`, "Transport encryption").
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use bytes::{Buf as _, BytesMut};
