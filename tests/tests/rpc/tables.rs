@@ -92,12 +92,12 @@ fn call_in(state: &str) -> (Tunnel, u8) {
         2
     };
     let stream = match state {
-        "unopened, the sender's number" => 1,
-        "unopened, the receiver's number" => 2,
-        "answer" => open(""),
-        "body" => open("RESPONSE"),
+        "unopened, sender's ID" => 1,
+        "unopened, receiver's ID" => 2,
+        "awaiting response" => open(""),
+        "response body" => open("RESPONSE"),
         "raw" => open("RESPONSE 101"),
-        "answered" => open("RESPONSE+END"),
+        "response ended" => open("RESPONSE+END"),
         "request" | "request ended" | "closed" => {
             let end = if state == "request ended" { "REQUEST+END" } else { "REQUEST" };
             feed(&mut machine, &frame(end, 1));
@@ -119,20 +119,16 @@ fn outcome(machine: &mut Tunnel, bytes: &[u8]) -> String {
     let (told, sent) = (actions(machine), messages(machine));
     match told.last() {
         Some(Action::Closed(reason)) => reason.told().code.into(),
-        Some(_) => "told".into(),
+        Some(_) => "reported".into(),
         None if sent.is_empty() => "ignored".into(),
-        None => "answered".into(),
+        None => "replied".into(),
     }
 }
 
-/// What a cell says that shows.
+/// Returns the observable outcome that a cell describes. Every state transition is reported.
 fn shown(cell: &str) -> &str {
-    let states = ["request", "answer", "body", "raw", "closed", "opens", "peer", "open", "drained"];
-    if cell != "answered" && states.iter().any(|state| cell.starts_with(state)) {
-        "told"
-    } else {
-        cell
-    }
+    let states = ["request", "awaiting", "response", "raw", "closed", "open", "peer", "drain"];
+    if states.iter().any(|state| cell.starts_with(state)) { "reported" } else { cell }
 }
 
 #[test]
@@ -144,16 +140,14 @@ fn every_frame_does_to_a_call_what_the_table_says() {
         for (name, cell) in heading.iter().zip(row).skip(1) {
             let place = format!("{name} in state {}", row[0]);
             let (mut machine, stream) = call_in(&row[0]);
-            let says = if cell == "answered" { "told" } else { shown(cell) };
-            assert_eq!(outcome(&mut machine, &frame(name, stream)), says, "{place}");
+            assert_eq!(outcome(&mut machine, &frame(name, stream)), shown(cell), "{place}");
             let Some(next) = rows.iter().find(|row| row[0] == *cell) else { continue };
             assert_eq!(machine.calls() == 0, cell == "closed", "{place}");
             for (second, cell) in heading.iter().zip(next).skip(1) {
                 let (mut machine, stream) = call_in(&row[0]);
                 feed(&mut machine, &frame(name, stream));
-                let says = if cell == "answered" { "told" } else { shown(cell) };
                 let came = outcome(&mut machine, &frame(second, stream));
-                assert_eq!(came, says, "{second} behind {place}");
+                assert_eq!(came, shown(cell), "{second} behind {place}");
             }
             checked += 1;
         }
@@ -177,12 +171,15 @@ fn a_call_is_closed_when_both_directions_have_ended() {
 #[test]
 fn every_frame_does_to_the_connection_what_the_table_says() {
     let build = |state: &str| {
-        let mut machine =
-            if state == "hello" { new(Role::Acceptor, &Limits::default()) } else { ready() };
+        let mut machine = if state == "awaiting HELLO" {
+            new(Role::Acceptor, &Limits::default())
+        } else {
+            ready()
+        };
         match state {
-            "hello" | "open" => {}
-            "peer drains" => feed(&mut machine, &frame("DRAIN", 0)),
-            "drain asked" => machine.handle(T0, Input::Drain),
+            "awaiting HELLO" | "open" => {}
+            "peer draining" => feed(&mut machine, &frame("DRAIN", 0)),
+            "drain requested" => machine.handle(T0, Input::Drain),
             "drained" => {
                 machine.handle(T0, Input::Drain);
                 feed(&mut machine, &frame("DRAIN_ACK", 0));
@@ -196,10 +193,8 @@ fn every_frame_does_to_the_connection_what_the_table_says() {
     for row in rows {
         for (name, cell) in heading.iter().zip(row).skip(1) {
             let place = format!("{name} in state {}", row[0]);
-            // The peer's drain is told and answered, whatever ours.
-            let says = if cell.starts_with("drain asked") { "told" } else { shown(cell) };
             let came = outcome(&mut build(&row[0]), &frame(name, 1));
-            assert_eq!(came, says, "{place}");
+            assert_eq!(came, shown(cell), "{place}");
             let Some(next) = rows.iter().find(|row| row[0] == *cell) else { continue };
             for (second, cell) in heading.iter().zip(next).skip(1) {
                 if second == "DRAIN" && name == "DRAIN" {
@@ -207,9 +202,8 @@ fn every_frame_does_to_the_connection_what_the_table_says() {
                 }
                 let mut machine = build(&row[0]);
                 feed(&mut machine, &frame(name, 1));
-                let says = if cell.starts_with("drain asked") { "told" } else { shown(cell) };
                 let came = outcome(&mut machine, &frame(second, 1));
-                assert_eq!(came, says, "{second} behind {place}");
+                assert_eq!(came, shown(cell), "{second} behind {place}");
             }
         }
     }
@@ -260,7 +254,7 @@ fn every_frame_has_the_stream_flags_and_lengths_of_its_table() {
 
 #[test]
 fn every_name_of_the_static_table_has_its_code() {
-    let table = table("code", "usual spelling");
+    let table = table("code", "canonical spelling");
     assert_eq!(table.len(), 1 + 119);
     let mut machine = ready();
     for row in table.split_first().unwrap().1 {

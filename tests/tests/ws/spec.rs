@@ -205,7 +205,7 @@ fn every_response_of_the_table_is_taken_or_refused() {
             }
             None => ResponseHead::new(good.status, b"", change(&good.fields, &what)),
         };
-        let was = handshake::check(&key, &response).map_or_else(|r| r.told().code, |()| "taken");
+        let was = handshake::check(&key, &response).map_or_else(|r| r.told().code, |()| "accepted");
         assert_eq!(was, outcome, "{what}");
     }
 }
