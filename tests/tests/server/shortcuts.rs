@@ -88,11 +88,11 @@ fn splices(c: &Cluster) -> u64 {
 
 #[test]
 fn each_node_answers_as_the_table_says() {
-    let rows = table::rows(&table::page("shortcuts.md"), "reached");
+    let rows = table::rows(&table::page("shortcuts.md"), "node reached");
     assert_eq!(rows.len(), 6);
     for (row, port) in rows.iter().flat_map(|row| [(row, Port::Upstream), (row, Port::Proxy)]) {
         let (mut c, _) = cluster();
-        let nodes = ["the first node", "the holder", "another node"];
+        let nodes = ["the entry node", "the owning node", "another node"];
         let node = nodes.iter().position(|name| *name == row[0]).unwrap();
         let field = if row[1].starts_with("without") { DIRECT } else { SPLICE };
         let at = handshake(&mut c, node, port, field, "");
