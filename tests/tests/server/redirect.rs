@@ -22,7 +22,7 @@ fn ask(rig: &mut Rig, request: &str) -> String {
 #[test]
 fn each_request_is_sent_where_the_specification_says() {
     let mut rig = rig(8443);
-    let rows = table::rows(&table::page("tls.md"), "asked");
+    let rows = table::rows(&table::page("tls.md"), "request");
     assert!(rows.len() > 5);
     for row in rows {
         let [asked, host, status, location] = &row[..] else { panic!("{row:?}") };
