@@ -436,7 +436,7 @@
   killed-by: { tests: [server::calls] }
 - name: a-call-is-left-behind-when-its-client-vanishes
   file: core/src/server/client/exchange.rs
-  find: call.abandon(&mut client.asked);
+  find: call.abandon(&mut client.call_actions);
   replace: let _ = Call::abandon;
   killed-by: { tests: [server::calls] }
 - name: a-route-stays-when-its-tunnel-dies
@@ -453,12 +453,12 @@
   killed-by: { tests: [server::calls] }
 - name: an-answer-from-another-worker-is-lost
   file: core/src/server/worker/mod.rs
-  find: "Letter::Answer { call, word } => self.answered(call, word),"
+  find: "Letter::Answer { call, word } => self.callee_event(call, word),"
   replace: "Letter::Answer { .. } => {}"
   killed-by: { tests: [server::calls] }
 - name: a-call-to-a-tunnel-that-is-gone-is-not-answered
   file: core/src/server/worker/calls.rs
-  find: self.answer(call, Word::Reset(reset));
+  find: self.send_to_caller(call, Word::Reset(reset));
   replace: let _ = reset;
   killed-by: { tests: [server::calls] }
 - name: a-client-is-shown-what-is-between-pico-and-its-agent
@@ -473,8 +473,8 @@
   killed-by: { tests: [server::calls] }
 - name: a-drain-forgets-its-delay
   file: core/src/server/worker/drain.rs
-  find: Life::Lingering(now + delay, last)
-  replace: Life::Lingering(now, last)
+  find: Lifecycle::Lingering(now + delay, last)
+  replace: Lifecycle::Lingering(now, last)
   killed-by: { tests: [server::drain] }
 - name: a-drain-does-not-tell-agents
   file: core/src/server/tunnel/agent.rs
@@ -493,7 +493,7 @@
   killed-by: { tests: [server::drain] }
 - name: a-drain-never-ends
   file: core/src/server/worker/drain.rs
-  find: self.write_node(Letter::Quiet(self.id));
+  find: self.send_to_node(Letter::Quiet(self.id));
   replace: ""
   killed-by: { tests: [server::drain] }
 - name: a-drain-has-no-patience-to-end
@@ -617,13 +617,13 @@
   killed-by: { tests: [server::quotas] }
 - name: who-is-gone-is-counted-for-ever
   file: core/src/server/worker/mod.rs
-  find: self.release(conn, entry.standing);
-  replace: let _ = entry.standing;
+  find: self.release(conn, entry.quota_state);
+  replace: let _ = entry.quota_state;
   killed-by: { tests: [server::quotas] }
 - name: workers-count-each-for-themselves
   file: core/src/server/worker/quotas.rs
-  find: self.write_node(Letter::Usage(Usage::Spent(news)));
-  replace: drop(news);
+  find: self.send_to_node(Letter::Usage(Usage::Spent(updates)));
+  replace: drop(updates);
   killed-by: { tests: [server::quotas] }
 
 # Timers and the outbox
@@ -686,7 +686,7 @@
   killed-by: { tests: [server::links_lost] }
 - name: the-node-does-not-hear-that-a-link-was-lost
   file: core/src/server/worker/links.rs
-  find: self.write_node(Letter::LinkLost(boot));
+  find: self.send_to_node(Letter::LinkLost(boot));
   replace: ""
   killed-by: { tests: [server::links_lost] }
 - name: a-node-that-failed-is-not-avoided
@@ -751,10 +751,10 @@
 - name: who-has-ended-goes-on-sending
   file: core/src/server/node/mod.rs
   find: |-
-    if matches!(self.life, Life::Over) {
+    if matches!(self.lifecycle, Lifecycle::Over) {
                 return None;
   replace: |-
-    if matches!(self.life, Life::Over) && self.cluster.is_none() {
+    if matches!(self.lifecycle, Lifecycle::Over) && self.cluster.is_none() {
                 return None;
   killed-by: { tests: [simulator::found] }
 - name: whoever-suspects-the-dead-is-not-told-so
@@ -947,7 +947,7 @@
   killed-by: { tests: [server::links_lost] }
 - name: a-link-to-a-node-that-is-no-more-stays
   file: core/src/server/worker/links.rs
-  find: self.tell_link(conn, |link| link.close(now, Reason::Closed));
+  find: self.with_link(conn, |link| link.close(now, Reason::Closed));
   replace: let _ = (conn, now);
   killed-by: { tests: [server::links, server::links_lost] }
 - name: what-fails-while-it-is-avoided-is-news
@@ -1043,6 +1043,6 @@
   killed-by: { tests: [server::shortcuts] }
 - name: what-a-shortcut-has-lost-goes-to-its-dead-holder
   file: core/src/server/worker/shortcuts.rs
-  find: (better || !is_well(place))
+  find: (better || !is_healthy(place))
   replace: better
   killed-by: { tests: [server::shortcuts] }

@@ -29,7 +29,7 @@ impl Holdings {
         let most = |quota| quotas.get(quota).unwrap_or(u32::MAX);
         let excess = |claim: &Claim| (self.count(claim) + 1).saturating_sub(most(claim.quota));
         let exceeded = claims.iter().find_map(|claim| {
-            let excess = excess(&self.missing(claim)?);
+            let excess = excess(&self.increased_counter(claim)?);
             (excess > 0).then(|| Exceeded { claim: claim.clone(), excess })
         });
         let stays = |claim: &Claim| {
@@ -45,7 +45,7 @@ impl Holdings {
     }
 
     /// Stops counting the claims of an unresponsive connection, which frees them for others.
-    pub(crate) fn pass_over(&mut self, who: (WorkerId, ConnId)) {
+    pub(crate) fn stop_counting(&mut self, who: (WorkerId, ConnId)) {
         if let Some(claims) = self.held.remove(&who) {
             for claim in &claims {
                 self.take(claim);
@@ -55,7 +55,7 @@ impl Holdings {
     }
 
     /// Counts a connection's claims again after it has responded, even if that exceeds a quota.
-    pub(crate) fn count_again(&mut self, who: (WorkerId, ConnId)) {
+    pub(crate) fn resume_counting(&mut self, who: (WorkerId, ConnId)) {
         if let Some(claims) = self.silent.remove(&who) {
             for claim in &claims {
                 self.add(claim);
@@ -78,17 +78,19 @@ impl Holdings {
 
     /// Returns the counter that granting `claim` would increase. A claim on a token's endpoints
     /// increases nothing if the token already serves that endpoint.
-    fn missing(&self, claim: &Claim) -> Option<Claim> {
-        match whole(claim) {
+    fn increased_counter(&self, claim: &Claim) -> Option<Claim> {
+        match per_token_claim(claim) {
             Some(_) if self.count(claim) > 0 => None,
-            Some(whole) => Some(whole),
+            Some(per_token_claim) => Some(per_token_claim),
             None => Some(claim.clone()),
         }
     }
 
     fn add(&mut self, claim: &Claim) {
-        if let Some(whole) = self.missing(claim).filter(|missing| missing != claim) {
-            self.add(&whole);
+        if let Some(per_token_claim) =
+            self.increased_counter(claim).filter(|increased_counter| increased_counter != claim)
+        {
+            self.add(&per_token_claim);
         }
         *self.counts.entry(claim.clone()).or_default() += 1;
     }
@@ -98,8 +100,8 @@ impl Holdings {
         *count -= 1;
         if *count == 0 {
             self.counts.remove(claim);
-            if let Some(whole) = whole(claim) {
-                self.take(&whole);
+            if let Some(per_token_claim) = per_token_claim(claim) {
+                self.take(&per_token_claim);
             }
         }
     }
@@ -107,7 +109,7 @@ impl Holdings {
 
 /// For a claim on one endpoint of a token, returns the per-token claim that counts the token's
 /// distinct endpoints.
-fn whole(claim: &Claim) -> Option<Claim> {
+fn per_token_claim(claim: &Claim) -> Option<Claim> {
     let Owner::TokenAt(subject, _) = &claim.owner else { return None };
     Some(Claim { quota: claim.quota, owner: Owner::Token(subject.clone()) })
 }

@@ -61,7 +61,7 @@ impl Quota {
     }
 
     /// Returns the error message for a client or agent that exceeds the quota.
-    const fn told(self) -> &'static str {
+    const fn message(self) -> &'static str {
         match self {
             Self::ClientConnections | Self::AgentConnections => {
                 "too many connections from your address: close one, or retry later"
@@ -93,7 +93,7 @@ impl Quota {
 
 impl fmt::Display for Quota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.told(), self.key())
+        write!(f, "{} ({})", self.message(), self.key())
     }
 }
 

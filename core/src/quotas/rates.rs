@@ -19,7 +19,7 @@ use core::time::Duration;
 pub(crate) struct Rates {
     buckets: BTreeMap<Claim, Bucket>,
     /// Updates that have yet to be sent to the control plane or the workers.
-    news: Vec<(Claim, Duration)>,
+    updates: Vec<(Claim, Duration)>,
     /// When full buckets were last removed.
     swept: Option<Instant>,
 }
@@ -29,7 +29,7 @@ struct Bucket {
     /// When the bucket is full again.
     full: Instant,
     /// The usage since the last report, as refill time.
-    untold: Duration,
+    unreported: Duration,
 }
 
 impl Rates {
@@ -43,12 +43,12 @@ impl Rates {
             return false;
         }
         bucket.full = full;
-        bucket.untold += part;
+        bucket.unreported += part;
         // Report early enough that all workers together have at most a quarter of a bucket
         // unreported.
-        if workers > 1 && bucket.untold * u32::from(workers) * 4 >= SECOND {
-            let untold = core::mem::take(&mut bucket.untold);
-            self.news.push((claim.clone(), untold));
+        if workers > 1 && bucket.unreported * u32::from(workers) * 4 >= SECOND {
+            let unreported = core::mem::take(&mut bucket.unreported);
+            self.updates.push((claim.clone(), unreported));
         }
         true
     }
@@ -59,29 +59,29 @@ impl Rates {
     pub(crate) fn add(&mut self, now: Instant, claim: &Claim, spent: Duration) {
         let bucket = self.bucket(now, claim);
         bucket.full = bucket.full.max(now) + spent;
-        bucket.untold += spent;
-        if bucket.full > now + SECOND && bucket.untold * 8 >= SECOND {
-            bucket.untold = Duration::ZERO;
+        bucket.unreported += spent;
+        if bucket.full > now + SECOND && bucket.unreported * 8 >= SECOND {
+            bucket.unreported = Duration::ZERO;
             let filled = bucket.full - now;
-            self.news.push((claim.clone(), filled));
+            self.updates.push((claim.clone(), filled));
         }
     }
 
     /// Applies an update from the control plane: the bucket needs at least `filled` to be full
     /// again.
-    pub(crate) fn hear(&mut self, now: Instant, claim: &Claim, filled: Duration) {
+    pub(crate) fn apply_update(&mut self, now: Instant, claim: &Claim, filled: Duration) {
         let bucket = self.bucket(now, claim);
         bucket.full = bucket.full.max(now + filled);
     }
 
     /// Takes the queued updates, if there are any.
-    pub(crate) fn news(&mut self) -> Option<Vec<(Claim, Duration)>> {
-        (!self.news.is_empty()).then(|| core::mem::take(&mut self.news))
+    pub(crate) fn take_updates(&mut self) -> Option<Vec<(Claim, Duration)>> {
+        (!self.updates.is_empty()).then(|| core::mem::take(&mut self.updates))
     }
 
     fn bucket(&mut self, now: Instant, claim: &Claim) -> &mut Bucket {
         if self.buckets.len() >= BUCKETS_MAX && !self.buckets.contains_key(claim) {
-            self.make_room(now, claim);
+            self.evict(now, claim);
         }
         self.buckets.entry(claim.clone()).or_default()
     }
@@ -91,7 +91,7 @@ impl Rates {
     /// Full buckets hold no information and are removed first, but the scan is slow, so it runs at
     /// most eight times per second. Otherwise the bucket that follows `claim` in key order is
     /// evicted, which is unlikely to belong to a heavy user.
-    fn make_room(&mut self, now: Instant, claim: &Claim) {
+    fn evict(&mut self, now: Instant, claim: &Claim) {
         if self.swept.is_none_or(|last| last + SECOND / 8 <= now) {
             self.swept = Some(now);
             self.buckets.retain(|_, bucket| bucket.full > now);
@@ -151,13 +151,13 @@ mod tests {
                 for _ in 0..10 {
                     let at = usize::try_from(dice.below(u64::from(workers))).unwrap();
                     taken += u32::from(all[at].take(now, &claim(1), most, workers));
-                    for (claim, spent) in all[at].news().into_iter().flatten() {
+                    for (claim, spent) in all[at].take_updates().into_iter().flatten() {
                         node.add(now, &claim, spent);
                     }
                 }
-                for (claim, filled) in node.news().into_iter().flatten() {
+                for (claim, filled) in node.take_updates().into_iter().flatten() {
                     for worker in &mut all {
-                        worker.hear(now, &claim, filled);
+                        worker.apply_update(now, &claim, filled);
                     }
                 }
                 let seconds = u32::try_from(millisecond / 1000).unwrap();

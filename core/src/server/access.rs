@@ -15,24 +15,24 @@ use core::time::Duration;
 pub(super) struct Access {
     grant: Arc<Grant>,
     /// When the token expires.
-    ends: Instant,
+    expires: Instant,
     /// When the node stops accepting the token: its expiry plus `leeway`, the allowance for clock
     /// skew.
-    over: Instant,
+    accepted_until: Instant,
     leeway: Duration,
 }
 
 impl Access {
     /// Creates the access for a token that was verified at `now`.
     pub(super) fn new(now: Instant, grant: Arc<Grant>) -> Self {
-        let ends = now + grant.lasts;
+        let expires = now + grant.lasts;
         let leeway = grant.leeway;
-        Self { grant, ends, over: ends + leeway, leeway }
+        Self { grant, expires, accepted_until: expires + leeway, leeway }
     }
 
     /// Returns whether the token has expired and the leeway for clock skew has passed too.
     pub(super) fn is_over(&self, now: Instant) -> bool {
-        self.over <= now
+        self.accepted_until <= now
     }
 
     /// Returns the token's subject, which identifies its owner for quotas and revocation.
@@ -51,12 +51,12 @@ impl Access {
     }
 
     /// Returns when a tunnel's lease moves on from `stage` to the next stage.
-    fn ends_of(&self, stage: Stage) -> Instant {
-        let last = self.leeway.saturating_sub(LAST_CALL);
+    fn end_of_stage(&self, stage: Stage) -> Instant {
+        let last = self.leeway.saturating_sub(FINAL_RENEWAL_LEAD);
         match stage {
-            Stage::Valid => self.ends,
-            Stage::Renewing => self.ends + last,
-            Stage::Last | Stage::Over(_) | Stage::Closed => self.over,
+            Stage::Valid => self.expires,
+            Stage::Renewing => self.expires + last,
+            Stage::Last | Stage::Over(_) | Stage::Closed => self.accepted_until,
         }
     }
 
@@ -104,8 +104,9 @@ impl Lease {
     pub(super) fn new(now: Instant, access: Access) -> Self {
         // Skip the stages that have passed. An agent that presents an expired token has no new one
         // yet, so asking it to reconnect immediately would only bring it back with the same token.
-        let stage =
-            [Stage::Valid, Stage::Renewing].into_iter().find(|stage| access.ends_of(*stage) > now);
+        let stage = [Stage::Valid, Stage::Renewing]
+            .into_iter()
+            .find(|stage| access.end_of_stage(*stage) > now);
         Self { access, stage: stage.unwrap_or(Stage::Last) }
     }
 
@@ -120,8 +121,8 @@ impl Lease {
     }
 
     /// Returns whether the token expires soon enough to warn the operator.
-    pub(super) fn ends_soon(&self, now: Instant) -> bool {
-        self.access.ends <= now + self.access.grant.notice
+    pub(super) fn expires_soon(&self, now: Instant) -> bool {
+        self.access.expires <= now + self.access.grant.notice
     }
 
     /// Advances the lease, and returns the action that is due, if any. Calls in flight get `grace`
@@ -149,7 +150,9 @@ impl Lease {
     /// Returns when the lease enters its next stage.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Valid | Stage::Renewing | Stage::Last => Some(self.access.ends_of(self.stage)),
+            Stage::Valid | Stage::Renewing | Stage::Last => {
+                Some(self.access.end_of_stage(self.stage))
+            }
             Stage::Over(until) => Some(until),
             Stage::Closed => None,
         }
@@ -157,7 +160,7 @@ impl Lease {
 }
 
 /// How long before the end of the leeway the agent is asked one last time for a new token.
-const LAST_CALL: Duration = Duration::from_secs(10);
+const FINAL_RENEWAL_LEAD: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

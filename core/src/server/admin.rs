@@ -34,7 +34,7 @@ pub(super) struct AdminConnection {
     /// Whether the current request is waiting for the result of a status query.
     waiting: bool,
     /// The request that is waiting for its token to be verified.
-    wanted: Option<(Token, RequestHead)>,
+    pending: Option<(Token, RequestHead)>,
     wall: Option<Wall>,
     closed: bool,
     admission: Admission,
@@ -54,7 +54,7 @@ impl AdminConnection {
             answered: false,
             ready,
             waiting: false,
-            wanted: None,
+            pending: None,
             wall: None,
             closed: false,
             admission: Admission::new(false, Arc::clone(&settings)),
@@ -79,7 +79,7 @@ impl AdminConnection {
                 http1::Action::Finish => self.actions.push_back(Action::Finish),
                 http1::Action::Closed(_) => self.close(),
                 http1::Action::Trailers(_) | http1::Action::Taken(_) | http1::Action::Finished => {}
-                http1::Action::Canceled(_) => (self.waiting, self.wanted) = (false, None),
+                http1::Action::Canceled(_) => (self.waiting, self.pending) = (false, None),
             }
         }
     }
@@ -87,29 +87,29 @@ impl AdminConnection {
     /// Authorizes a request. Metrics, status and revocation require a token if the admin port is
     /// configured for tokens. Routes that expose no node data are always public.
     fn requested(&mut self, head: RequestHead) {
-        let (tells, acts) = match route(&head) {
+        let (is_protected, modifies) = match route(&head) {
             Ok(Route::Metrics(_) | Route::Status(..)) => (true, false),
             Ok(Route::Revoke(..)) => (true, true),
             Ok(_) | Err(_) => (false, false),
         };
         match self.admission.token(Port::Admin, &head.fields, None) {
             // Without authentication the admin port is read-only.
-            Ok(None) if acts => {
+            Ok(None) if modifies => {
                 self.answer(answer::explained(Reason::Unauthenticated, &NO_TOKENS, ""));
             }
-            Ok(Some(token)) if tells => {
+            Ok(Some(token)) if is_protected => {
                 self.actions.push_back(Action::Verify(Port::Admin, token.clone()));
-                self.wanted = Some((token, head));
+                self.pending = Some((token, head));
             }
-            Err(reason) if tells => self.answer(refusal(reason, &head)),
-            Ok(_) | Err(_) => self.asked(&head),
+            Err(reason) if is_protected => self.answer(refusal(reason, &head)),
+            Ok(_) | Err(_) => self.dispatch(&head),
         }
     }
 
-    fn asked(&mut self, head: &RequestHead) {
-        let Some(write) = self.settings.write else { return self.asked_plainly(head) };
+    fn dispatch(&mut self, head: &RequestHead) {
+        let Some(write) = self.settings.write else { return self.respond_to_probe(head) };
         let page = match route(head) {
-            Ok(Route::Health | Route::Ready) => return self.asked_plainly(head),
+            Ok(Route::Health | Route::Ready) => return self.respond_to_probe(head),
             Ok(Route::Metrics(format)) => return self.inquire(Query::Metrics, None, format),
             Ok(Route::Status(query, node)) => {
                 return self.inquire(query, node, Format::Prometheus);
@@ -132,7 +132,7 @@ impl AdminConnection {
     }
 
     /// Answers the routes that need no renderer (`Settings::write`): health and readiness.
-    fn asked_plainly(&mut self, head: &RequestHead) {
+    fn respond_to_probe(&mut self, head: &RequestHead) {
         self.answer(match route(head) {
             Ok(Route::Health) => answer::plain(200, "ok\n"),
             Ok(Route::Ready) if self.ready => answer::plain(200, "ready\n"),
@@ -252,9 +252,9 @@ impl Connection for AdminConnection {
         if self.closed {
             return;
         }
-        if let Some((_, head)) = self.wanted.take_if(|wanted| wanted.0 == at.1) {
+        if let Some((_, head)) = self.pending.take_if(|pending| pending.0 == at.1) {
             match access {
-                Ok(_) => self.asked(&head),
+                Ok(_) => self.dispatch(&head),
                 Err(reason) => self.answer(refusal(reason, &head)),
             }
             self.pump();
@@ -275,10 +275,10 @@ const NO_TOKENS: &str = "cannot revoke or disconnect because the admin port has 
     set admin.auth.keys-file or admin.auth.rules-file";
 
 /// Builds an error response, with an `Allow` header if the method is not allowed.
-fn refusal(reason: Reason, asked: &RequestHead) -> Reply {
+fn refusal(reason: Reason, request: &RequestHead) -> Reply {
     let (mut head, bytes) = answer::refusal(reason, "");
     if reason == Reason::MethodNotAllowed {
-        head.fields.set(b"allow", methods(asked));
+        head.fields.set(b"allow", methods(request));
     }
     (head, bytes)
 }

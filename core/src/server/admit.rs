@@ -25,7 +25,7 @@ use crate::tunnel::shortcut::ShortcutField;
 use crate::ws;
 use alloc::sync::Arc;
 use bytes::Bytes;
-pub(super) use endpoint::{Asked, Credentials, Refusal};
+pub(super) use endpoint::{CheckedRequest, Credentials, Refusal};
 use http::Method;
 
 /// The admission state of one connection.
@@ -36,7 +36,7 @@ pub(super) struct Admission {
     /// Whether the node is draining.
     draining: bool,
     /// Whether the worker has reached its limit of concurrent queries from other nodes.
-    pub(super) crowded: bool,
+    pub(super) limit_reached: bool,
     /// The current endpoint rules.
     endpoints: Arc<EndpointRules>,
     settings: Arc<Settings>,
@@ -44,7 +44,7 @@ pub(super) struct Admission {
 
 /// A one-off query from another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Question {
+pub(super) enum PeerQuery {
     /// A gossip sync request.
     Gossip,
     /// A status query forwarded on behalf of an operator. Holds the path and query string.
@@ -57,7 +57,7 @@ impl Admission {
     pub(super) fn new(full: bool, settings: Arc<Settings>) -> Self {
         let endpoints = Arc::clone(&settings.endpoints);
         let full = full.then_some(Reason::Overloaded);
-        Self { full, draining: false, crowded: false, endpoints, settings }
+        Self { full, draining: false, limit_reached: false, endpoints, settings }
     }
 
     /// Marks the connection as exceeding the per-address connection quota.
@@ -84,7 +84,7 @@ impl Admission {
     }
 
     /// Returns the refusal reason for a client request whose endpoint has no upstream.
-    pub(super) const fn nobody(&self) -> Reason {
+    pub(super) const fn no_upstream_reason(&self) -> Reason {
         if self.draining { Reason::Draining } else { Reason::NoUpstream }
     }
 
@@ -116,8 +116,8 @@ impl Admission {
     /// be spliced through it.
     fn shortcut(&self, head: &RequestHead) -> Option<ShortcutField> {
         let (asked, me) = (ShortcutField::read(&head.fields)?, self.settings.boot);
-        let is_meant = asked.first == me || asked.holder == me && asked.splice;
-        (is_meant && self.settings.has_shortcuts()).then_some(asked)
+        let is_match = asked.first == me || asked.holder == me && asked.splice;
+        (is_match && self.settings.has_shortcuts()).then_some(asked)
     }
 
     /// Returns whether a request on the gossip port is a shortcut that another node has spliced to
@@ -162,16 +162,16 @@ impl Admission {
 
     /// Admits a query from another node, or returns `None` if the request is not a query. A
     /// draining node is still a cluster member, so it keeps answering queries.
-    pub(super) fn question(&self, head: &RequestHead) -> Option<Result<Question, Reason>> {
-        let question = if head.method == Method::POST && head.target() == CONSULT_PATH.as_bytes() {
-            Question::Gossip
+    pub(super) fn query(&self, head: &RequestHead) -> Option<Result<PeerQuery, Reason>> {
+        let query = if head.method == Method::POST && head.target() == CONSULT_PATH.as_bytes() {
+            PeerQuery::Gossip
         } else {
             let target = head.target().strip_prefix(status::PREFIX.as_bytes())?;
             let asks = head.method == Method::GET && target.starts_with(b"/status/");
-            Question::Status(asks.then(|| Bytes::copy_from_slice(target))?)
+            PeerQuery::Status(asks.then(|| Bytes::copy_from_slice(target))?)
         };
-        let crowded = self.full.is_some() || self.crowded;
-        let allowed = if crowded { Err(Reason::Overloaded) } else { Ok(question) };
+        let limit_reached = self.full.is_some() || self.limit_reached;
+        let allowed = if limit_reached { Err(Reason::Overloaded) } else { Ok(query) };
         Some(allowed).filter(|_| !self.is_alone())
     }
 
@@ -186,8 +186,8 @@ impl Admission {
         };
         // Allow twice the stream limit: the peer may have finished calls that this node still
         // counts.
-        let crowded = others >= self.settings.limits.streams.saturating_mul(2);
-        if crowded { Err(Reason::StreamLimit) } else { Ok(endpoint) }
+        let limit_reached = others >= self.settings.limits.streams.saturating_mul(2);
+        if limit_reached { Err(Reason::StreamLimit) } else { Ok(endpoint) }
     }
 
     /// Validates a WebSocket upgrade request, and returns the response that opens the tunnel.
@@ -233,12 +233,12 @@ pub(super) fn connection(
     port: Port,
     limits: &Limits,
 ) -> Result<bool, Reason> {
-    let (told, served) = match port {
+    let (answered, served) = match port {
         Port::Upstream => (RESERVE, RESERVE),
         Port::Gossip => (RESERVE * 3 / 4, RESERVE * 5 / 8),
         Port::Proxy | Port::Redirect | Port::Admin => (RESERVE / 2, 0),
     };
-    if others >= limits.connections.saturating_add(told) && port != Port::Admin {
+    if others >= limits.connections.saturating_add(answered) && port != Port::Admin {
         return Err(Reason::Overloaded);
     }
     Ok(others >= limits.connections.saturating_add(callers.min(served)))

@@ -116,7 +116,7 @@ pub(super) trait Connection {
     }
 
     /// Handles a stream event from the callee of call `serial`.
-    fn answered(&mut self, _now: Instant, _serial: u64, _word: Word) {}
+    fn callee_event(&mut self, _now: Instant, _serial: u64, _word: Word) {}
 
     /// Delivers the response to [`Action::Inquire`] or [`Action::Consult`].
     fn replied(&mut self, _now: Instant, _reply: Reply) {}
@@ -136,14 +136,14 @@ pub(super) trait Connection {
     /// Delivers the result of the quota check for [`Action::Charge`], [`Action::Begin`] or
     /// [`Action::Claim`], with the serial number given in that action. For `Begin`, only a refusal
     /// is delivered.
-    fn ruled(&mut self, _now: Instant, _serial: u64, _ruling: Result<(), Quota>) {}
+    fn quota_decided(&mut self, _now: Instant, _serial: u64, _ruling: Result<(), Quota>) {}
 
     /// Marks the connection as exceeding the per-address connection quota. It then responds with an
     /// error and closes.
     fn exceed(&mut self) {}
 
     /// Sets the endpoint rules for future requests. Called on accept and whenever the rules change.
-    fn obey(&mut self, _rules: &Arc<EndpointRules>) {}
+    fn set_rules(&mut self, _rules: &Arc<EndpointRules>) {}
 
     /// Aborts all calls in flight because the worker is dropping the connection. Returns the
     /// remaining actions, of which the worker uses only those for metrics and logging.
@@ -185,10 +185,10 @@ pub(super) enum Action {
     /// there. The second field is the subject of the caller's token, if tokens are rate limited.
     Begin(Box<PendingCall>, Option<RevokedName>),
     /// Count a request against this address's rate limit, and report the result with
-    /// [`Connection::ruled`].
+    /// [`Connection::quota_decided`].
     Charge(u64, IpAddr),
     /// Claim these quotas for a tunnel of this endpoint, and report the result with
-    /// [`Connection::ruled`].
+    /// [`Connection::quota_decided`].
     Claim(EndpointId, Vec<Claim>),
     /// Send a stream event of a call to the callee.
     Ask(Place, CallId, Word),
@@ -338,7 +338,7 @@ pub(super) enum Kind {
 pub(super) struct Entry {
     pub(super) kind: Kind,
     /// The read and write interest last reported to the driver.
-    told: Interest,
+    interest: Interest,
     /// Whether the connection is in one of the worker's queues of connections to poll.
     pub(super) touched: bool,
     /// The role under which the worker currently counts the connection.
@@ -348,18 +348,18 @@ pub(super) struct Entry {
     /// The earliest deadline that the timer queue holds for the connection.
     pub(super) due: Option<Instant>,
     /// Whether the node counts the connection against a quota.
-    pub(super) standing: Standing,
+    pub(super) quota_state: QuotaState,
 }
 
 /// Whether the node counts a connection against a quota.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(super) enum Standing {
+pub(super) enum QuotaState {
     /// No quota applies to the connection.
     #[default]
     Uncounted,
     /// The node has not yet checked the per-address connection quota. The socket is not read until
     /// it has.
-    Asked,
+    Pending,
     /// The node counts the connection, and must be notified when it closes.
     Counted,
 }
@@ -367,8 +367,8 @@ pub(super) enum Standing {
 impl Entry {
     /// Wraps a new connection, for which no interest has been reported to the driver yet.
     pub(super) fn new(kind: Kind) -> Self {
-        let (told, standing) = (Interest::default(), Standing::default());
-        Self { kind, told, touched: false, counted: None, wall: None, due: None, standing }
+        let (interest, quota_state) = (Interest::default(), QuotaState::default());
+        Self { kind, interest, touched: false, counted: None, wall: None, due: None, quota_state }
     }
 
     /// Converts an HTTP/1 client connection to HTTP/2 after the HTTP/2 preface was detected.
@@ -413,10 +413,14 @@ impl Entry {
 
     /// Returns the connection after updating its wall-clock time. Use this for inputs that may
     /// produce a response with a `Date` header.
-    pub(super) fn dated(&mut self, now: Instant, wall: Option<Wall>) -> &mut dyn Connection {
-        let news = wall.filter(|_| core::mem::replace(&mut self.wall, wall) != wall);
+    pub(super) fn with_wall_clock(
+        &mut self,
+        now: Instant,
+        wall: Option<Wall>,
+    ) -> &mut dyn Connection {
+        let changed = wall.filter(|_| core::mem::replace(&mut self.wall, wall) != wall);
         let connection = self.connection_mut();
-        if let Some(wall) = news {
+        if let Some(wall) = changed {
             connection.wall(now, wall);
         }
         connection
@@ -424,15 +428,19 @@ impl Entry {
 
     /// Returns the read capacity, which is 0 while the connection's quota check is pending.
     pub(super) fn room(&self) -> usize {
-        if self.standing == Standing::Asked { 0 } else { self.connection().room() }
+        if self.quota_state == QuotaState::Pending { 0 } else { self.connection().room() }
     }
 
     /// Reports changes of the connection's read and write interest to the driver.
-    pub(super) fn tell<L>(&mut self, conn: ConnId, actions: &mut VecDeque<host::Action<L>>) {
-        let mut told = self.told;
+    pub(super) fn report_interest<L>(
+        &mut self,
+        conn: ConnId,
+        actions: &mut VecDeque<host::Action<L>>,
+    ) {
+        let mut interest = self.interest;
         let connection = self.connection();
-        told.tell(conn, connection.outbox(), self.room(), actions);
-        self.told = told;
+        interest.tell(conn, connection.outbox(), self.room(), actions);
+        self.interest = interest;
     }
 }
 

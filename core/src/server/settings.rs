@@ -103,9 +103,9 @@ impl Settings {
     pub(super) fn client(&self, peer: IpAddr, fields: &Fields) -> Option<IpAddr> {
         let mut client = peer.to_canonical();
         if self.trusts(client) {
-            let way: Vec<&[u8]> = fields.all("x-forwarded-for").collect();
-            let way = way.iter().rev().flat_map(|part| part.rsplit(|byte| *byte == b','));
-            for text in way.map(<[u8]>::trim_ascii).filter(|text| !text.is_empty()) {
+            let chain: Vec<&[u8]> = fields.all("x-forwarded-for").collect();
+            let chain = chain.iter().rev().flat_map(|part| part.rsplit(|byte| *byte == b','));
+            for text in chain.map(<[u8]>::trim_ascii).filter(|text| !text.is_empty()) {
                 client = address(text)?;
                 if !self.trusts(client) {
                     break;
@@ -174,14 +174,14 @@ mod tests {
     fn a_client_is_the_last_on_the_way_who_is_no_trusted_proxy() {
         let trusted_proxies = Vec::from(["10.0.0.0/8".parse().unwrap()]);
         let settings = Settings { trusted_proxies, ..Settings::default() };
-        let client = |peer: &str, way: &[&str]| {
+        let client = |peer: &str, chain: &[&str]| {
             let mut fields = Fields::new();
-            for part in way {
+            for part in chain {
                 fields.push(b"X-Forwarded-For", part.as_bytes());
             }
             settings.client(peer.parse().unwrap(), &fields)
         };
-        for (peer, way, found) in [
+        for (peer, chain, found) in [
             ("192.0.2.1", &["198.51.100.1"][..], Some("192.0.2.1")),
             ("::ffff:192.0.2.1", &[], Some("192.0.2.1")),
             ("10.0.0.1", &[], Some("10.0.0.1")),
@@ -192,9 +192,9 @@ mod tests {
             ("10.0.0.1", &["198.51.100.1, unknown"], None),
         ] {
             assert_eq!(
-                client(peer, way),
+                client(peer, chain),
                 found.map(|found| found.parse().unwrap()),
-                "{peer} {way:?}"
+                "{peer} {chain:?}"
             );
         }
     }

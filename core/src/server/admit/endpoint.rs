@@ -19,18 +19,18 @@ use core::net::IpAddr;
 
 /// The result of checking a client's request head against the endpoint rules.
 #[derive(Debug)]
-pub(in crate::server) struct Asked {
+pub(in crate::server) struct CheckedRequest {
     /// The endpoint that the request is for.
     pub(in crate::server) endpoint: Result<EndpointId, Reason>,
     /// The credentials that remain to be checked, or the reason why the request is refused.
-    pub(in crate::server) shown: Result<Credentials, Refusal>,
+    pub(in crate::server) credentials: Result<Credentials, Refusal>,
 }
 
 /// The credentials that a client presents for an endpoint.
 #[derive(Debug)]
 pub(in crate::server) enum Credentials {
     /// The endpoint requires no credentials.
-    Unasked,
+    NotRequired,
     /// A bearer token, which must cover the endpoint.
     Token(Token),
     /// HTTP Basic credentials, the accepted users, and the refusal to send if no user matches.
@@ -49,7 +49,7 @@ pub(in crate::server) struct Refusal {
 
 impl Admission {
     /// Replaces the endpoint rules.
-    pub(in crate::server) fn obey(&mut self, rules: &Arc<EndpointRules>) {
+    pub(in crate::server) fn set_rules(&mut self, rules: &Arc<EndpointRules>) {
         self.endpoints = Arc::clone(rules);
     }
 
@@ -58,32 +58,36 @@ impl Admission {
     ///
     /// `known` is the token that the connection presented last. Basic credentials that are meant
     /// for the node are removed from `head`.
-    pub(in crate::server) fn asked(
+    pub(in crate::server) fn check_request(
         &self,
         head: &mut RequestHead,
         peer: IpAddr,
         known: Option<&Token>,
-    ) -> Asked {
+    ) -> CheckedRequest {
         let endpoint = endpoint_among(&self.endpoints.hosts, head);
         let rule = endpoint.as_ref().ok().and_then(|endpoint| self.endpoints.of(endpoint));
-        let shown = match (&endpoint, rule) {
+        let credentials = match (&endpoint, rule) {
             (Ok(endpoint), Some(rule)) => self.by_rule(rule, endpoint, head, peer, known),
             (Ok(_), None) | (Err(_), _) => self.by_token(head, known),
         };
-        Asked { endpoint, shown }
+        CheckedRequest { endpoint, credentials }
     }
 
     /// Returns the address whose rate limit a request counts against, or `None` if there is no
     /// per-address rate limit. If a trusted proxy supplies no valid client address, the request
     /// counts against the proxy's address.
-    pub(in crate::server) fn payer(&self, fields: &Fields, peer: IpAddr) -> Option<IpAddr> {
+    pub(in crate::server) fn rate_limit_key(
+        &self,
+        fields: &Fields,
+        peer: IpAddr,
+    ) -> Option<IpAddr> {
         self.settings.quotas.get(Quota::AddressRequests)?;
         Some(self.settings.client(peer, fields).unwrap_or(peer))
     }
 
     fn by_token(&self, head: &RequestHead, known: Option<&Token>) -> Result<Credentials, Refusal> {
-        let token = self.token(Port::Proxy, &head.fields, known).map_err(bare)?;
-        Ok(token.map_or(Credentials::Unasked, Credentials::Token))
+        let token = self.token(Port::Proxy, &head.fields, known).map_err(without_rule)?;
+        Ok(token.map_or(Credentials::NotRequired, Credentials::Token))
     }
 
     fn by_rule(
@@ -102,7 +106,7 @@ impl Admission {
         rule.check(head, client).map_err(refusal)?;
         rule.clean(&mut head.fields);
         match &rule.access {
-            Access::Public => Ok(Credentials::Unasked),
+            Access::Public => Ok(Credentials::NotRequired),
             Access::Token => self.by_token(head, known),
             Access::Basic(users) => {
                 let is_own = head.fields.get(TOKEN_FIELD).is_some();
@@ -125,9 +129,9 @@ impl Credentials {
     /// verified, if any.
     pub(in crate::server) fn check(self) -> Result<Option<Token>, Refusal> {
         match self {
-            Self::Unasked => Ok(None),
+            Self::NotRequired => Ok(None),
             Self::Token(token) => Ok(Some(token)),
-            Self::Password(shown, users, _) if users.has(&shown) => Ok(None),
+            Self::Password(credentials, users, _) if users.has(&credentials) => Ok(None),
             Self::Password(_, _, refusal) => Err(refusal),
         }
     }
@@ -142,7 +146,7 @@ impl Refusal {
     }
 
     /// Returns the name of the refusing rule, for the request log.
-    pub(in crate::server) fn refuser(&self) -> Option<String> {
+    pub(in crate::server) fn rule_name(&self) -> Option<String> {
         self.rule.as_ref().map(|(rule, _)| format!("rule {}", rule.as_str()))
     }
 
@@ -155,6 +159,6 @@ impl Refusal {
 }
 
 /// Creates a refusal that no endpoint rule caused.
-const fn bare(reason: Reason) -> Refusal {
+const fn without_rule(reason: Reason) -> Refusal {
     Refusal { reason, rule: None, hint: None }
 }

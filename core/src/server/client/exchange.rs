@@ -2,7 +2,7 @@
 
 mod tokens;
 
-use super::forward::{self, About};
+use super::forward::{self, RequestContext};
 use super::{Client, max_forwards, redirect};
 use crate::auth::Token;
 use crate::call::{self, Call, Caller, Placement, Record, Response};
@@ -17,7 +17,7 @@ use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::rpc::{Reset, Word};
-use crate::server::admit::{Asked, Credentials, Refusal};
+use crate::server::admit::{CheckedRequest, Credentials, Refusal};
 use crate::server::answer::{self, Reply};
 use crate::server::connection::{Action, Admitted};
 use crate::server::letter::PendingCall;
@@ -27,8 +27,8 @@ use alloc::string::String;
 use core::fmt::Display;
 use core::net::IpAddr;
 use http::Version;
-pub(super) use tokens::Shown;
-use tokens::Wanted;
+use tokens::Operation;
+pub(super) use tokens::PresentedToken;
 
 /// Handles one client request at a time, and owns the call that proxies it.
 ///
@@ -45,11 +45,11 @@ pub(super) struct Exchange {
     grpc: bool,
     /// Whether a gRPC response has started that can still be ended at any point with a status
     /// trailer.
-    owes_status: bool,
+    can_end_with_status: bool,
     /// The request that is waiting for the per-address rate limit check.
     charged: Option<Box<PendingRequest>>,
     /// The token presented most recently, if the port requires tokens.
-    pub(super) shown: Option<Box<Shown>>,
+    pub(super) presented: Option<Box<PresentedToken>>,
     /// An admitted agent registration, which the worker has yet to take over.
     pub(super) registration: Option<Box<Admitted>>,
 }
@@ -86,14 +86,14 @@ impl Exchange {
 
     /// Sets whether the request is a gRPC call. Used for malformed requests, whose head is not
     /// available.
-    pub(super) fn by_grpc(self, grpc: bool) -> Self {
+    pub(super) fn with_grpc(self, grpc: bool) -> Self {
         Self { grpc, ..self }
     }
 
     /// Returns the next stream event for the client. `Credit` allows more of the request body, and
     /// `Reset` aborts the response.
     pub(super) fn poll(&mut self, client: &mut Client) -> Option<Word> {
-        while let Some(action) = next_action(&mut client.asked, false) {
+        while let Some(action) = next_action(&mut client.call_actions, false) {
             match action {
                 call::Action::Tell(Word::Reset(reset)) => return Some(self.cut(reset)),
                 call::Action::Tell(word) => return Some(word),
@@ -120,7 +120,8 @@ impl Exchange {
     fn cut(&mut self, reset: Reset) -> Word {
         match &self.call {
             Some(call)
-                if core::mem::take(&mut self.owes_status) && call.response() < Response::Ended =>
+                if core::mem::take(&mut self.can_end_with_status)
+                    && call.response() < Response::Ended =>
             {
                 Word::Trailers(answer::grpc_status(reset.reason, &reset.reason, &call.record.id))
             }
@@ -131,13 +132,14 @@ impl Exchange {
     /// Starts handling a request whose head has arrived.
     pub(super) fn begin(&mut self, client: &mut Client, request: Request) -> Reuse {
         let mut record = client.record(&request.head);
-        let payer = client.admission.payer(&request.head.fields, client.peer.ip());
+        let rate_limit_key =
+            client.admission.rate_limit_key(&request.head.fields, client.peer.ip());
         if let Some(port) = client.redirect {
             self.open(client, request.end, request.upgrade, record);
             let answer = redirect::to_https(&request.head, port);
             self.charge(
                 client,
-                payer,
+                rate_limit_key,
                 answer.map_or_else(PendingRequest::Refuse, PendingRequest::Answer),
             );
             // The client continues on the HTTPS port, so close this connection.
@@ -145,14 +147,15 @@ impl Exchange {
         }
         let Request { mut head, version, end, upgrade } = request;
         self.grpc = self.http2 && http2::is_grpc(&head.fields);
-        let known = self.shown.as_ref().map(|shown| shown.token());
-        let Asked { endpoint, shown } = client.admission.asked(&mut head, client.peer.ip(), known);
+        let known = self.presented.as_ref().map(|presented| presented.token());
+        let CheckedRequest { endpoint, credentials } =
+            client.admission.check_request(&mut head, client.peer.ip(), known);
         if client.settings.log_requests {
             record.endpoint =
                 endpoint.as_ref().map_or_else(|_| String::new(), |id| id.as_str().into());
         }
         let counted = max_forwards::count(&mut head, version, &client.settings.node_id);
-        let about = About {
+        let context = RequestContext {
             settings: &client.settings,
             peer: client.peer.ip(),
             address: &client.address,
@@ -166,10 +169,10 @@ impl Exchange {
         // Connection-bound authentication needs a connection that carries one client's requests,
         // one at a time. A proxy may share a connection among clients, and HTTP/2 has concurrent
         // requests that one service connection cannot carry.
-        let alone = !about.trusted && version != Version::HTTP_2;
-        client.signed_in |= alone && rules::signs_in_connection(&head.fields);
-        forward::request(&mut head, &about);
-        if client.signed_in {
+        let is_exclusive = !context.trusted && version != Version::HTTP_2;
+        client.connection_auth |= is_exclusive && rules::signs_in_connection(&head.fields);
+        forward::request(&mut head, &context);
+        if client.connection_auth {
             let connection = forward::new_id(!client.salt);
             head.fields.push(rules::CONNECTION.as_bytes(), connection.as_bytes());
         }
@@ -188,48 +191,58 @@ impl Exchange {
             (_, Ok(Some(answer))) => (PendingRequest::Answer(answer), Reuse::Allowed),
             (Err(reason), Ok(None)) => (PendingRequest::Refuse(reason), Reuse::Allowed),
             (Ok(endpoint), Ok(None)) => {
-                (PendingRequest::Call(endpoint, shown, head, end), Reuse::Allowed)
+                (PendingRequest::Call(endpoint, credentials, head, end), Reuse::Allowed)
             }
         };
-        self.charge(client, payer, next);
+        self.charge(client, rate_limit_key, next);
         reuse
     }
 
     /// Continues a request, after checking the per-address rate limit if one applies.
-    fn charge(&mut self, client: &mut Client, payer: Option<IpAddr>, next: PendingRequest) {
-        let Some(payer) = payer else { return self.go_on(client, next) };
+    fn charge(
+        &mut self,
+        client: &mut Client,
+        rate_limit_key: Option<IpAddr>,
+        next: PendingRequest,
+    ) {
+        let Some(rate_limit_key) = rate_limit_key else { return self.proceed(client, next) };
         self.serial += 1;
         self.charged = Some(Box::new(next));
-        client.actions.push_back(Action::Charge(self.serial, payer));
+        client.actions.push_back(Action::Charge(self.serial, rate_limit_key));
     }
 
     /// Continues a request that passed the per-address rate limit.
-    fn go_on(&mut self, client: &mut Client, next: PendingRequest) {
+    fn proceed(&mut self, client: &mut Client, next: PendingRequest) {
         match next {
             PendingRequest::Answer(answer) => self.answer(client, answer, None),
             PendingRequest::Refuse(reason) => self.refuse(client, reason),
-            PendingRequest::Call(endpoint, shown, head, end) => {
-                match shown.and_then(Credentials::check) {
+            PendingRequest::Call(endpoint, credentials, head, end) => {
+                match credentials.and_then(Credentials::check) {
                     Ok(token) => {
-                        let wanted = Wanted::Call(endpoint, head, end);
-                        self.admit(client, Port::Proxy, Ok(token), wanted);
+                        let operation = Operation::Call(endpoint, head, end);
+                        self.admit(client, Port::Proxy, Ok(token), operation);
                     }
                     Err(refusal) => self.deny(client, &endpoint, refusal),
                 }
             }
             PendingRequest::Register(token, agent, end) => {
-                self.admit(client, Port::Upstream, token, Wanted::Registration(agent, end));
+                self.admit(client, Port::Upstream, token, Operation::Registration(agent, end));
             }
         }
     }
 
     /// Handles the result of the rate limit check with this serial number.
-    pub(super) fn ruled(&mut self, client: &mut Client, serial: u64, ruling: Result<(), Quota>) {
+    pub(super) fn quota_decided(
+        &mut self,
+        client: &mut Client,
+        serial: u64,
+        ruling: Result<(), Quota>,
+    ) {
         if serial != self.serial {
             return;
         }
         match (ruling, self.charged.take().map(|next| *next)) {
-            (Ok(()), Some(next)) => self.go_on(client, next),
+            (Ok(()), Some(next)) => self.proceed(client, next),
             (Ok(()), None) => {}
             (Err(quota), next) => {
                 if let Some(PendingRequest::Register(_, agent, end)) = next {
@@ -243,7 +256,7 @@ impl Exchange {
     /// Refuses a request that exceeds `quota`.
     fn exceed(&mut self, client: &mut Client, quota: Quota) {
         self.refused_by(client, || quota.key().into());
-        self.refuse_as(client, Reason::QuotaExceeded, &quota);
+        self.refuse_with(client, Reason::QuotaExceeded, &quota);
     }
 
     /// Records for the request log which rule or quota refused the request.
@@ -256,7 +269,8 @@ impl Exchange {
     /// Handles an agent registration on the proxy port.
     pub(super) fn register(&mut self, client: &mut Client, request: &Request) {
         let record = client.record(&request.head);
-        let payer = client.admission.payer(&request.head.fields, client.peer.ip());
+        let rate_limit_key =
+            client.admission.rate_limit_key(&request.head.fields, client.peer.ip());
         let next = match client.admission.registration(request) {
             Ok(admitted) => {
                 let token = client.admission.token(Port::Upstream, &request.head.fields, None);
@@ -267,7 +281,7 @@ impl Exchange {
                 PendingRequest::Refuse(reason)
             }
         };
-        self.charge(client, payer, next);
+        self.charge(client, rate_limit_key, next);
     }
 
     /// Handles malformed input, either within a request or in place of a request head.
@@ -275,11 +289,11 @@ impl Exchange {
         if self.call.is_some() {
             return self.refuse(client, reason);
         }
-        let id = forward::new_id(client.fresh());
+        let id = forward::new_id(client.next_salt());
         self.open(client, true, false, Record::new(client.clock.now(), id, None));
         // No forwarding headers could be parsed, so count the request against the peer's address.
-        let payer = client.admission.payer(&Fields::new(), client.peer.ip());
-        self.charge(client, payer, PendingRequest::Refuse(reason));
+        let rate_limit_key = client.admission.rate_limit_key(&Fields::new(), client.peer.ip());
+        self.charge(client, rate_limit_key, PendingRequest::Refuse(reason));
     }
 
     /// Creates and counts the call for a new request, which may be malformed.
@@ -293,19 +307,19 @@ impl Exchange {
     }
 
     /// Handles request body data or trailers from the client.
-    pub(super) fn asked(&mut self, client: &mut Client, mut word: Word) {
+    pub(super) fn caller_event(&mut self, client: &mut Client, mut word: Word) {
         if let Word::Trailers(fields) = &mut word {
             rules::strip_trailers(fields);
         }
         if let Some(call) = &mut self.call {
-            call.asked(client.clock.now(), word, &mut client.asked);
+            call.asked(client.clock.now(), word, &mut client.call_actions);
         }
     }
 
     /// Records that `count` bytes of the response body were written to the client's socket.
     pub(super) fn took(&mut self, client: &mut Client, count: usize) {
         if let Some(call) = &mut self.call {
-            call.took(count, &mut client.asked);
+            call.took(count, &mut client.call_actions);
         }
     }
 
@@ -317,9 +331,9 @@ impl Exchange {
         serial: u64,
         place: Option<Placement>,
     ) -> bool {
-        let found = place.ok_or(client.admission.nobody());
+        let found = place.ok_or(client.admission.no_upstream_reason());
         let call = self.call.as_mut().filter(|_| serial == self.serial);
-        call.is_some_and(|call| call.placed(client.clock.now(), found, &mut client.asked))
+        call.is_some_and(|call| call.placed(client.clock.now(), found, &mut client.call_actions))
     }
 
     /// Returns the current call if it has this serial number.
@@ -329,7 +343,7 @@ impl Exchange {
 
     /// Handles a stream event from the callee of call `serial`. `full` means that the client's
     /// outbox is over its limit.
-    pub(super) fn answered(
+    pub(super) fn callee_event(
         &mut self,
         client: &mut Client,
         serial: u64,
@@ -340,19 +354,19 @@ impl Exchange {
         if let Word::Response { head, .. } = &mut word {
             forward::response(head, &client.settings);
             let fields = &head.fields;
-            self.owes_status =
+            self.can_end_with_status =
                 self.grpc && http2::is_grpc(fields) && fields.get("content-length").is_none();
         } else if let Word::Trailers(fields) = &mut word {
             rules::strip_response_trailers(fields);
         }
-        call.answered(client.clock.now(), word, full, &mut client.asked);
+        call.answered(client.clock.now(), word, full, &mut client.call_actions);
     }
 
     /// Fails the call if its response has timed out, unless the client still `owes` part of the
     /// request body.
     pub(super) fn tick(&mut self, client: &mut Client, owes: bool) {
         if let Some(call) = &mut self.call {
-            call.tick(client.clock.now(), owes, &mut client.asked);
+            call.tick(client.clock.now(), owes, &mut client.call_actions);
         }
     }
 
@@ -369,12 +383,12 @@ impl Exchange {
     /// Refuses a request that an endpoint rule denies or that lacks valid credentials.
     fn deny(&mut self, client: &mut Client, endpoint: &EndpointId, refusal: Refusal) {
         // Do not keep the token of an unauthorized client in memory.
-        self.shown = None;
-        if let Some(rule) = refusal.refuser() {
+        self.presented = None;
+        if let Some(rule) = refusal.rule_name() {
             self.refused_by(client, || rule);
         }
         let Some(call) = &self.call else { return };
-        let mut reply = told(self.grpc, refusal.reason, &refusal.reason, &call.record.id);
+        let mut reply = error_reply(self.grpc, refusal.reason, &refusal.reason, &call.record.id);
         refusal.hint(&mut reply.0.fields);
         self.answer(client, reply, Some(refusal.reason));
         client.actions.extend(refusal.note(endpoint).map(Action::note));
@@ -382,31 +396,31 @@ impl Exchange {
 
     /// Sends an error response, or aborts the response if it has already started.
     fn refuse(&mut self, client: &mut Client, reason: Reason) {
-        self.refuse_as(client, reason, &reason);
+        self.refuse_with(client, reason, &reason);
     }
 
     /// Refuses the request like `refuse`, with `why` as the error message.
-    fn refuse_as(&mut self, client: &mut Client, reason: Reason, why: &dyn Display) {
+    fn refuse_with(&mut self, client: &mut Client, reason: Reason, why: &dyn Display) {
         let Some(call) = &mut self.call else { return };
-        call.cancel(Reason::Canceled, &mut client.asked);
+        call.cancel(Reason::Canceled, &mut client.call_actions);
         if call.response() > Response::Interim {
             let cut = Word::Reset(Reset { reason, started: true });
-            return client.asked.push_back(call::Action::Tell(cut));
+            return client.call_actions.push_back(call::Action::Tell(cut));
         }
-        let refusal = told(self.grpc, reason, why, &call.record.id);
+        let refusal = error_reply(self.grpc, reason, why, &call.record.id);
         self.answer(client, refusal, Some(reason));
     }
 
     /// Sends a response that the node generated itself: an error, or the response to a request that
     /// is not proxied.
     fn answer(&mut self, client: &mut Client, (head, bytes): Reply, reason: Option<Reason>) {
-        self.want_nothing();
+        self.clear_pending();
         let Some(call) = &mut self.call else { return };
         call.refused(client.clock.now(), head.status, bytes.len(), reason);
         let end = bytes.is_empty();
         let body = (!end).then_some(Word::Data { bytes, end: true });
         let words = [Some(Word::Response { head, end }), body];
-        client.asked.extend(words.into_iter().flatten().map(call::Action::Tell));
+        client.call_actions.extend(words.into_iter().flatten().map(call::Action::Tell));
     }
 
     /// Aborts the request because the client has disconnected or is too slow, or because the node
@@ -435,9 +449,9 @@ impl Exchange {
 
     /// Ends the request, and counts and logs it.
     pub(super) fn finish(&mut self, client: &mut Client) {
-        self.want_nothing();
+        self.clear_pending();
         let Some(mut call) = self.call.take() else { return };
-        call.abandon(&mut client.asked);
+        call.abandon(&mut client.call_actions);
         // Discard the remaining events for the client, which can no longer receive them.
         while self.poll(client).is_some() {}
         let now = client.clock.now();
@@ -458,7 +472,7 @@ impl Prefetch for Exchange {
 }
 
 /// Builds an error response: a gRPC status for gRPC calls, and JSON otherwise.
-fn told(grpc: bool, reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
+fn error_reply(grpc: bool, reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
     let refusal = if grpc { answer::grpc } else { answer::explained };
     refusal(reason, why, request_id)
 }

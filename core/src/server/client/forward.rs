@@ -13,21 +13,23 @@ use http::{Method, Version};
 
 /// Prepares a client request for the upstream: removes hop-by-hop headers and adds forwarding
 /// headers (RFC 9110, section 7.6).
-pub(super) fn request(head: &mut RequestHead, about: &About<'_>) {
+pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
     to_origin_form(head);
     let fields = &mut head.fields;
-    let told = if about.trusted { Told::by(fields) } else { Told::default() };
-    let client = about.trusted.then(|| about.settings.client(about.peer, fields));
+    let proxied =
+        if context.trusted { ProxyHeaders::read(fields) } else { ProxyHeaders::default() };
+    let client = context.trusted.then(|| context.settings.client(context.peer, fields));
     // Most proxies pass a client's own `X-Real-IP` through, so keep it only if it matches the
     // client address.
     let real = client.flatten().filter(|client| {
-        let said = only(fields, "x-real-ip").and_then(|text| core::str::from_utf8(text).ok());
-        said.and_then(|text| text.parse::<IpAddr>().ok())
-            .is_some_and(|said| said.to_canonical() == *client)
+        let claimed = only(fields, "x-real-ip").and_then(|text| core::str::from_utf8(text).ok());
+        claimed
+            .and_then(|text| text.parse::<IpAddr>().ok())
+            .is_some_and(|claimed| claimed.to_canonical() == *client)
     });
     // The node never sends trailers to an HTTP/1.0 client.
-    let trailers = about.version != Version::HTTP_10 && rules::accepts_trailers(fields);
-    rules::strip(fields, about.upgrade, |name| {
+    let trailers = context.version != Version::HTTP_10 && rules::accepts_trailers(fields);
+    rules::strip(fields, context.upgrade, |name| {
         rules::is_pico(name) || rules::tells_of_client(name)
     });
     if trailers {
@@ -41,48 +43,49 @@ pub(super) fn request(head: &mut RequestHead, about: &About<'_>) {
     if let Some(real) = real {
         fields.push(b"X-Real-IP", format!("{real}").as_bytes());
     }
-    if about.settings.client_cert {
-        client_cert(fields, about);
+    if context.settings.client_cert {
+        client_cert(fields, context);
     }
-    if about.version == Version::HTTP_10 {
+    if context.version == Version::HTTP_10 {
         // `Expect` is ignored in HTTP/1.0, but would take effect once forwarded as HTTP/1.1 (RFC
         // 9110, section 10.1.1).
         fields.retain(|name, _| !name.eq_ignore_ascii_case(b"expect"));
     }
-    if about.settings.via {
-        push_via(fields, version_of(about.version), &about.settings.node_id);
+    if context.settings.via {
+        push_via(fields, version_of(context.version), &context.settings.node_id);
     } else {
         // Some services send less content or disable compression when a request has a `Via` header.
-        fields.push(b"CDN-Loop", ME);
+        fields.push(b"CDN-Loop", CDN_LOOP_ID);
     }
-    told.others.iter().for_each(|line| fields.add(*line));
-    fields.push_parts(b"X-Forwarded-For", &[&told.way, about.address.as_bytes()]);
-    fields.push(b"X-Forwarded-Proto", told.scheme.as_deref().unwrap_or(about.scheme.as_bytes()));
-    if let Some(value) = told.host.map(|host| fields.append(&host)).or(host) {
+    proxied.others.iter().for_each(|line| fields.add(*line));
+    fields.push_parts(b"X-Forwarded-For", &[&proxied.chain, context.address.as_bytes()]);
+    fields
+        .push(b"X-Forwarded-Proto", proxied.scheme.as_deref().unwrap_or(context.scheme.as_bytes()));
+    if let Some(value) = proxied.host.map(|host| fields.append(&host)).or(host) {
         fields.push_at(b"X-Forwarded-Host", value);
     }
-    fields.push(b"X-Request-Id", about.request_id.as_bytes());
+    fields.push(b"X-Request-Id", context.request_id.as_bytes());
 }
 
 /// Forwards the client certificate in `Client-Cert`, and removes any such headers that the client
 /// sent itself (RFC 9440). A trusted proxy's headers are kept, but only in their standard spelling.
-fn client_cert(fields: &mut Fields, about: &About<'_>) {
-    let says = |name: &[u8]| {
+fn client_cert(fields: &mut Fields, context: &RequestContext<'_>) {
+    let is_untrusted = |name: &[u8]| {
         [&b"client-cert"[..], b"client-cert-chain"].iter().any(|other| {
-            rules::reads_as(name, other) && !(about.trusted && name.eq_ignore_ascii_case(other))
+            rules::reads_as(name, other) && !(context.trusted && name.eq_ignore_ascii_case(other))
         })
     };
-    fields.retain(|name, _| !says(name));
-    if let Some(certificate) = about.certificate.filter(|_| !about.trusted) {
+    fields.retain(|name, _| !is_untrusted(name));
+    if let Some(certificate) = context.certificate.filter(|_| !context.trusted) {
         fields.push(b"Client-Cert", format!(":{}:", BASE64.encode(certificate)).as_bytes());
     }
 }
 
 /// The `X-Forwarded-*` headers from a trusted proxy in front of this node.
 #[derive(Default)]
-struct Told {
+struct ProxyHeaders {
     /// The `X-Forwarded-For` values, each followed by a comma and a space.
-    way: Vec<u8>,
+    chain: Vec<u8>,
     /// The scheme that the client used.
     scheme: Option<Vec<u8>>,
     /// The host that the client requested.
@@ -92,18 +95,18 @@ struct Told {
     others: Vec<Line>,
 }
 
-impl Told {
+impl ProxyHeaders {
     /// Reads the `X-Forwarded-*` headers.
     ///
     /// This must run before the headers named in `Connection` are removed. Otherwise a client whose
     /// proxy passes `Connection` through could erase the forwarding chain. Only the standard
     /// spellings are read, because only those are known to come from the proxy. Of several schemes
     /// or hosts the last one is used, because earlier ones may come from the client.
-    fn by(fields: &Fields) -> Self {
-        let mut way = Vec::new();
+    fn read(fields: &Fields) -> Self {
+        let mut chain = Vec::new();
         for part in fields.all("x-forwarded-for").filter(|part| !part.is_empty()) {
-            way.extend_from_slice(part);
-            way.extend_from_slice(b", ");
+            chain.extend_from_slice(part);
+            chain.extend_from_slice(b", ");
         }
         let last = |name| fields.all(name).flat_map(elements).last();
         let scheme = last("x-forwarded-proto").filter(|scheme| valid_scheme(scheme));
@@ -115,14 +118,14 @@ impl Told {
                 && !known.iter().any(|known| rules::reads_as(name, known))
         });
         let others = others.map(|(_, line)| line).collect();
-        Self { way, scheme: scheme.map(<[u8]>::to_vec), host: host.map(<[u8]>::to_vec), others }
+        Self { chain, scheme: scheme.map(<[u8]>::to_vec), host: host.map(<[u8]>::to_vec), others }
     }
 }
 
 const OTHERS: &[u8] = b"x-forwarded-";
 
 /// Pico's identifier in the `CDN-Loop` header (RFC 8586).
-pub(super) const ME: &[u8] = b"pico";
+pub(super) const CDN_LOOP_ID: &[u8] = b"pico";
 
 /// Returns the value of header `name` if it occurs exactly once.
 fn only<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
@@ -173,7 +176,7 @@ fn push_via(fields: &mut Fields, version: &str, node: &str) {
 }
 
 /// The context of a request, apart from its head.
-pub(super) struct About<'a> {
+pub(super) struct RequestContext<'a> {
     /// The node's settings.
     pub(super) settings: &'a Settings,
     /// The IP address of the connection's peer.
@@ -237,7 +240,7 @@ mod tests {
         let trusted_proxies =
             trusted.then(|| "192.0.2.0/24".parse().unwrap()).into_iter().collect();
         let settings = Settings { node_id: "n".into(), trusted_proxies, ..Settings::default() };
-        let about = About {
+        let context = RequestContext {
             settings: &settings,
             peer: IpAddr::from([192, 0, 2, 1]),
             address: "192.0.2.1",
@@ -248,7 +251,7 @@ mod tests {
             certificate: None,
             request_id: "id",
         };
-        request(&mut head, &about);
+        request(&mut head, &context);
         head
     }
 
@@ -300,9 +303,9 @@ mod tests {
         let names: alloc::vec::Vec<_> = names.collect();
         let (old, new) = names.split_at(4);
         assert_eq!(old, ["Host", "X_Forwarded", "X-Forwarder", "X-Picot"]);
-        let told =
+        let expected =
             ["Via", "X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Request-Id"];
-        assert_eq!(new, told);
+        assert_eq!(new, expected);
         assert_eq!(head.fields.get("x-forwarded-for"), Some(&b"192.0.2.1"[..]));
     }
     #[test]
@@ -326,12 +329,12 @@ mod tests {
         assert!(users.fields.all("x-forwarded-user").eq([b"ann"]), "{users:?}");
         assert!(users.fields.all("x-forwarded-groups").eq([b"a", b"b"]), "{users:?}");
         assert!(users.fields.iter().all(|(name, _)| name != b"X-Forwarded_User"), "{users:?}");
-        for (said, passes) in [("2001:db8::1", true), ("2001:db8::2", false)] {
-            let list = [(FOR, "2001:db8::1"), ("X-Real-IP", said)];
+        for (claimed, passes) in [("2001:db8::1", true), ("2001:db8::2", false)] {
+            let list = [(FOR, "2001:db8::1"), ("X-Real-IP", claimed)];
             let head = forwarded_by(true, Method::GET, b"/", &list);
-            assert_eq!(head.fields.get("x-real-ip"), passes.then_some(said.as_bytes()));
+            assert_eq!(head.fields.get("x-real-ip"), passes.then_some(claimed.as_bytes()));
         }
-        let told: &[(List, [&str; 3])] = &[
+        let expected: &[(List, [&str; 3])] = &[
             (&[], ours),
             (&[(FOR, "1")], ["1, 192.0.2.1", "http", "a"]),
             (&[(FOR, "1, ::1"), (FOR, ""), (FOR, "x y")], ["1, ::1, x y, 192.0.2.1", "http", "a"]),
@@ -346,11 +349,11 @@ mod tests {
             (&[(PROTO, ""), (HOST, "")], ours),
             (&[(HOST, "u@b"), ("Forwarded", "for=1"), ("X-Real-IP", "1")], ours),
         ];
-        for (list, [way, scheme, host]) in told {
+        for (list, [chain, scheme, host]) in expected {
             let list = [&[("Host", "a")], *list].concat();
             let head = forwarded_by(true, Method::GET, b"/", &list);
             let all = |name| head.fields.all(name).collect::<Vec<_>>();
-            assert_eq!(all("x-forwarded-for"), [way.as_bytes()], "{list:?}");
+            assert_eq!(all("x-forwarded-for"), [chain.as_bytes()], "{list:?}");
             assert_eq!(all("x-forwarded-proto"), [scheme.as_bytes()], "{list:?}");
             assert_eq!(all("x-forwarded-host"), [host.as_bytes()], "{list:?}");
             let plain = |name: &[u8]| !name.contains(&b'_');

@@ -55,7 +55,7 @@ impl Http1Connection {
     /// event before delivering it.
     pub(in crate::server) fn begins_http2(&mut self, event: &Event) -> bool {
         let (Some(so_far), Event::Received(bytes)) = (self.preface, event) else { return false };
-        let rest = LINE.get(so_far..).unwrap_or_default();
+        let rest = PREFACE_LINE.get(so_far..).unwrap_or_default();
         let same = rest.iter().zip(bytes).take_while(|(known, byte)| known == byte).count();
         let begins = same == rest.len();
         if !begins {
@@ -67,11 +67,11 @@ impl Http1Connection {
     /// Converts the connection to HTTP/2. The event that [completed the
     /// preface](Self::begins_http2) must then be delivered to the new connection.
     pub(in crate::server) fn into_http2(self, seed: Seed) -> Http2Connection {
-        let begun = LINE.get(..self.preface.unwrap_or_default()).unwrap_or_default();
+        let begun = PREFACE_LINE.get(..self.preface.unwrap_or_default()).unwrap_or_default();
         Http2Connection::new(self.client, seed, begun)
     }
 
-    fn tell(&mut self, input: http1::Input) {
+    fn feed(&mut self, input: http1::Input) {
         self.http.handle(self.client.clock.now(), input);
     }
 
@@ -96,9 +96,11 @@ impl Http1Connection {
                 http1::Action::Request(request) => self.requested(request),
                 http1::Action::Malformed(reason) => exchange.malformed(client, reason),
                 http1::Action::Data { bytes, end } => {
-                    exchange.asked(client, Word::Data { bytes, end });
+                    exchange.caller_event(client, Word::Data { bytes, end });
                 }
-                http1::Action::Trailers(fields) => exchange.asked(client, Word::Trailers(fields)),
+                http1::Action::Trailers(fields) => {
+                    exchange.caller_event(client, Word::Trailers(fields));
+                }
                 http1::Action::Taken(count) => exchange.took(client, count),
                 http1::Action::Finished => exchange.finish(client),
                 http1::Action::Canceled(reason) => exchange.give_up(client, reason),
@@ -116,7 +118,7 @@ impl Http1Connection {
             let limits = &client.settings.limits;
             let more_than_fits = limits.replay_bytes.saturating_add(1);
             self.offer = Some(Box::new(ChunkedOffer::new(client.clock.now(), request, limits)));
-            self.tell(http1::Input::Credit(more_than_fits));
+            self.feed(http1::Input::Credit(more_than_fits));
         } else {
             self.begin(request);
         }
@@ -140,16 +142,16 @@ impl Http1Connection {
     fn begin_offer(&mut self, end: bool) {
         let Some(offer) = self.offer.take() else { return };
         self.begin(offer.request);
-        self.exchange.asked(&mut self.client, Word::Data { bytes: offer.body, end });
+        self.exchange.caller_event(&mut self.client, Word::Data { bytes: offer.body, end });
     }
 
     fn begin(&mut self, request: http1::Request) {
         match self.exchange.begin(&mut self.client, request) {
             Reuse::Allowed => {}
-            Reuse::Last => self.tell(http1::Input::Last),
+            Reuse::Last => self.feed(http1::Input::Last),
             Reuse::Full => {
                 self.answer();
-                self.tell(http1::Input::Drain);
+                self.feed(http1::Input::Drain);
             }
         }
     }
@@ -157,7 +159,7 @@ impl Http1Connection {
     /// Passes the exchange's stream events to the HTTP state machine.
     fn answer(&mut self) {
         while let Some(word) = self.exchange.poll(&mut self.client) {
-            self.tell(match word {
+            self.feed(match word {
                 Word::Response { head, end } => http1::Input::Respond { head, end },
                 Word::Data { bytes, end } => http1::Input::Data { bytes, end },
                 Word::Trailers(fields) => http1::Input::Trailers(fields),
@@ -200,7 +202,7 @@ impl Connection for Http1Connection {
         }
         self.begin_offer(false);
         self.exchange.give_up(&mut self.client, Reason::Overloaded);
-        self.tell(http1::Input::Lost);
+        self.feed(http1::Input::Lost);
         self.pump();
     }
 
@@ -212,7 +214,7 @@ impl Connection for Http1Connection {
         if let Event::Lost(_) = event {
             return self.close();
         }
-        self.tell(event.into());
+        self.feed(event.into());
         self.pump();
     }
 
@@ -261,7 +263,7 @@ impl Connection for Http1Connection {
 
     fn expire(&mut self, now: Instant) {
         self.client.clock.advance(now);
-        self.tell(http1::Input::Last);
+        self.feed(http1::Input::Last);
     }
 
     fn drain(&mut self, now: Instant, step: Step) {
@@ -272,11 +274,11 @@ impl Connection for Http1Connection {
         match step {
             Step::Announce => {
                 self.client.leaving = true;
-                self.tell(http1::Input::Last);
+                self.feed(http1::Input::Last);
             }
             Step::Finish | Step::Close => {
                 self.client.admission.drain();
-                self.tell(http1::Input::Drain);
+                self.feed(http1::Input::Drain);
             }
             Step::Leave => {}
         }
@@ -292,7 +294,7 @@ impl Connection for Http1Connection {
     }
 
     fn wall(&mut self, _now: Instant, wall: Wall) {
-        self.tell(http1::Input::Wall(wall));
+        self.feed(http1::Input::Wall(wall));
     }
 
     fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
@@ -306,11 +308,11 @@ impl Connection for Http1Connection {
         self.exchange.call(serial)
     }
 
-    fn answered(&mut self, now: Instant, serial: u64, word: Word) {
+    fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         self.client.active = self.client.clock.advance(now);
         if !self.closed {
             let full = self.http.outbox().len() > self.client.settings.limits.outbox_bytes;
-            self.exchange.answered(&mut self.client, serial, word, full);
+            self.exchange.callee_event(&mut self.client, serial, word, full);
             self.pump();
         }
     }
@@ -331,10 +333,10 @@ impl Connection for Http1Connection {
         }
     }
 
-    fn ruled(&mut self, now: Instant, serial: u64, ruling: Result<(), Quota>) {
+    fn quota_decided(&mut self, now: Instant, serial: u64, ruling: Result<(), Quota>) {
         self.client.clock.advance(now);
         if !self.closed {
-            self.exchange.ruled(&mut self.client, serial, ruling);
+            self.exchange.quota_decided(&mut self.client, serial, ruling);
             self.pump();
         }
     }
@@ -347,8 +349,8 @@ impl Connection for Http1Connection {
         self.exchange.token().into_iter().collect()
     }
 
-    fn obey(&mut self, rules: &Arc<EndpointRules>) {
-        self.client.admission.obey(rules);
+    fn set_rules(&mut self, rules: &Arc<EndpointRules>) {
+        self.client.admission.set_rules(rules);
     }
 
     fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
@@ -366,11 +368,11 @@ impl Prefetch for Http1Connection {
     fn prefetch(&self, depth: usize) {
         self.http.prefetch(depth);
         self.exchange.prefetch(depth);
-        self.client.asked.prefetch(depth);
+        self.client.call_actions.prefetch(depth);
         self.client.actions.prefetch(depth);
     }
 }
 
 /// The part of the HTTP/2 preface that distinguishes it from HTTP/1. No HTTP/1 request starts with
 /// these bytes.
-const LINE: &[u8] = PREFACE.split_at(14).0;
+const PREFACE_LINE: &[u8] = PREFACE.split_at(14).0;

@@ -1,7 +1,7 @@
 //! HTTP/2 client connections, which handle one request per stream.
 
 use super::Client;
-use super::exchange::{Exchange, Reuse, Shown};
+use super::exchange::{Exchange, PresentedToken, Reuse};
 use crate::auth::{Revocation, Token};
 use crate::call::{Call, Placement};
 use crate::endpoints::EndpointRules;
@@ -31,7 +31,7 @@ pub(in crate::server) struct Http2Connection {
     streams: BTreeMap<StreamId, Exchange>,
     /// The token of the last finished request, cached because most clients present the same token
     /// on every request.
-    shown: Option<Box<Shown>>,
+    presented: Option<Box<PresentedToken>>,
     client: Client,
     /// The latest time to send GOAWAY, if one is scheduled.
     goaway_by: Option<Instant>,
@@ -44,17 +44,18 @@ impl Http2Connection {
         let limits = Arc::clone(&client.settings.limits);
         let http = http2::Machine::new(client.clock.now(), limits, seed);
         let streams = BTreeMap::new();
-        let mut new = Self { http, streams, shown: None, client, goaway_by: None, closed: false };
+        let mut new =
+            Self { http, streams, presented: None, client, goaway_by: None, closed: false };
         if !begun.is_empty() {
-            new.tell(http2::Input::Received(begun.into()));
+            new.feed(http2::Input::Received(begun.into()));
         }
         if new.client.admission.is_draining() {
-            new.tell(http2::Input::Drain);
+            new.feed(http2::Input::Drain);
         }
         new
     }
 
-    fn tell(&mut self, input: http2::Input) {
+    fn feed(&mut self, input: http2::Input) {
         self.http.handle(self.client.clock.now(), input);
     }
 
@@ -65,14 +66,18 @@ impl Http2Connection {
                 http2::Action::Request(stream, request) => self.begin(stream, request),
                 http2::Action::Malformed(stream, reason) => {
                     let grpc = self.http.is_grpc(stream);
-                    self.streams.entry(stream).or_insert_with(|| exchange(stream).by_grpc(grpc));
+                    self.streams.entry(stream).or_insert_with(|| exchange(stream).with_grpc(grpc));
                     self.with(stream, |one, client| one.malformed(client, reason));
                 }
                 http2::Action::Data { stream, bytes, end } => {
-                    self.with(stream, |one, client| one.asked(client, Word::Data { bytes, end }));
+                    self.with(stream, |one, client| {
+                        one.caller_event(client, Word::Data { bytes, end });
+                    });
                 }
                 http2::Action::Trailers(stream, fields) => {
-                    self.with(stream, |one, client| one.asked(client, Word::Trailers(fields)));
+                    self.with(stream, |one, client| {
+                        one.caller_event(client, Word::Trailers(fields));
+                    });
                 }
                 http2::Action::Taken(stream, count) => {
                     self.with(stream, |one, client| one.took(client, count));
@@ -80,14 +85,14 @@ impl Http2Connection {
                 http2::Action::Finished(stream) => {
                     if let Some(mut exchange) = self.streams.remove(&stream) {
                         exchange.finish(&mut self.client);
-                        self.shown = exchange.shown.or(self.shown.take());
+                        self.presented = exchange.presented.or(self.presented.take());
                     }
                 }
                 http2::Action::Canceled(stream, reason) => {
                     if let Some(mut exchange) = self.streams.remove(&stream) {
                         exchange.give_up(&mut self.client, reason);
                     }
-                    self.tell(http2::Input::Abort(stream));
+                    self.feed(http2::Input::Abort(stream));
                 }
                 http2::Action::Finish => self.client.actions.push_back(Action::Finish),
                 http2::Action::Closed(_) => self.close(),
@@ -97,12 +102,12 @@ impl Http2Connection {
 
     fn begin(&mut self, stream: StreamId, request: Request) {
         let mut new = exchange(stream);
-        new.shown = self.shown.as_ref().and_then(|shown| shown.known());
+        new.presented = self.presented.as_ref().and_then(|presented| presented.known());
         self.streams.insert(stream, new);
         let mut reuse = Reuse::Allowed;
         self.with(stream, |one, client| reuse = one.begin(client, request));
         if reuse == Reuse::Full {
-            self.tell(http2::Input::Drain);
+            self.feed(http2::Input::Drain);
         }
         self.plan_goaway();
     }
@@ -184,7 +189,7 @@ impl Connection for Http2Connection {
         for (_, mut exchange) in core::mem::take(&mut self.streams) {
             exchange.give_up(&mut self.client, Reason::Overloaded);
         }
-        self.tell(http2::Input::Lost);
+        self.feed(http2::Input::Lost);
         self.pump();
     }
 
@@ -196,7 +201,7 @@ impl Connection for Http2Connection {
         if let Event::Lost(_) = event {
             return self.close();
         }
-        self.tell(event.into());
+        self.feed(event.into());
         self.pump();
     }
 
@@ -218,13 +223,13 @@ impl Connection for Http2Connection {
         self.pump();
         if self.goaway_due().is_some_and(|due| due <= now) {
             self.goaway_by = None;
-            self.tell(http2::Input::Drain);
+            self.feed(http2::Input::Drain);
             self.pump();
         }
     }
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {
-        self.shown = None;
+        self.presented = None;
         let used: BTreeSet<_> = self.streams.values_mut().filter_map(Exchange::token).collect();
         used.into_iter().collect()
     }
@@ -235,9 +240,9 @@ impl Connection for Http2Connection {
         self.pump();
     }
 
-    fn ruled(&mut self, now: Instant, serial: u64, ruling: Result<(), Quota>) {
+    fn quota_decided(&mut self, now: Instant, serial: u64, ruling: Result<(), Quota>) {
         self.client.clock.advance(now);
-        self.with(stream_of(serial), |one, client| one.ruled(client, serial, ruling));
+        self.with(stream_of(serial), |one, client| one.quota_decided(client, serial, ruling));
         self.pump();
     }
 
@@ -245,8 +250,8 @@ impl Connection for Http2Connection {
         self.client.admission.exceed();
     }
 
-    fn obey(&mut self, rules: &Arc<EndpointRules>) {
-        self.client.admission.obey(rules);
+    fn set_rules(&mut self, rules: &Arc<EndpointRules>) {
+        self.client.admission.set_rules(rules);
     }
 
     fn poll(&mut self) -> Option<Action> {
@@ -272,7 +277,7 @@ impl Connection for Http2Connection {
 
     fn expire(&mut self, now: Instant) {
         self.client.clock.advance(now);
-        self.tell(http2::Input::Drain);
+        self.feed(http2::Input::Drain);
         self.pump();
     }
 
@@ -289,7 +294,7 @@ impl Connection for Http2Connection {
             }
             Step::Finish | Step::Close => {
                 self.client.admission.drain();
-                self.tell(http2::Input::Drain);
+                self.feed(http2::Input::Drain);
                 self.pump();
             }
             Step::Leave => {}
@@ -305,7 +310,7 @@ impl Connection for Http2Connection {
     }
 
     fn wall(&mut self, _now: Instant, wall: Wall) {
-        self.tell(http2::Input::Wall(wall));
+        self.feed(http2::Input::Wall(wall));
     }
 
     fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
@@ -320,10 +325,10 @@ impl Connection for Http2Connection {
         self.streams.get(&stream_of(serial))?.call(serial)
     }
 
-    fn answered(&mut self, now: Instant, serial: u64, word: Word) {
+    fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         self.client.active = self.client.clock.advance(now);
         let full = self.http.outbox().len() > self.client.settings.limits.outbox_bytes;
-        self.with(stream_of(serial), |one, client| one.answered(client, serial, word, full));
+        self.with(stream_of(serial), |one, client| one.callee_event(client, serial, word, full));
         self.pump();
     }
 

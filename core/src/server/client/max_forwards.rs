@@ -1,6 +1,6 @@
 //! Hop limits: `Max-Forwards` (RFC 9110, section 7.6.2) and loop detection (RFC 8586).
 
-use super::forward::{ME, version_of};
+use super::forward::{CDN_LOOP_ID, version_of};
 use crate::head::{RequestHead, elements};
 use crate::http1::rules;
 use crate::reason::Reason;
@@ -26,7 +26,7 @@ pub(super) fn count(
         names.map(|info| info.split(|b| *b == b';').next().unwrap_or_default().trim_ascii());
     let hops = head.fields.all("via").flat_map(elements);
     let hops = hops.filter(|hop| hop.split(|b| *b == b' ').nth(1) == Some(node.as_bytes()));
-    if names.filter(|name| *name == ME).count() >= LOOPS_MAX || hops.count() >= LOOPS_MAX {
+    if names.filter(|name| *name == CDN_LOOP_ID).count() >= LOOPS_MAX || hops.count() >= LOOPS_MAX {
         return Err(Reason::LoopDetected);
     }
     if head.method != Method::OPTIONS && head.method != Method::TRACE {
@@ -40,20 +40,24 @@ pub(super) fn count(
     let limit = core::str::from_utf8(limit).ok().and_then(|digits| digits.parse::<u32>().ok());
     // Clamp values that overflow: no request needs that many hops.
     let Some(left) = limit.unwrap_or(HOPS_MAX).min(HOPS_MAX).checked_sub(1) else {
-        return Ok(Some(end_of(head, version)));
+        return Ok(Some(final_response(head, version)));
     };
     head.fields.set(b"Max-Forwards", format!("{left}").as_bytes());
     Ok(None)
 }
 
 /// Builds the response that the final recipient sends to an OPTIONS or TRACE request.
-fn end_of(head: &RequestHead, version: Version) -> Reply {
-    if head.method == Method::TRACE { answer::echo(&seen(head, version)) } else { answer::empty() }
+fn final_response(head: &RequestHead, version: Version) -> Reply {
+    if head.method == Method::TRACE {
+        answer::echo(&trace_body(head, version))
+    } else {
+        answer::empty()
+    }
 }
 
 /// Serializes a request for a TRACE response. Credentials are omitted, so that an attacker who can
 /// make a client send TRACE cannot read them (RFC 9110, section 9.3.8).
-fn seen(head: &RequestHead, version: Version) -> Vec<u8> {
+fn trace_body(head: &RequestHead, version: Version) -> Vec<u8> {
     let method = head.method.as_str().as_bytes();
     let version = version_of(version).as_bytes();
     let mut text = [method, b" ", head.target(), b" HTTP/", version, b"\r\n"].concat();

@@ -46,7 +46,7 @@ pub(super) struct Client {
     redirect: Option<u16>,
     /// Whether the client has used connection-bound authentication (NTLM or Negotiate) on this
     /// connection.
-    signed_in: bool,
+    connection_auth: bool,
     /// Whether the node is shutting down. HTTP/2 clears this flag once it has scheduled GOAWAY.
     leaving: bool,
     /// When the last request ended, or when the connection was accepted.
@@ -54,7 +54,7 @@ pub(super) struct Client {
     /// The time of the last socket event or of the last stream event from a callee.
     active: Instant,
     /// The pending actions of the call that is being processed.
-    asked: VecDeque<call::Action>,
+    call_actions: VecDeque<call::Action>,
     actions: VecDeque<Action>,
     settings: Arc<Settings>,
 }
@@ -83,11 +83,11 @@ impl Client {
             salt,
             admission: Admission::new(full, Arc::clone(&settings)),
             redirect: None,
-            signed_in: false,
+            connection_auth: false,
             leaving: false,
             idle_since: now,
             active: now,
-            asked: VecDeque::new(),
+            call_actions: VecDeque::new(),
             actions: VecDeque::new(),
             settings,
         }
@@ -108,7 +108,7 @@ impl Client {
 
     /// Creates the log and metrics record for a request whose head has just arrived.
     fn record(&self, head: &RequestHead) -> Record {
-        let id = forward::request_id(&head.fields, self.fresh());
+        let id = forward::request_id(&head.fields, self.next_salt());
         let mut record = Record::new(self.clock.now(), id, Some(head.method.clone()));
         if self.settings.log_requests {
             record.path = call::path(head);
@@ -119,7 +119,7 @@ impl Client {
     }
 
     /// Returns the salt for the next request ID.
-    const fn fresh(&self) -> u64 {
+    const fn next_salt(&self) -> u64 {
         self.salt.wrapping_add(self.requests)
     }
 

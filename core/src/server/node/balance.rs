@@ -23,19 +23,19 @@ pub(super) struct Balance {
     /// The number of tunnels on each worker.
     tunnels: Vec<u64>,
     /// Recent batches of upstreams that were asked to move and may still be moving.
-    leaving: VecDeque<Asked>,
-    /// The lowest upstream count since this node exceeded its share. `in_vain` counts the move
+    leaving: VecDeque<MoveRequest>,
+    /// The lowest upstream count since this node exceeded its share. `ineffective` counts the move
     /// requests since then that did not lower it. If agents keep reconnecting to this node, asking
     /// more of them is pointless.
     fewest: u64,
-    in_vain: u64,
+    ineffective: u64,
     next: Option<Instant>,
     dice: Dice,
 }
 
 /// A batch of upstreams that were asked to move.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct MoveRequest {
     when: Instant,
     count: u64,
     /// The node's lowest upstream count at the time of the request.
@@ -65,7 +65,7 @@ impl Balance {
             tunnels: alloc::vec![0; usize::from(workers)],
             leaving: VecDeque::new(),
             fewest: u64::MAX,
-            in_vain: 0,
+            ineffective: 0,
             next: None,
             dice,
         }
@@ -88,7 +88,7 @@ impl Balance {
         let (after, own_after) = count(routes);
         match place {
             Place::Tunnel { worker, .. } => {
-                self.own = (self.own + step(own_after)).saturating_sub(step(own_before));
+                self.own = (self.own + rounded(own_after)).saturating_sub(rounded(own_before));
                 if let Some(tunnels) = self.tunnels.get_mut(usize::from(worker.0)) {
                     *tunnels = (*tunnels + after.min(1)).saturating_sub(before.min(1));
                 }
@@ -110,15 +110,15 @@ impl Balance {
 
     /// Schedules periodic balance checks while this node holds enough upstreams to need them, and
     /// cancels the checks otherwise.
-    pub(super) fn watch(&mut self, now: Instant) {
+    pub(super) fn schedule_check(&mut self, now: Instant) {
         let Some(threshold) = self.settings.threshold_permille else { return };
         let can = self.own >= self.settings.least && threshold > 0;
-        self.next = can.then(|| self.next.unwrap_or(now + EVERY));
+        self.next = can.then(|| self.next.unwrap_or(now + CHECK_INTERVAL));
     }
 
     /// Runs the balance check if it is due, and returns the upstreams that should move. `others`
     /// are the healthy other nodes.
-    pub(super) fn look(
+    pub(super) fn check_balance(
         &mut self,
         now: Instant,
         others: impl Iterator<Item = Boot>,
@@ -126,7 +126,7 @@ impl Balance {
         if self.next.is_none_or(|next| now < next) {
             return None;
         }
-        self.next = Some(now + EVERY);
+        self.next = Some(now + CHECK_INTERVAL);
         let held = others.map(|boot| self.others.get(&boot).copied().unwrap_or(0));
         let (nodes, all) = held.fold((1, self.own), |(nodes, all), held| (nodes + 1, all + held));
         let share = all.div_ceil(nodes);
@@ -134,21 +134,21 @@ impl Balance {
         let most = (share + permille(share, threshold)).max(self.settings.least);
         let too_many = nodes > 1 && self.own > most;
         if !too_many {
-            (self.fewest, self.in_vain) = (u64::MAX, 0);
+            (self.fewest, self.ineffective) = (u64::MAX, 0);
         } else if self.own < self.fewest {
-            (self.fewest, self.in_vain) = (self.own, 0);
+            (self.fewest, self.ineffective) = (self.own, 0);
         }
-        let gone = |asked: &mut Asked| asked.when + MOVES_WITHIN <= now;
+        let gone = |asked: &mut MoveRequest| asked.when + MOVES_WITHIN <= now;
         while let Some(asked) = self.leaving.pop_front_if(gone) {
             // If the count has reached a new low since the request, the agents have most likely
             // moved.
-            self.in_vain += if self.fewest < asked.fewest { 0 } else { asked.count };
+            self.ineffective += if self.fewest < asked.fewest { 0 } else { asked.count };
         }
         if !too_many {
             return None;
         }
-        if self.in_vain >= IN_VAIN_MAX {
-            (self.fewest, self.in_vain) = (u64::MAX, 0);
+        if self.ineffective >= INEFFECTIVE_MAX {
+            (self.fewest, self.ineffective) = (u64::MAX, 0);
             self.next = Some(now + PAUSE);
             return None;
         }
@@ -159,13 +159,13 @@ impl Balance {
             return None;
         }
         let begins = self.leaving.is_empty();
-        self.leaving.push_back(Asked { when: now, count, fewest: self.fewest });
-        Some(Surplus { workers: self.deal(count), held: self.own, share, begins })
+        self.leaving.push_back(MoveRequest { when: now, count, fewest: self.fewest });
+        Some(Surplus { workers: self.distribute(count), held: self.own, share, begins })
     }
 
     /// Distributes `count` moves over the workers in proportion to their tunnels, by sampling
     /// tunnels at random without replacement.
-    fn deal(&mut self, count: u64) -> Vec<u64> {
+    fn distribute(&mut self, count: u64) -> Vec<u64> {
         let mut left = self.tunnels.clone();
         let mut total: u64 = left.iter().sum();
         let mut dealt = alloc::vec![0; left.len()];
@@ -198,7 +198,7 @@ fn weight(upstreams: &[Upstream], place: Place) -> u64 {
 }
 
 /// Rounds an upstream count down to the weight that gossip advertises for it.
-fn step(upstreams: u32) -> u64 {
+fn rounded(upstreams: u32) -> u64 {
     u64::from(weight_of(upstreams))
 }
 
@@ -207,14 +207,14 @@ fn permille(of: u64, permille: u32) -> u64 {
 }
 
 /// The interval between balance checks.
-const EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time within which an agent moves after being asked, if it moves at all. It covers
 /// connecting, registering and the agent's `leave_delay`.
 const MOVES_WITHIN: Duration = Duration::from_secs(10);
 /// After this many move requests without a lower upstream count, the node assumes that the agents
 /// keep reconnecting to it.
-const IN_VAIN_MAX: u64 = 32;
-/// How long rebalancing pauses after `IN_VAIN_MAX` ineffective move requests.
+const INEFFECTIVE_MAX: u64 = 32;
+/// How long rebalancing pauses after `INEFFECTIVE_MAX` ineffective move requests.
 const PAUSE: Duration = Duration::from_mins(10);
 
 #[cfg(test)]

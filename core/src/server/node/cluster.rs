@@ -44,11 +44,11 @@ pub(super) struct Cluster {
     pub(super) gossip: Gossip,
     pub(super) peers: Peers,
     /// Whether `peers` has changed since it was last sent to the workers.
-    pub(super) met: bool,
+    pub(super) peers_changed: bool,
     requests: ConnMap<PeerRequest>,
     ids: ConnIds,
     /// The worker and connection on which each pending gossip sync request arrived.
-    asked: BTreeMap<AskId, (WorkerId, ConnId)>,
+    sync_requests: BTreeMap<AskId, (WorkerId, ConnId)>,
     asks: u64,
     /// Responses to status queries on other nodes, waiting to be delivered to the requesting
     /// workers.
@@ -71,9 +71,9 @@ pub(super) enum Event {
     /// The initial sync is over, so the node may become ready.
     Ready,
     /// Another process uses this node's ID.
-    Namesake,
+    DuplicateId,
     /// The node is required to join a cluster, but found no other node in time.
-    Deserted,
+    JoinFailed,
     /// The node's departure has been announced to the cluster.
     Left,
 }
@@ -95,10 +95,10 @@ impl Cluster {
         Self {
             gossip,
             peers: Peers::new(),
-            met: false,
+            peers_changed: false,
             requests: ConnMap::new(),
             ids: ConnIds::new(Side::Dialed),
-            asked: BTreeMap::new(),
+            sync_requests: BTreeMap::new(),
             asks: 0,
             reports: VecDeque::new(),
             seeds,
@@ -110,22 +110,27 @@ impl Cluster {
     }
 
     /// Iterates over the healthy other nodes.
-    pub(super) fn well(&self) -> impl Iterator<Item = Boot> {
-        let well = |(_, peer): &(&Boot, &Peer)| peer.standing == PeerHealth::Alive;
-        self.peers.iter().filter(well).map(|(boot, _)| *boot)
+    pub(super) fn healthy_peers(&self) -> impl Iterator<Item = Boot> {
+        let healthy_peers = |(_, peer): &(&Boot, &Peer)| peer.standing == PeerHealth::Alive;
+        self.peers.iter().filter(healthy_peers).map(|(boot, _)| *boot)
     }
 
     /// Handles a gossip sync request that arrived on the worker and connection in `by`.
-    pub(super) fn asked(&mut self, now: Instant, by: (WorkerId, ConnId), bytes: Bytes) {
+    pub(super) fn handle_sync_request(
+        &mut self,
+        now: Instant,
+        by: (WorkerId, ConnId),
+        bytes: Bytes,
+    ) {
         self.asks += 1;
         let ask = AskId(self.asks);
-        self.asked.insert(ask, by);
+        self.sync_requests.insert(ask, by);
         self.gossip.handle(now, gossip::Input::Asked { ask, bytes });
     }
 
     /// Forwards an operator's status query to another node. Returns the reason if the query cannot
     /// be sent.
-    pub(super) fn ask_about(&mut self, now: Instant, inquiry: &Inquiry) -> Option<Reason> {
+    pub(super) fn query_peer(&mut self, now: Instant, inquiry: &Inquiry) -> Option<Reason> {
         let mut peers = self.peers.values();
         let Some(peer) = peers.find(|peer| Some(&peer.id) == inquiry.node.as_ref()) else {
             return Some(Reason::UnknownNode);
@@ -193,14 +198,14 @@ impl Cluster {
     fn lost(&mut self, now: Instant, conn: ConnId, fault: Fault) {
         // A node with different keys or in a different cluster resets the connection during the
         // handshake.
-        let strange = fault == Fault::Reset;
-        let missing = if strange { Missing::Other } else { Missing::Silent(fault) };
-        self.over(now, conn, Err(Reason::NodeUnreachable), missing);
+        let is_foreign = fault == Fault::Reset;
+        let missing = if is_foreign { Missing::Other } else { Missing::Silent(fault) };
+        self.complete(now, conn, Err(Reason::NodeUnreachable), missing);
     }
 
     /// Completes a request to another node with its response or error. If a gossip sync failed,
     /// `missing` is recorded as the reason why no cluster member was found at that address.
-    fn over(
+    fn complete(
         &mut self,
         now: Instant,
         conn: ConnId,
@@ -240,7 +245,7 @@ impl Cluster {
 
     /// Starts the DNS lookups of seeds that are due, and logs a warning if no other node has been
     /// found.
-    fn look_around(&mut self, now: Instant) {
+    fn poll_seeds(&mut self, now: Instant) {
         let me = self.gossip.me();
         let alone = self.peers.is_empty() && me.state == State::Alive;
         let notes = self.seeds.warn(now, alone, me.addr);
@@ -255,7 +260,7 @@ impl Cluster {
     /// plane.
     pub(super) fn pump(&mut self, now: Instant) -> Vec<Event> {
         let mut events = Vec::new();
-        self.look_around(now);
+        self.poll_seeds(now);
         self.pump_requests(now);
         self.actions.append(&mut self.reports);
         while let Some(action) = self.gossip.poll() {
@@ -268,7 +273,7 @@ impl Cluster {
                     self.dial(PeerRequest::new(Purpose::Gossip(ask, bytes), addr, due));
                 }
                 gossip::Action::Answer { ask, bytes } => {
-                    if let Some((worker, conn)) = self.asked.remove(&ask) {
+                    if let Some((worker, conn)) = self.sync_requests.remove(&ask) {
                         let letter = Letter::Consulted { to: conn, bytes };
                         let to = Address::Worker(worker);
                         self.actions.push_back(Action::Letter { to, letter });
@@ -278,7 +283,7 @@ impl Cluster {
                     self.member(&member, before.is_some_and(State::is_live));
                 }
                 gossip::Action::Serves { boot, changes } => {
-                    events.extend(changes.into_iter().filter_map(|op| news(boot, op)));
+                    events.extend(changes.into_iter().filter_map(|op| directory_event(boot, op)));
                 }
                 gossip::Action::Ready { complete } => events.push(self.ready(complete)),
                 gossip::Action::Missed { addr, why } => self.seeds.missed(addr, why.into()),
@@ -288,7 +293,7 @@ impl Cluster {
                 }
                 gossip::Action::Namesake(peer) => {
                     self.note(Note::Namesake { peer });
-                    events.push(Event::Namesake);
+                    events.push(Event::DuplicateId);
                 }
                 gossip::Action::Left => events.push(Event::Left),
             }
@@ -301,12 +306,13 @@ impl Cluster {
         if self.abort && self.peers.is_empty() && !self.seeds.is_empty() {
             let why = self.seeds.why(self.gossip.me().addr).into_iter();
             self.actions.extend(why.chain([Note::Deserted]).map(Action::Note));
-            return Event::Deserted;
+            return Event::JoinFailed;
         }
         // Do not log the join if the node has started shutting down: it will never become ready.
         if self.gossip.me().state == State::Alive {
             // With no other node to sync from, the sync counts as complete.
-            let alone = self.peers.is_empty() && !self.seeds.lead_elsewhere(self.gossip.me().addr);
+            let alone =
+                self.peers.is_empty() && !self.seeds.may_reach_other_node(self.gossip.me().addr);
             let complete = complete || alone;
             self.note(Note::Joined { nodes: self.peers.len() + 1, complete });
         }
@@ -314,7 +320,7 @@ impl Cluster {
     }
 
     fn member(&mut self, member: &gossip::Member, known: bool) {
-        self.met = true;
+        self.peers_changed = true;
         let id = || String::from(member.id.as_str());
         let standing = match member.state {
             State::Alive => PeerHealth::Alive,
@@ -354,7 +360,7 @@ impl Cluster {
                     Progress::Over(answer) => {
                         let missing = request.missing();
                         self.actions.push_back(Action::Close(conn));
-                        self.over(now, conn, answer, missing);
+                        self.complete(now, conn, answer, missing);
                     }
                 }
             }
@@ -376,7 +382,7 @@ impl Cluster {
 }
 
 /// Converts a change in another node's endpoint directory into a route change or a revocation.
-fn news(boot: Boot, op: gossip::directory::Op) -> Option<Event> {
+fn directory_event(boot: Boot, op: gossip::directory::Op) -> Option<Event> {
     if !op.endpoint.is_public() {
         // Ignore the removal of a revocation: each node expires revocations on its own.
         return Revocation::read(&op.endpoint).filter(|_| op.weight > 0).map(Event::Revoked);

@@ -56,7 +56,7 @@ pub struct Node {
     holdings: Holdings,
     pending_claims: VecDeque<PendingClaim>,
     rates: Rates,
-    life: Life,
+    lifecycle: Lifecycle,
     /// The cluster state, or `None` if the node is in no cluster.
     cluster: Option<Cluster>,
     clock: Monotonic,
@@ -65,14 +65,14 @@ pub struct Node {
 }
 
 #[derive(Debug)]
-enum Life {
+enum Lifecycle {
     /// The node has not yet synced the other nodes' endpoints.
     Joining,
     Serving,
     Draining(Drain),
     /// The workers are closing their connections. Holds the number of workers that have yet to
     /// report, the number of interrupted calls so far, and the deadline.
-    Parting(u16, u64, Instant),
+    Closing(u16, u64, Instant),
     /// The node is announcing its departure to the cluster. Holds the number of interrupted calls.
     Leaving(u64),
     Over,
@@ -86,7 +86,7 @@ struct Drain {
     /// The end of the grace period.
     until: Instant,
     /// The number of workers that have not yet reported their calls in flight.
-    untold: u16,
+    unreported: u16,
     calls: u64,
 }
 
@@ -134,7 +134,7 @@ impl Node {
             holdings: Holdings::default(),
             pending_claims: VecDeque::new(),
             rates: Rates::default(),
-            life: Life::Joining,
+            lifecycle: Lifecycle::Joining,
             cluster,
             clock,
             actions: VecDeque::new(),
@@ -153,9 +153,9 @@ impl Node {
     }
 
     fn ready(&mut self) {
-        if matches!(self.life, Life::Joining) {
-            self.life = Life::Serving;
-            self.tell_all(&Letter::Ready(true));
+        if matches!(self.lifecycle, Lifecycle::Joining) {
+            self.lifecycle = Lifecycle::Serving;
+            self.broadcast(&Letter::Ready(true));
         }
     }
 
@@ -171,7 +171,7 @@ impl Node {
         self.route(change);
         let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
         let upstreams = balance::local(self.routes.get(endpoint));
-        self.tell_gossip(gossip::Input::Serve { endpoint: endpoint.clone(), upstreams });
+        self.send_to_gossip(gossip::Input::Serve { endpoint: endpoint.clone(), upstreams });
     }
 
     /// Handles the addition or removal of another node's upstream.
@@ -190,28 +190,32 @@ impl Node {
     fn route(&mut self, change: &Change) {
         self.balance.apply(&mut self.routes, change);
         self.pending.changed(self.clock.now(), change, &self.routes);
-        self.balance.watch(self.clock.now());
+        self.balance.schedule_check(self.clock.now());
         self.changed = true;
     }
 
     /// Asks agents to move if this node holds well over its share of the upstreams.
     fn rebalance(&mut self) {
-        let Some(cluster) = self.cluster.as_ref().filter(|_| matches!(self.life, Life::Serving))
+        let Some(cluster) =
+            self.cluster.as_ref().filter(|_| matches!(self.lifecycle, Lifecycle::Serving))
         else {
             return;
         };
-        let Some(surplus) = self.balance.look(self.clock.now(), cluster.well()) else { return };
+        let Some(surplus) = self.balance.check_balance(self.clock.now(), cluster.healthy_peers())
+        else {
+            return;
+        };
         if surplus.begins {
             let (held, share) = (surplus.held, surplus.share);
             self.actions.push_back(Action::Note(Note::Rebalancing { held, share }));
         }
         let workers = (0..self.workers).map(WorkerId).zip(surplus.workers);
         for (worker, count) in workers.filter(|(_, count)| *count > 0) {
-            self.write(worker, Letter::Shed(count));
+            self.send_to_worker(worker, Letter::Shed(count));
         }
     }
 
-    fn tell_gossip(&mut self, input: gossip::Input) {
+    fn send_to_gossip(&mut self, input: gossip::Input) {
         if let Some(cluster) = &mut self.cluster {
             cluster.gossip.handle(self.clock.now(), input);
         }
@@ -222,9 +226,9 @@ impl Node {
         let Some(cluster) = &mut self.cluster else { return };
         let events = cluster.pump(self.clock.now());
         self.actions.append(&mut cluster.actions);
-        if core::mem::take(&mut cluster.met) {
+        if core::mem::take(&mut cluster.peers_changed) {
             let peers = Arc::new(cluster.peers.clone());
-            self.tell_all(&Letter::Peers(peers));
+            self.broadcast(&Letter::Peers(peers));
         }
         for event in events {
             match event {
@@ -234,10 +238,10 @@ impl Node {
                 Event::Revoked(revocation) => drop(self.revoke(&revocation)),
                 Event::Ready => self.ready(),
                 // A draining node exits anyway, so let its calls finish.
-                Event::Namesake if matches!(self.life, Life::Draining(_)) => {}
-                Event::Namesake | Event::Deserted => self.part(),
+                Event::DuplicateId if matches!(self.lifecycle, Lifecycle::Draining(_)) => {}
+                Event::DuplicateId | Event::JoinFailed => self.close_all(),
                 Event::Left => {
-                    if let Life::Leaving(cut) = self.life {
+                    if let Lifecycle::Leaving(cut) = self.lifecycle {
                         self.over(cut);
                     }
                 }
@@ -245,38 +249,38 @@ impl Node {
         }
     }
 
-    fn write(&mut self, to: WorkerId, letter: Letter) {
+    fn send_to_worker(&mut self, to: WorkerId, letter: Letter) {
         self.actions.push_back(Action::Letter { to: Address::Worker(to), letter });
     }
 
-    fn tell_all(&mut self, letter: &Letter) {
+    fn broadcast(&mut self, letter: &Letter) {
         for worker in (0..self.workers).map(WorkerId) {
-            self.write(worker, letter.clone());
+            self.send_to_worker(worker, letter.clone());
         }
     }
 
     fn drain(&mut self) {
-        if !matches!(self.life, Life::Joining | Life::Serving) {
+        if !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving) {
             return;
         }
-        self.tell_gossip(gossip::Input::Drain);
-        self.life = Life::Draining(Drain {
+        self.send_to_gossip(gossip::Input::Drain);
+        self.lifecycle = Lifecycle::Draining(Drain {
             busy: (0..self.workers).map(WorkerId).collect(),
             until: self.clock.now() + self.settings.grace_period,
-            untold: self.workers,
+            unreported: self.workers,
             calls: 0,
         });
-        self.tell_all(&Letter::Ready(false));
-        self.tell_all(&Letter::Drain);
+        self.broadcast(&Letter::Ready(false));
+        self.broadcast(&Letter::Drain);
     }
 
     /// Adds a worker's number of calls in flight at the start of the drain, and logs the total once
     /// all workers have reported.
     fn count(&mut self, more: u64) {
-        let Life::Draining(drain) = &mut self.life else { return };
+        let Lifecycle::Draining(drain) = &mut self.lifecycle else { return };
         drain.calls = drain.calls.saturating_add(more);
-        drain.untold = drain.untold.saturating_sub(1);
-        if drain.untold == 0 {
+        drain.unreported = drain.unreported.saturating_sub(1);
+        if drain.unreported == 0 {
             let calls = narrow(drain.calls);
             self.actions.push_back(Action::Note(Note::Draining { calls }));
         }
@@ -284,25 +288,28 @@ impl Node {
 
     /// Records that a draining worker has no callers left.
     fn quiet(&mut self, worker: WorkerId) {
-        let Life::Draining(drain) = &mut self.life else { return };
+        let Lifecycle::Draining(drain) = &mut self.lifecycle else { return };
         drain.busy.remove(&worker);
         if drain.busy.is_empty() {
-            self.part();
+            self.close_all();
         }
     }
 
-    fn part(&mut self) {
-        if matches!(self.life, Life::Parting(..) | Life::Leaving(_) | Life::Over) {
+    fn close_all(&mut self) {
+        if matches!(
+            self.lifecycle,
+            Lifecycle::Closing(..) | Lifecycle::Leaving(_) | Lifecycle::Over
+        ) {
             return;
         }
         let until = self.clock.now() + self.settings.limits.linger_timeout * 2;
-        self.life = Life::Parting(self.workers, 0, until);
-        self.tell_all(&Letter::Part);
+        self.lifecycle = Lifecycle::Closing(self.workers, 0, until);
+        self.broadcast(&Letter::Part);
     }
 
     /// Records that a worker has closed its connections, interrupting `more` calls.
-    fn parted(&mut self, more: u64) {
-        let Life::Parting(left, cut, _) = &mut self.life else { return };
+    fn worker_closed(&mut self, more: u64) {
+        let Lifecycle::Closing(left, cut, _) = &mut self.lifecycle else { return };
         *left = left.saturating_sub(1);
         *cut = cut.saturating_add(more);
         if *left == 0 {
@@ -315,18 +322,18 @@ impl Node {
     /// requests until they have learned of it.
     fn end(&mut self, cut: u64) {
         if self.cluster.is_some() {
-            self.life = Life::Leaving(cut);
-            self.tell_gossip(gossip::Input::Leave);
+            self.lifecycle = Lifecycle::Leaving(cut);
+            self.send_to_gossip(gossip::Input::Leave);
         } else {
             self.over(cut);
         }
     }
 
     fn over(&mut self, cut: u64) {
-        self.tell_all(&Letter::Left);
+        self.broadcast(&Letter::Left);
         self.actions.push_back(Action::Note(Note::Drained { cut: narrow(cut) }));
         self.actions.push_back(Action::Done);
-        self.life = Life::Over;
+        self.lifecycle = Lifecycle::Over;
     }
 }
 
@@ -336,7 +343,7 @@ impl Machine for Node {
 
     fn handle(&mut self, now: Instant, input: Input<Letter>) {
         let now = self.clock.advance(now);
-        if matches!(self.life, Life::Over) {
+        if matches!(self.lifecycle, Lifecycle::Over) {
             return;
         }
         if let Input::Wall(wall) = input {
@@ -356,28 +363,28 @@ impl Machine for Node {
                 self.changed = true;
             }
             Letter::LinkLost(boot) => {
-                self.tell_gossip(gossip::Input::LinkLost(boot));
-                self.tell_all(&Letter::LinkLost(boot));
+                self.send_to_gossip(gossip::Input::LinkLost(boot));
+                self.broadcast(&Letter::LinkLost(boot));
             }
             Letter::Asked { worker, conn, bytes } => {
                 if let Some(cluster) = &mut self.cluster {
-                    cluster.asked(now, (worker, conn), bytes);
+                    cluster.handle_sync_request(now, (worker, conn), bytes);
                 }
             }
-            Letter::Inquire(inquiry) => self.inquired(&inquiry),
+            Letter::Inquire(inquiry) => self.handle_inquiry(&inquiry),
             Letter::Drain => self.drain(),
             Letter::Draining(calls) => self.count(calls),
             Letter::Quiet(worker) => self.quiet(worker),
-            Letter::Parted(cut) => self.parted(cut),
+            Letter::Parted(cut) => self.worker_closed(cut),
             Letter::Seek(call) => self.seek(call),
             Letter::Suspect(place) => self.suspect(place),
             Letter::Trust(place) => {
                 self.trust(place);
                 self.settle_claims();
             }
-            Letter::Busy(place) => self.tell_all(&Letter::Busy(place)),
+            Letter::Busy(place) => self.broadcast(&Letter::Busy(place)),
             Letter::Revoked(revocation) => drop(self.revoke(&revocation)),
-            Letter::Usage(usage) => self.used(usage),
+            Letter::Usage(usage) => self.handle_usage(usage),
             Letter::Ask { .. }
             | Letter::Relay { .. }
             | Letter::Answer { .. }
@@ -409,11 +416,11 @@ impl Machine for Node {
         let due = self.gossip().and_then(Machine::deadline);
         let now = self.clock.advance(now);
         self.pending.tick(now, due);
-        if let Life::Draining(drain) = &self.life
+        if let Lifecycle::Draining(drain) = &self.lifecycle
             && drain.until <= now
         {
-            self.part();
-        } else if let Life::Parting(_, cut, until) = self.life
+            self.close_all();
+        } else if let Lifecycle::Closing(_, cut, until) = self.lifecycle
             && until <= now
         {
             self.end(cut);
@@ -422,7 +429,7 @@ impl Machine for Node {
             cluster.tick(now);
         }
         // Finish the work that was due now, so that `deadline` does not return a time in the past.
-        if !matches!(self.life, Life::Over) {
+        if !matches!(self.lifecycle, Lifecycle::Over) {
             self.pump();
             self.settle_claims();
         }
@@ -431,31 +438,31 @@ impl Machine for Node {
     }
 
     fn poll(&mut self) -> Option<Action<Letter>> {
-        if self.actions.is_empty() && !matches!(self.life, Life::Over) {
+        if self.actions.is_empty() && !matches!(self.lifecycle, Lifecycle::Over) {
             self.pump();
         }
         // No action may follow `Done`.
-        if !matches!(self.life, Life::Over) {
+        if !matches!(self.lifecycle, Lifecycle::Over) {
             if core::mem::take(&mut self.changed) {
                 self.release();
                 let routes = Arc::new(self.routes.clone());
-                self.tell_all(&Letter::Routes(routes));
+                self.broadcast(&Letter::Routes(routes));
             }
-            self.tell_revocations();
+            self.publish_revocations();
             self.actions.append(&mut self.replies);
         }
         self.actions.pop_front()
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let own = match &self.life {
-            Life::Draining(drain) => Some(drain.until),
-            Life::Parting(_, _, until) => Some(*until),
-            Life::Over => return None,
-            Life::Joining | Life::Serving | Life::Leaving(_) => None,
+        let own = match &self.lifecycle {
+            Lifecycle::Draining(drain) => Some(drain.until),
+            Lifecycle::Closing(_, _, until) => Some(*until),
+            Lifecycle::Over => return None,
+            Lifecycle::Joining | Lifecycle::Serving | Lifecycle::Leaving(_) => None,
         };
         let cluster = self.cluster.as_ref();
-        let balances = cluster.is_some() && matches!(self.life, Life::Serving);
+        let balances = cluster.is_some() && matches!(self.lifecycle, Lifecycle::Serving);
         let balance = self.balance.deadline().filter(|_| balances);
         let waiting = self.pending.deadline().into_iter().chain(self.claims_due());
         let own = own.into_iter().chain(waiting);
@@ -467,7 +474,7 @@ impl Host for Node {
     type Letter = Letter;
 
     fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
-        if matches!(self.life, Life::Over) {
+        if matches!(self.lifecycle, Lifecycle::Over) {
             return None;
         }
         self.cluster.as_ref()?.outbox(conn)

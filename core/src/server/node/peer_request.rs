@@ -72,12 +72,12 @@ impl PeerRequest {
         let mut fields = Fields::with_capacity(3, 96);
         fields.push(b"host", format!("{}", self.addr).as_bytes());
         let room = match &self.purpose {
-            Purpose::Gossip(_, question) => {
+            Purpose::Gossip(_, query) => {
                 fields.push(b"content-type", b"application/octet-stream");
-                fields.push(b"content-length", format!("{}", question.len()).as_bytes());
+                fields.push(b"content-length", format!("{}", query.len()).as_bytes());
                 let head = RequestHead::new(Method::POST, CONSULT_PATH.as_bytes(), fields);
                 http.handle(now, client::Input::Request { head, end: false, upgrade: false });
-                let bytes = BytesMut::from(&question[..]);
+                let bytes = BytesMut::from(&query[..]);
                 http.handle(now, client::Input::Data { bytes, end: true });
                 CONSULT_MAX
             }
@@ -168,7 +168,7 @@ mod tests {
     use alloc::vec;
 
     /// Feeds a status response with a body of `bytes` bytes to a request, and returns the outcome.
-    fn told(bytes: usize) -> Progress {
+    fn receive(bytes: usize) -> Progress {
         let now = Instant::ZERO;
         let due = now + core::time::Duration::from_secs(1);
         let purpose = Purpose::Status(WorkerId(0), AskId(1), "/status/tunnels".into());
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn an_answer_to_an_operator_may_be_as_long_as_the_longest_piece_of_a_list() {
         let whole = |progress| matches!(progress, Progress::Over(Ok((200, _))));
-        assert!(whole(told(3_500_000)));
-        assert!(!whole(told(STATUS_MAX + (1 << 18))), "the response size must be limited");
+        assert!(whole(receive(3_500_000)));
+        assert!(!whole(receive(STATUS_MAX + (1 << 18))), "the response size must be limited");
     }
 }

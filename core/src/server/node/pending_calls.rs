@@ -56,9 +56,9 @@ impl PendingCalls {
         // If this node has an upstream that the worker has not seen yet, no further update will
         // arrive, so do not wait for the agent to reconnect.
         let gone = self.gone.get(&call.endpoint).copied().or((all_stale && !served).then_some(now));
-        let gone = gone.map(|since| since + COMING_BACK);
+        let gone = gone.map(|since| since + RECONNECT_WINDOW);
         let others = [gone, self.catching_up].into_iter().flatten().filter(|_| !again);
-        let until = others.fold(now + NEWS, Instant::max);
+        let until = others.fold(now + GOSSIP_DELAY, Instant::max);
         let place = self.calls.iter().position(|other| other.until > until);
         self.calls.insert(place.unwrap_or(self.calls.len()), HeldCall { until, call, all_stale });
         Ok(())
@@ -79,7 +79,7 @@ impl PendingCalls {
             // reconnect to the same target.
             for HeldCall { until, call, .. } in &mut self.calls {
                 if call.endpoint == *endpoint && call.tried.take().is_some() {
-                    *until = (now + COMING_BACK).max(*until);
+                    *until = (now + RECONNECT_WINDOW).max(*until);
                 }
             }
             self.calls.make_contiguous().sort_by_key(|held| held.until);
@@ -87,7 +87,7 @@ impl PendingCalls {
     }
 
     /// Removes and returns the calls that now have an upstream or have timed out.
-    pub(super) fn over(&mut self, now: Instant, routes: &Routes) -> Vec<PendingCall> {
+    pub(super) fn take_ready(&mut self, now: Instant, routes: &Routes) -> Vec<PendingCall> {
         let mut over = Vec::new();
         let catching_up = self.catching_up.is_some();
         self.calls.retain_mut(|HeldCall { until, call, all_stale }| {
@@ -109,9 +109,9 @@ impl PendingCalls {
             self.catching_up = Some(now + CATCHING_UP);
         }
         self.catching_up = self.catching_up.filter(|until| *until > now);
-        if self.pruned.is_none_or(|last| now.since(last) > COMING_BACK) {
+        if self.pruned.is_none_or(|last| now.since(last) > RECONNECT_WINDOW) {
             self.pruned = Some(now);
-            self.gone.retain(|_, since| *since + COMING_BACK > now);
+            self.gone.retain(|_, since| *since + RECONNECT_WINDOW > now);
         }
     }
 
@@ -135,7 +135,7 @@ impl Node {
 
     /// Returns to their workers the held calls that have an upstream or have timed out.
     pub(super) fn release(&mut self) {
-        for call in self.pending.over(self.clock.now(), &self.routes) {
+        for call in self.pending.take_ready(self.clock.now(), &self.routes) {
             self.send_back(Box::new(call));
         }
     }
@@ -154,9 +154,9 @@ fn is_served(call: &PendingCall, routes: &Routes) -> bool {
 }
 
 /// How long gossip about a new endpoint may take to arrive from another node.
-const NEWS: Duration = Duration::from_millis(250);
+const GOSSIP_DELAY: Duration = Duration::from_millis(250);
 /// How long an agent may take to reconnect through another node.
-const COMING_BACK: Duration = Duration::from_secs(2);
+const RECONNECT_WINDOW: Duration = Duration::from_secs(2);
 /// A timer that fires this late indicates a suspended process, not merely a busy machine.
 const SUSPENDED: Duration = Duration::from_secs(2);
 /// How long a node needs to catch up on gossip after a suspension.
@@ -196,24 +196,24 @@ mod tests {
             both.apply(&serves(second));
             let held = waits.hold(Instant::ZERO, Box::new(call.clone()), &both).is_ok();
             assert_eq!(held, failure == Failure::Stale);
-            assert_eq!(waits.over(Instant::ZERO, &both).len(), 0);
+            assert_eq!(waits.take_ready(Instant::ZERO, &both).len(), 0);
             // After a suspension, the call is retried at the same target.
             let (mut woken, late) = (PendingCalls::default(), Instant::ZERO + SUSPENDED * 2);
             woken.tick(late, Some(Instant::ZERO));
             assert!(woken.hold(late, Box::new(call.clone()), &routes).is_ok());
-            assert_eq!(woken.over(late + NEWS, &routes)[0].tried, None);
+            assert_eq!(woken.take_ready(late + GOSSIP_DELAY, &routes)[0].tried, None);
             assert!(pending.hold(Instant::ZERO, Box::new(call), &routes).is_ok(), "{failure:?}");
-            assert_eq!(pending.over(Instant::ZERO, &routes).len(), 0);
-            let patience = if failure == Failure::Stale { COMING_BACK } else { NEWS };
+            assert_eq!(pending.take_ready(Instant::ZERO, &routes).len(), 0);
+            let patience = if failure == Failure::Stale { RECONNECT_WINDOW } else { GOSSIP_DELAY };
             assert_eq!(pending.deadline(), Some(Instant::ZERO + patience));
             let leaves = Change::Remove(endpoint.clone(), first);
             routes.apply(&leaves);
             pending.changed(Instant::ZERO, &leaves, &routes);
-            assert_eq!(pending.deadline(), Some(Instant::ZERO + COMING_BACK));
+            assert_eq!(pending.deadline(), Some(Instant::ZERO + RECONNECT_WINDOW));
             let comes = serves(if failure == Failure::Stale { first } else { second });
             routes.apply(&comes);
             pending.changed(Instant::ZERO, &comes, &routes);
-            assert_eq!(pending.over(Instant::ZERO, &routes).len(), 1);
+            assert_eq!(pending.take_ready(Instant::ZERO, &routes).len(), 1);
         }
     }
 }

@@ -23,15 +23,15 @@ pub(super) struct PendingClaim {
 
 impl Node {
     /// Handles a worker's usage report, claim or release.
-    pub(super) fn used(&mut self, usage: Usage) {
+    pub(super) fn handle_usage(&mut self, usage: Usage) {
         let now = self.clock.now();
         match usage {
             Usage::Spent(all) => {
                 for (claim, spent) in all {
                     self.rates.add(now, &claim, spent);
                 }
-                if let Some(news) = self.rates.news() {
-                    self.tell_all(&Letter::Ruling(Ruling::Spent(Arc::new(news))));
+                if let Some(updates) = self.rates.take_updates() {
+                    self.broadcast(&Letter::Ruling(Ruling::Spent(Arc::new(updates))));
                 }
             }
             Usage::Claimed(worker, conn, endpoint, claims) => {
@@ -62,10 +62,10 @@ impl Node {
             && self.pending_claims.len() < PENDING_MAX
             && self.suspect_others(&endpoint, place)
         {
-            let until = self.clock.now() + PATIENCE;
+            let until = self.clock.now() + PING_TIMEOUT;
             return self.pending_claims.push_back(PendingClaim { endpoint, who, claims, until });
         }
-        self.write(who.0, Letter::Ruling(Ruling::Claimed(who.1, ruling)));
+        self.send_to_worker(who.0, Letter::Ruling(Ruling::Claimed(who.1, ruling)));
     }
 
     /// Decides the deferred claims that have timed out, or whose endpoint's older tunnels have all
@@ -78,11 +78,11 @@ impl Node {
                 continue;
             }
             for who in silent {
-                self.holdings.pass_over(who);
+                self.holdings.stop_counting(who);
             }
             let PendingClaim { who, claims, .. } = pending;
             let ruling = self.holdings.claim(who, claims, &self.settings.quotas);
-            self.write(who.0, Letter::Ruling(Ruling::Claimed(who.1, ruling)));
+            self.send_to_worker(who.0, Letter::Ruling(Ruling::Claimed(who.1, ruling)));
         }
     }
 
@@ -102,6 +102,6 @@ impl Node {
 }
 
 /// How long a tunnel has to answer a ping before a new tunnel may take its quota.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of deferred claims. Further claims over a quota are refused immediately.
 const PENDING_MAX: usize = 1_024;

@@ -1,6 +1,6 @@
 //! The control plane's part in answering status queries.
 
-use super::{Life, Node};
+use super::{Lifecycle, Node};
 use crate::gossip::{NOTE_PROGRAM, State, View};
 use crate::id::{AskId, WorkerId};
 use crate::reason::Reason;
@@ -17,13 +17,13 @@ use alloc::vec::Vec;
 impl Node {
     /// Handles a status query from a worker. Replies with the control plane's part and asks the
     /// other workers for theirs, or forwards the query to another node.
-    pub(super) fn inquired(&mut self, inquiry: &Inquiry) {
+    pub(super) fn handle_inquiry(&mut self, inquiry: &Inquiry) {
         let now = self.clock.now();
         let (by, ask) = (inquiry.by, inquiry.ask);
         if inquiry.node.as_ref().is_some_and(|node| *node != self.settings.node_id) {
             let refusal = match &mut self.cluster {
                 Some(cluster) => {
-                    let refusal = cluster.ask_about(now, inquiry);
+                    let refusal = cluster.query_peer(now, inquiry);
                     self.actions.append(&mut cluster.actions);
                     refusal
                 }
@@ -39,7 +39,7 @@ impl Node {
             return self.report(by, ask, Part::Node(part, 0));
         }
         for worker in (0..self.workers).map(WorkerId).filter(|worker| *worker != by) {
-            self.write(worker, Letter::Inquire(Box::new(inquiry.clone())));
+            self.send_to_worker(worker, Letter::Inquire(Box::new(inquiry.clone())));
         }
         // Revoke only after sending the query, so that workers count the affected tunnels before
         // closing them.
@@ -52,7 +52,7 @@ impl Node {
     }
 
     fn report(&mut self, to: WorkerId, ask: AskId, part: Part) {
-        self.write(to, Letter::Reported(ask, Box::new(part)));
+        self.send_to_worker(to, Letter::Reported(ask, Box::new(part)));
     }
 
     fn part_of(&self, query: &Query) -> NodePart {
@@ -78,8 +78,8 @@ impl Node {
         });
         let endpoints = self.routes.len();
         Numbers {
-            ready: matches!(self.life, Life::Serving),
-            draining: !matches!(self.life, Life::Joining | Life::Serving),
+            ready: matches!(self.lifecycle, Lifecycle::Serving),
+            draining: !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving),
             endpoints,
             endpoints_here: self.endpoints_here(),
             gossip,
@@ -109,7 +109,7 @@ impl Node {
 
     fn this(&self) -> NodeRow {
         let me = self.gossip().map(crate::gossip::Machine::me);
-        let draining = !matches!(self.life, Life::Joining | Life::Serving);
+        let draining = !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving);
         NodeRow {
             id: self.settings.node_id.clone(),
             boot: self.settings.boot,

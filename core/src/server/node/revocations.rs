@@ -1,7 +1,7 @@
 //! Revocations by operators. Every node republishes each revocation in its own gossip directory, so
 //! a revocation survives as long as any node is running.
 
-use super::{Life, Node};
+use super::{Lifecycle, Node};
 use crate::auth::{Revocation, Revoked};
 use crate::gossip;
 use crate::host::{Action, Address};
@@ -53,7 +53,7 @@ impl Node {
         for one in over.cloned().collect::<Vec<_>>() {
             Arc::make_mut(&mut self.revocations.all).remove(&one);
             self.revocations.changed = true;
-            self.tell_gossip(gossip::Input::Serve { endpoint: one.entry(), upstreams: 0 });
+            self.send_to_gossip(gossip::Input::Serve { endpoint: one.entry(), upstreams: 0 });
         }
     }
 
@@ -73,16 +73,16 @@ impl Node {
         }
         Arc::make_mut(&mut revocations.all).insert(revocation.clone());
         revocations.changed = true;
-        self.tell_gossip(gossip::Input::Serve { endpoint: revocation.entry(), upstreams: 1 });
+        self.send_to_gossip(gossip::Input::Serve { endpoint: revocation.entry(), upstreams: 1 });
         let (what, name) = (revocation.of.word(), revocation.name.text());
         // A node that is still joining has only connections that are newer than the revocation.
-        if matches!(self.life, Life::Joining) {
+        if matches!(self.lifecycle, Lifecycle::Joining) {
             return Ok(());
         }
         if revocation.of != Revoked::Tunnels {
-            self.tell_all(&Letter::Revoked(revocation.clone()));
+            self.broadcast(&Letter::Revoked(revocation.clone()));
         } else if let Ok(endpoint) = name.parse() {
-            self.tell_all(&Letter::Disconnect(endpoint));
+            self.broadcast(&Letter::Disconnect(endpoint));
         }
         self.actions.push_back(Action::Note(Note::Revoked { what, name }));
         Ok(())
@@ -90,7 +90,7 @@ impl Node {
 
     /// Sends the revocations to the verifier if they have changed. There is no verifier if no port
     /// requires tokens.
-    pub(super) fn tell_revocations(&mut self) {
+    pub(super) fn publish_revocations(&mut self) {
         if core::mem::take(&mut self.revocations.changed) && !self.settings.tokens.is_empty() {
             let letter = Letter::Revocations(Arc::clone(&self.revocations.all));
             self.actions.push_back(Action::Letter { to: Address::Verifier, letter });

@@ -17,7 +17,7 @@ use core::time::Duration;
 pub(super) struct Seeds {
     names: Vec<Name>,
     /// The most recent failure for each seed address.
-    asked: BTreeMap<SocketAddr, Missing>,
+    failures: BTreeMap<SocketAddr, Missing>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
     warning: Option<(Instant, Duration)>,
 }
@@ -48,7 +48,11 @@ impl Seeds {
             ask: None,
             pause: PAUSE_MIN,
         };
-        Self { names: join.into_iter().map(name).collect(), asked: BTreeMap::new(), warning: None }
+        Self {
+            names: join.into_iter().map(name).collect(),
+            failures: BTreeMap::new(),
+            warning: None,
+        }
     }
 
     /// Returns whether no seeds are configured, which makes this the first node of its cluster.
@@ -88,14 +92,14 @@ impl Seeds {
         }
         let all: Vec<SocketAddr> =
             self.names.iter().flat_map(|name| &name.found).copied().collect();
-        self.asked.retain(|addr, _| all.contains(addr));
+        self.failures.retain(|addr, _| all.contains(addr));
         Some(all)
     }
 
     /// Records that no member of this cluster responded at `addr`.
     pub(super) fn missed(&mut self, addr: SocketAddr, why: Missing) {
         if self.names.iter().any(|name| name.found.contains(&addr)) {
-            self.asked.insert(addr, why);
+            self.failures.insert(addr, why);
         }
     }
 
@@ -119,13 +123,13 @@ impl Seeds {
     }
 
     /// Returns whether any seed resolves, or may resolve, to another node.
-    pub(super) fn lead_elsewhere(&self, me: SocketAddr) -> bool {
+    pub(super) fn may_reach_other_node(&self, me: SocketAddr) -> bool {
         self.names.iter().any(|name| self.missing(name, me) != Missing::Oneself)
     }
 
     /// Returns one log event per seed that explains why no node was found there.
     pub(super) fn why(&self, me: SocketAddr) -> Vec<Note> {
-        let told = |name: &Name| {
+        let report = |name: &Name| {
             let Name { host, port, .. } = name;
             let seed = match port {
                 0 => host.clone(),
@@ -134,7 +138,7 @@ impl Seeds {
             };
             Note::Alone { seed, why: self.missing(name, me) }
         };
-        self.names.iter().map(told).collect()
+        self.names.iter().map(report).collect()
     }
 
     fn missing(&self, name: &Name, me: SocketAddr) -> Missing {
@@ -145,11 +149,11 @@ impl Seeds {
             return Missing::Oneself;
         }
         let others = name.found.iter().filter(|addr| **addr != me);
-        let answers: Vec<&Missing> = others.filter_map(|addr| self.asked.get(addr)).collect();
+        let answers: Vec<&Missing> = others.filter_map(|addr| self.failures.get(addr)).collect();
         // Prefer reporting a foreign response over no response, because it is more informative.
-        let strange = answers.iter().find(|why| !matches!(why, Missing::Silent(_)));
-        let told = strange.or(answers.first()).copied();
-        told.cloned().unwrap_or(Missing::Silent(Fault::TimedOut))
+        let foreign = answers.iter().find(|why| !matches!(why, Missing::Silent(_)));
+        let report = foreign.or(answers.first()).copied();
+        report.cloned().unwrap_or(Missing::Silent(Fault::TimedOut))
     }
 
     /// Returns the time of the next DNS lookup or warning.

@@ -35,17 +35,17 @@ impl Node {
     /// Makes the workers ping a tunnel and avoid it until it responds.
     pub(super) fn suspect(&mut self, place: Place) {
         if self.suspected.insert(place) {
-            self.tell_all(&Letter::Suspect(place));
+            self.broadcast(&Letter::Suspect(place));
         }
     }
 
     /// Clears the suspicion of a tunnel that has responded or closed.
     pub(super) fn trust(&mut self, place: Place) {
         if self.suspected.remove(&place) {
-            self.tell_all(&Letter::Trust(place));
+            self.broadcast(&Letter::Trust(place));
         }
         if let Place::Tunnel { worker, conn } = place {
-            self.holdings.count_again((worker, conn));
+            self.holdings.resume_counting((worker, conn));
         }
     }
 }

@@ -114,7 +114,7 @@ impl AgentConnection {
     /// Returns whether the agent can be asked to reconnect elsewhere: it is serving and has not
     /// been asked before.
     pub(in crate::server) fn can_move(&self) -> bool {
-        self.registration.as_ref().is_some_and(|one| one.serves && !one.asked)
+        self.registration.as_ref().is_some_and(|one| one.serves && !one.asked_to_move)
     }
 
     /// Asks the agent to reconnect elsewhere. The tunnel keeps serving until the agent has done so.
@@ -122,7 +122,7 @@ impl AgentConnection {
         if self.stage.is_open()
             && let Some(registration) = &mut self.registration
         {
-            registration.asked = true;
+            registration.asked_to_move = true;
             self.stage.rpc(now, rpc::Input::Drain);
         }
     }
@@ -139,27 +139,27 @@ impl AgentConnection {
     }
 
     /// Sends the agent the number of nodes that it can connect to.
-    pub(in crate::server) fn tell_nodes(&mut self, now: Instant, count: usize) {
+    pub(in crate::server) fn send_node_count(&mut self, now: Instant, count: usize) {
         self.stage.rpc(now, rpc::Input::Nodes(count));
     }
 
     /// Sends the agent the public URLs of its endpoint.
-    pub(in crate::server) fn tell_urls(&mut self, now: Instant, urls: Vec<String>) {
+    pub(in crate::server) fn send_urls(&mut self, now: Instant, urls: Vec<String>) {
         self.stage.rpc(now, rpc::Input::Urls(urls));
     }
 
     /// Returns whether the tunnel's token expires soon and has not been replaced.
-    pub(in crate::server) fn ends_soon(&self, now: Instant) -> bool {
+    pub(in crate::server) fn expires_soon(&self, now: Instant) -> bool {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
-        lease.is_some_and(|(_, lease)| lease.ends_soon(now))
+        lease.is_some_and(|(_, lease)| lease.expires_soon(now))
     }
 
     /// Marks the tunnel as suspect and pings the agent, which may have changed networks.
     pub(in crate::server) fn suspect(&mut self, now: Instant) {
         if let Some(registration) = &mut self.registration {
-            let due = now + registration.patience();
+            let due = now + registration.ping_timeout();
             registration.suspected = Some(due);
-            self.streams.hasten(due);
+            self.streams.cap_deadlines(due);
             self.stage.rpc(now, rpc::Input::Ping);
         }
     }
@@ -200,21 +200,22 @@ impl AgentConnection {
             {
                 match action {
                     tunnel::Action::Rpc(rpc::Action::Said { stream, tag: Some(call), word }) => {
-                        self.streams.said(stream, &word);
+                        self.streams.callee_event(stream, &word);
                         return Some(Action::Answer(call, word));
                     }
-                    tunnel::Action::Rpc(action) => self.heard(now, action),
+                    tunnel::Action::Rpc(action) => self.handle_rpc(now, action),
                     tunnel::Action::Finish => self.actions.push_back(Action::Finish),
                     tunnel::Action::Closed(reason) => self.close(reason),
                 }
             }
-            if !self.actions.is_empty() || !(self.admit(now) || self.close_if_spent(now)) {
+            if !self.actions.is_empty() || !(self.admit(now) || self.close_if_expired_and_idle(now))
+            {
                 return None;
             }
         }
     }
 
-    fn heard(&mut self, now: Instant, action: rpc::Action<CallId>) {
+    fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
         let Some(registration) = &mut self.registration else { return };
         match action {
             rpc::Action::RoundTrip(rtt) => registration.rtt = Some(rtt),
@@ -232,8 +233,8 @@ impl AgentConnection {
             }
             rpc::Action::Token(token) => {
                 let lasts = registration.lease.as_deref().is_some_and(|(_, one)| !one.is_over());
-                if lasts && registration.fresh.is_none() {
-                    registration.fresh = Some(Box::new(token.clone()));
+                if lasts && registration.replacement_token.is_none() {
+                    registration.replacement_token = Some(Box::new(token.clone()));
                     self.actions.push_back(Action::Verify(Port::Upstream, token));
                 }
             }
@@ -377,16 +378,16 @@ impl Connection for AgentConnection {
 
     fn verified(&mut self, now: Instant, at: &(Port, Token), access: Result<Access, Reason>) {
         let now = self.clock.advance(now);
-        self.heed_access(now, at, access);
+        self.handle_verification(now, at, access);
         self.open(now);
     }
 
     fn revoked(&mut self, now: Instant, revocation: &Revocation) {
         let now = self.clock.advance(now);
-        self.heed_revocation(now, revocation);
+        self.handle_revocation(now, revocation);
     }
 
-    fn ruled(&mut self, now: Instant, _serial: u64, ruling: Result<(), Quota>) {
+    fn quota_decided(&mut self, now: Instant, _serial: u64, ruling: Result<(), Quota>) {
         let now = self.clock.advance(now);
         if let Some(Waiting::Quotas(admitted)) = self.waiting.take().map(|waiting| *waiting) {
             match ruling {

@@ -13,7 +13,7 @@ use crate::machine::Machine as _;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::seed::Seed;
-use crate::server::admit::Question;
+use crate::server::admit::PeerQuery;
 use crate::server::answer::{self, Reply};
 use crate::server::connection::Inactivity;
 use crate::time::Instant;
@@ -29,7 +29,7 @@ use bytes::{Bytes, BytesMut};
 pub(super) struct ServerHandshake {
     http: Box<http1::Machine>,
     /// Another node's query, and the part of its body received so far.
-    question: Option<Box<(Question, BytesMut)>>,
+    query: Option<Box<(PeerQuery, BytesMut)>>,
     /// The deadline for answering a query. Set only on connections that have sent one.
     due: Option<Instant>,
     since: Instant,
@@ -44,7 +44,7 @@ pub(super) enum Event {
     /// The request is malformed, and the owner must [refuse](ServerHandshake::refuse) it.
     Malformed(Reason),
     /// A complete query has arrived, and the owner must [reply](ServerHandshake::reply) to it.
-    Asked(Question, Bytes),
+    Asked(PeerQuery, Bytes),
     /// Send FIN once the outbox is empty.
     Finish,
     /// The connection has closed.
@@ -59,7 +59,7 @@ impl ServerHandshake {
 
     /// Creates the handshake from the HTTP state machine of an existing connection.
     pub(super) fn of(now: Instant, http: http1::Machine, limits: Arc<Limits>) -> Self {
-        Self { http: Box::new(http), question: None, due: None, since: now, limits }
+        Self { http: Box::new(http), query: None, due: None, since: now, limits }
     }
 
     /// Reports the connection as silent since it was accepted, if no request is in progress.
@@ -69,7 +69,7 @@ impl ServerHandshake {
 
     /// Returns whether another node has started a query on this connection, even if it has already
     /// been answered.
-    pub(super) const fn is_asking(&self) -> bool {
+    pub(super) const fn has_query(&self) -> bool {
         self.due.is_some()
     }
 
@@ -94,8 +94,8 @@ impl ServerHandshake {
             match self.http.poll()? {
                 http1::Action::Request(request) => return Some(Event::Requested(request)),
                 http1::Action::Malformed(reason) => return Some(Event::Malformed(reason)),
-                http1::Action::Data { bytes, end } if self.question.is_some() => {
-                    if let Some(event) = self.asked(&bytes, end) {
+                http1::Action::Data { bytes, end } if self.query.is_some() => {
+                    if let Some(event) = self.buffer_query(&bytes, end) {
                         return Some(event);
                     }
                 }
@@ -116,27 +116,27 @@ impl ServerHandshake {
 
     /// Starts reading the body of the last request as a query. Returns the query immediately if the
     /// request has no body.
-    pub(super) fn read(&mut self, now: Instant, question: Question, end: bool) -> Option<Question> {
+    pub(super) fn read(&mut self, now: Instant, query: PeerQuery, end: bool) -> Option<PeerQuery> {
         self.due = Some(now + self.limits.consult_timeout);
         if end {
-            return Some(question);
+            return Some(query);
         }
-        self.question = Some(Box::new((question, BytesMut::new())));
+        self.query = Some(Box::new((query, BytesMut::new())));
         self.http.handle(now, http1::Input::Credit(CONSULT_MAX));
         None
     }
 
     /// Buffers part of a query's body.
-    fn asked(&mut self, bytes: &[u8], end: bool) -> Option<Event> {
-        let (_, question) = self.question.as_deref_mut()?;
-        question.extend_from_slice(bytes);
+    fn buffer_query(&mut self, bytes: &[u8], end: bool) -> Option<Event> {
+        let (_, query) = self.query.as_deref_mut()?;
+        query.extend_from_slice(bytes);
         // The credit is used up and the body continues, so the query is too large.
-        if question.len() >= CONSULT_MAX && !end {
-            self.question = None;
+        if query.len() >= CONSULT_MAX && !end {
+            self.query = None;
             return Some(Event::Malformed(Reason::BadRequest));
         }
-        let (question, bytes) = *self.question.take_if(|_| end)?;
-        Some(Event::Asked(question, bytes.freeze()))
+        let (query, bytes) = *self.query.take_if(|_| end)?;
+        Some(Event::Asked(query, bytes.freeze()))
     }
 
     /// Sends a response, and then closes the connection.

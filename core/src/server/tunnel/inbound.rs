@@ -14,7 +14,7 @@ use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
-use crate::server::admit::{Admission, Question};
+use crate::server::admit::{Admission, PeerQuery};
 use crate::server::answer::{self, Reply};
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::letter::{CallId, PendingCall};
@@ -39,7 +39,7 @@ pub(in crate::server) struct InboundLink {
     stage: Stage<ServerHandshake, CallId>,
     calls: StreamMap<Box<Call>>,
     /// The pending actions of the call that is being processed.
-    asked: VecDeque<call::Action>,
+    call_actions: VecDeque<call::Action>,
     actions: VecDeque<Action>,
     clock: Monotonic,
     me: (WorkerId, ConnId),
@@ -69,7 +69,7 @@ impl InboundLink {
         Self {
             stage: Stage::Opening(ServerHandshake::new(now, Arc::clone(&settings.limits))),
             calls: StreamMap::new(),
-            asked: VecDeque::new(),
+            call_actions: VecDeque::new(),
             actions: VecDeque::new(),
             clock,
             me,
@@ -84,8 +84,8 @@ impl InboundLink {
 
     /// Sets whether the worker is at its limit of concurrent queries, so that a new query is
     /// refused.
-    pub(in crate::server) const fn crowd(&mut self, crowded: bool) {
-        self.admission.crowded = crowded;
+    pub(in crate::server) const fn set_query_limit_reached(&mut self, limit_reached: bool) {
+        self.admission.limit_reached = limit_reached;
     }
 
     /// Returns the peer's instance ID, if agents may be offered shortcuts to it.
@@ -99,8 +99,8 @@ impl InboundLink {
         request: &Request,
     ) -> Option<AgentConnection> {
         let (now, handshake) = (self.clock.now(), self.stage.take_handshake()?);
-        let told = request.head.fields.get(AGENT_ADDRESS);
-        let peer = told.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
+        let header = request.head.fields.get(AGENT_ADDRESS);
+        let peer = header.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
         let (peer, seed) = (peer.unwrap_or(self.peer), self.seed.clone());
         let (full, settings) = (self.admission.is_full(), Arc::clone(&self.settings));
         let mut agent = AgentConnection::new(now, self.me.1.number(), peer, seed, full, settings);
@@ -114,7 +114,7 @@ impl InboundLink {
             match handshake.poll(now) {
                 Some(handshake::Event::Requested(request)) => self.requested(now, request),
                 Some(handshake::Event::Malformed(reason)) => self.refuse(now, reason),
-                Some(handshake::Event::Asked(question, bytes)) => self.inquire(question, bytes),
+                Some(handshake::Event::Asked(query, bytes)) => self.inquire(query, bytes),
                 Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
                 Some(handshake::Event::Closed) => self.close(now),
                 None => return,
@@ -123,12 +123,12 @@ impl InboundLink {
     }
 
     fn requested(&mut self, now: Instant, request: Request) {
-        match self.admission.question(&request.head) {
-            Some(Ok(question)) => {
+        match self.admission.query(&request.head) {
+            Some(Ok(query)) => {
                 if let Stage::Opening(handshake) = &mut self.stage
-                    && let Some(question) = handshake.read(now, question, request.end)
+                    && let Some(query) = handshake.read(now, query, request.end)
                 {
-                    self.inquire(question, Bytes::new());
+                    self.inquire(query, Bytes::new());
                 }
             }
             Some(Err(reason)) => self.refuse(now, reason),
@@ -151,10 +151,10 @@ impl InboundLink {
     }
 
     /// Handles a gossip sync request or status query from the peer.
-    fn inquire(&mut self, question: Question, bytes: Bytes) {
-        let target = match question {
-            Question::Gossip => return self.actions.push_back(Action::Consult(bytes)),
-            Question::Status(target) => target,
+    fn inquire(&mut self, query: PeerQuery, bytes: Bytes) {
+        let target = match query {
+            PeerQuery::Gossip => return self.actions.push_back(Action::Consult(bytes)),
+            PeerQuery::Status(target) => target,
         };
         let text = core::str::from_utf8(&target).map_err(|_| Reason::NotFound);
         let refusal = match text.and_then(inquiry) {
@@ -172,9 +172,9 @@ impl InboundLink {
     }
 
     /// Accepts the handshake, and opens the link on which the peer forwards calls.
-    fn link(&mut self, now: Instant, asked: &Fields, mut answer: ResponseHead) {
-        let takes = asked.get(TAKES_SHORTCUTS).is_some() && self.settings.has_shortcuts();
-        self.first = node::read_boot(asked).filter(|_| takes);
+    fn link(&mut self, now: Instant, headers: &Fields, mut answer: ResponseHead) {
+        let takes = headers.get(TAKES_SHORTCUTS).is_some() && self.settings.has_shortcuts();
+        self.first = node::read_boot(headers).filter(|_| takes);
         let Some(handshake) = self.stage.take_handshake() else { return };
         node::push_boot(&mut answer.fields, self.settings.boot);
         let tunnel = handshake.into_tunnel(now, answer, &self.settings.identity(), &self.seed);
@@ -188,7 +188,7 @@ impl InboundLink {
             && let Stage::Open(tunnel) = &mut self.stage
         {
             match tunnel.poll() {
-                Some(tunnel::Action::Rpc(action)) => self.heard(now, action),
+                Some(tunnel::Action::Rpc(action)) => self.handle_rpc(now, action),
                 Some(tunnel::Action::Finish) => self.actions.push_back(Action::Finish),
                 Some(tunnel::Action::Closed(_)) => self.close(now),
                 None if self.drained && self.calls.is_empty() => {
@@ -200,11 +200,11 @@ impl InboundLink {
         }
     }
 
-    fn heard(&mut self, now: Instant, action: rpc::Action<CallId>) {
+    fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
         match action {
             rpc::Action::Opened { stream, head, end } => self.begin(now, stream, head, end),
             rpc::Action::Said { stream, word, .. } => {
-                self.tell(stream, |call, asked| call.asked(now, word, asked));
+                self.with_call(stream, |call, call_actions| call.asked(now, word, call_actions));
             }
             rpc::Action::Drained => self.drained = true,
             rpc::Action::Ready(_)
@@ -229,24 +229,26 @@ impl InboundLink {
                 let record = Record::new(now, String::new(), None);
                 let call = Call::new(Caller::Node, end, false, 0, record);
                 self.calls.insert(stream, Box::new(call));
-                self.tell(stream, |call, asked| call.begin(now, endpoint, head, end, asked));
+                self.with_call(stream, |call, call_actions| {
+                    call.begin(now, endpoint, head, end, call_actions);
+                });
             }
             Err(reason) => {
                 self.actions.push_back(Action::Relayed { answered: false, stalls: 0 });
-                self.say(stream, Word::Reset(Reset { reason, started: false }));
+                self.send_event(stream, Word::Reset(Reset { reason, started: false }));
             }
         }
     }
 
     /// Applies a function to the call on `stream`, if it is still in flight, and performs the
     /// resulting actions.
-    fn tell(
+    fn with_call(
         &mut self,
         stream: StreamId,
-        tell: impl FnOnce(&mut Call, &mut VecDeque<call::Action>),
+        act: impl FnOnce(&mut Call, &mut VecDeque<call::Action>),
     ) {
         if let Some(call) = self.calls.get_mut(stream) {
-            tell(call, &mut self.asked);
+            act(call, &mut self.call_actions);
             self.carry_out(stream);
         }
     }
@@ -254,7 +256,7 @@ impl InboundLink {
     /// Performs the pending actions of the call on `stream`.
     fn carry_out(&mut self, stream: StreamId) {
         let call = CallId { worker: self.me.0, conn: self.me.1, serial: stream.0 };
-        while let Some(action) = next_action(&mut self.asked, false) {
+        while let Some(action) = next_action(&mut self.call_actions, false) {
             match action {
                 call::Action::Seek { endpoint, tried, head, end } => {
                     let sought = PendingCall { call, endpoint, tried, head, end };
@@ -266,7 +268,7 @@ impl InboundLink {
                 call::Action::Leave(place) => self.actions.push_back(Action::Leave(place)),
                 call::Action::Avoid(place) => self.actions.push_back(Action::Avoid(place)),
                 call::Action::Busy(place) => self.actions.push_back(Action::Busy(place)),
-                call::Action::Tell(word) => self.say(stream, word),
+                call::Action::Tell(word) => self.send_event(stream, word),
                 call::Action::Over(answered) => {
                     let stalls = self.calls.remove(stream).map_or(0, |call| call.stalls());
                     self.actions.push_back(Action::Relayed { answered, stalls });
@@ -278,7 +280,7 @@ impl InboundLink {
     }
 
     /// Sends a stream event to the peer.
-    fn say(&mut self, stream: StreamId, word: Word) {
+    fn send_event(&mut self, stream: StreamId, word: Word) {
         self.stage.rpc(self.clock.now(), rpc::Input::Say { stream, word });
     }
 
@@ -289,7 +291,9 @@ impl InboundLink {
         let streams: Vec<_> = self.calls.iter().map(|(stream, _)| stream).collect();
         for stream in streams {
             let reset = Reset { reason: Reason::ConnectionLost, started: true };
-            self.tell(stream, |call, asked| call.asked(now, Word::Reset(reset), asked));
+            self.with_call(stream, |call, call_actions| {
+                call.asked(now, Word::Reset(reset), call_actions);
+            });
         }
         self.actions.push_back(Action::Closed);
     }
@@ -334,7 +338,7 @@ impl Connection for InboundLink {
 
     fn role(&self) -> Role {
         match &self.stage {
-            Stage::Opening(handshake) if handshake.is_asking() => Role::Consultation,
+            Stage::Opening(handshake) if handshake.has_query() => Role::Consultation,
             Stage::Opening(_) | Stage::Closed => Role::Peer,
             Stage::Open(_) => Role::InboundLink,
         }
@@ -362,7 +366,9 @@ impl Connection for InboundLink {
     fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
         let (now, found) = (self.clock.advance(now), place.ok_or(Reason::NotMine));
         let mut goes = false;
-        self.tell(StreamId(serial), |call, asked| goes = call.placed(now, found, asked));
+        self.with_call(StreamId(serial), |call, call_actions| {
+            goes = call.placed(now, found, call_actions);
+        });
         goes
     }
 
@@ -370,13 +376,15 @@ impl Connection for InboundLink {
         self.calls.get(StreamId(serial)).map(|call| &**call)
     }
 
-    fn answered(&mut self, now: Instant, serial: u64, word: Word) {
+    fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         let now = self.clock.advance(now);
         if matches!(word, Word::Response { .. }) {
             self.calls.prefetch_behind(StreamId(serial));
         }
         let full = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_full());
-        self.tell(StreamId(serial), |call, asked| call.answered(now, word, full, asked));
+        self.with_call(StreamId(serial), |call, call_actions| {
+            call.answered(now, word, full, call_actions);
+        });
     }
 
     fn replied(&mut self, now: Instant, reply: Reply) {

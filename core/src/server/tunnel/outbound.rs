@@ -2,7 +2,7 @@
 //! handshake.
 
 use super::LINK_PATH;
-use super::streams::{Streams, decline, patience};
+use super::streams::{Streams, decline, queue_timeout};
 use crate::head::{Fields, ResponseHead};
 use crate::host::{Event, Fault};
 use crate::id::Boot;
@@ -41,7 +41,7 @@ pub(in crate::server) struct OutboundLink {
     clock: Monotonic,
     seed: Seed,
     /// Whether either side is closing the link on purpose.
-    meant: bool,
+    intentional: bool,
     /// The error that broke the link, if any.
     why: Option<Why>,
     /// Whether `LinkDown` has been reported to the worker.
@@ -69,7 +69,7 @@ impl OutboundLink {
             actions: VecDeque::new(),
             clock,
             seed,
-            meant: false,
+            intentional: false,
             why: None,
             down: false,
             settings,
@@ -88,22 +88,22 @@ impl OutboundLink {
 
     /// Handles a stream event from a caller. Requests are queued while the link is opening or at
     /// its stream limit.
-    pub(in crate::server) fn asked(&mut self, now: Instant, call: CallId, word: Word) {
+    pub(in crate::server) fn caller_event(&mut self, now: Instant, call: CallId, word: Word) {
         let now = self.clock.advance(now);
         let request = matches!(word, Word::Request { .. });
         let mut word = Some(word);
         let busy = match &self.stage {
             Stage::Opening(_) => true,
-            Stage::Open(tunnel) => tunnel.is_busy() || self.streams.is_awaited(),
+            Stage::Open(tunnel) => tunnel.is_busy() || self.streams.has_queued(),
             Stage::Closed => false,
         };
         if busy {
-            let (until, most) = (now + patience(true), self.settings.limits.streams);
+            let (until, most) = (now + queue_timeout(true), self.settings.limits.streams);
             word = word.and_then(|word| self.streams.wait(call, word, until, most));
         }
         let Some(word) = word else { return };
         if let Stage::Open(tunnel) = &self.stage {
-            if let Some(input) = self.streams.ask(call, word, tunnel) {
+            if let Some(input) = self.streams.caller_event(call, word, tunnel) {
                 self.stage.rpc(now, input);
             }
         } else if request {
@@ -115,7 +115,7 @@ impl OutboundLink {
     /// Closes the link on purpose, because it is no longer needed.
     pub(in crate::server) fn close(&mut self, now: Instant, reason: Reason) {
         let now = self.clock.advance(now);
-        self.meant = true;
+        self.intentional = true;
         match self.stage {
             Stage::Open(_) => self.stage.close(now, reason),
             Stage::Opening(_) => self.fail(reason),
@@ -152,9 +152,9 @@ impl OutboundLink {
                     // Report the node's refusal as a lost upstream unless it is overloaded or
                     // draining: the service is not at fault.
                     HandshakeEvent::Refused(refusal) => {
-                        let (code, mut told) =
+                        let (code, mut known) =
                             (refusal.code(), [Reason::Overloaded, Reason::Draining].into_iter());
-                        let reason = told
+                        let reason = known
                             .find(|reason| reason.told().code == code)
                             .unwrap_or(Reason::UpstreamLost);
                         self.broken(Why::Status(refusal.status), reason);
@@ -168,12 +168,12 @@ impl OutboundLink {
             }
             Stage::Open(tunnel) => {
                 match tunnel.poll() {
-                    Some(tunnel::Action::Rpc(action)) => self.heard(now, action),
+                    Some(tunnel::Action::Rpc(action)) => self.handle_rpc(now, action),
                     Some(tunnel::Action::Finish) => self.actions.push_back(Action::Finish),
                     Some(tunnel::Action::Closed(reason)) => {
                         self.broken(Why::Reason(reason), reason);
                     }
-                    None => return self.admit(now) || self.is_ending(),
+                    None => return self.admit(now) || self.report_down(),
                 }
                 true
             }
@@ -200,20 +200,20 @@ impl OutboundLink {
         self.stage = Stage::Open(Box::new(handshake.into_tunnel(now, &me, &self.seed, limits)));
     }
 
-    fn heard(&mut self, now: Instant, action: rpc::Action<CallId>) {
+    fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
         match action {
             rpc::Action::Ready(_) => {
                 self.due = None;
                 self.actions.push_back(Action::LinkUp(self.boot));
             }
             rpc::Action::PeerDrains => {
-                self.meant = true;
+                self.intentional = true;
                 self.actions.push_back(Action::LinkLeaving(self.boot));
             }
             // This link carries only outgoing calls. The peer must use its own link.
             rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
             rpc::Action::Said { stream, tag: Some(call), word } => {
-                self.streams.said(stream, &word);
+                self.streams.callee_event(stream, &word);
                 self.actions.push_back(Action::Answer(call, word));
             }
             rpc::Action::Said { tag: None, .. }
@@ -239,7 +239,7 @@ impl OutboundLink {
 
     /// Reports `LinkDown` to the worker as soon as the link starts closing. Returns whether it did
     /// so now.
-    fn is_ending(&mut self) -> bool {
+    fn report_down(&mut self) -> bool {
         let (ending, reason) = match &self.stage {
             Stage::Open(tunnel) => (!tunnel.is_open(), tunnel.ending()),
             Stage::Opening(_) => (false, None),
@@ -251,7 +251,8 @@ impl OutboundLink {
         self.down = true;
         let why = self.why.or(reason.map(Why::Reason));
         let why = why.unwrap_or(Why::Reason(Reason::ConnectionLost));
-        self.actions.push_back(Action::LinkDown(self.boot, Some(why).filter(|_| !self.meant)));
+        self.actions
+            .push_back(Action::LinkDown(self.boot, Some(why).filter(|_| !self.intentional)));
         true
     }
 
@@ -267,7 +268,7 @@ impl OutboundLink {
         self.due = None;
         self.streams.clear();
         self.streams.give_up().for_each(|call| self.bounce(call, reason));
-        self.is_ending();
+        self.report_down();
         self.actions.push_back(Action::Closed);
     }
 }

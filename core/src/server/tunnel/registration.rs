@@ -21,7 +21,7 @@ pub(super) struct Registration {
     /// Whether the tunnel has been reported to the worker as serving.
     pub(super) serves: bool,
     /// Whether the agent has been asked to reconnect elsewhere.
-    pub(super) asked: bool,
+    pub(super) asked_to_move: bool,
     /// Whether the agent's user has paused the tunnel, so that it rejects calls.
     pub(super) paused: bool,
     /// When the tunnel started serving.
@@ -37,7 +37,7 @@ pub(super) struct Registration {
     /// The token that authorizes the tunnel and its lease, if the port requires a token.
     pub(super) lease: Option<Box<(Token, Lease)>>,
     /// A replacement token that is being verified.
-    pub(super) fresh: Option<Box<Token>>,
+    pub(super) replacement_token: Option<Box<Token>>,
 }
 
 impl Registration {
@@ -47,7 +47,7 @@ impl Registration {
     }
 
     /// Returns how long the agent may take to respond: two round trips plus 500 ms.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn ping_timeout(&self) -> Duration {
         self.rtt.unwrap_or_default().saturating_mul(2).saturating_add(Duration::from_millis(500))
     }
 
@@ -56,7 +56,7 @@ impl Registration {
     /// need not wait for the heartbeat to fail.
     pub(super) fn called(&mut self, now: Instant) -> bool {
         if self.holder.is_some() && self.awaited.is_none() {
-            self.awaited = Some(now + self.patience());
+            self.awaited = Some(now + self.ping_timeout());
         }
         self.serves && self.awaited.is_some_and(|due| due <= now)
     }

@@ -44,9 +44,9 @@ struct Waiting {
 struct Open {
     call: CallId,
     /// Whether the caller has finished sending.
-    asked: bool,
+    request_done: bool,
     /// Whether the callee has finished sending.
-    said: bool,
+    response_done: bool,
     /// The remaining bytes of the request body, if data after the body must be dropped. Set when an
     /// upgrade offer was removed because the callee does not support upgrades with a body.
     left: Option<u64>,
@@ -89,12 +89,12 @@ impl Streams {
     }
 
     /// Limits the deadline of every queued call to `until`.
-    pub(super) fn hasten(&mut self, until: Instant) {
+    pub(super) fn cap_deadlines(&mut self, until: Instant) {
         self.waiting.iter_mut().for_each(|waiting| waiting.until = waiting.until.min(until));
     }
 
     /// Returns whether any call is queued.
-    pub(super) fn is_awaited(&self) -> bool {
+    pub(super) fn has_queued(&self) -> bool {
         !self.waiting.is_empty()
     }
 
@@ -107,8 +107,8 @@ impl Streams {
         let Waiting { call, request, tail, .. } =
             self.waiting.pop_front_if(|_| !tunnel.is_busy())?;
         self.shrink();
-        let request = self.ask(call, request, tunnel);
-        let tail = tail.and_then(|word| self.ask(call, word, tunnel));
+        let request = self.caller_event(call, request, tunnel);
+        let tail = tail.and_then(|word| self.caller_event(call, word, tunnel));
         Some(request.into_iter().chain(tail))
     }
 
@@ -138,7 +138,7 @@ impl Streams {
 
     /// Converts a caller's stream event into a tunnel input. Returns `None` if the call has ended
     /// or its request body is already complete.
-    pub(super) fn ask(
+    pub(super) fn caller_event(
         &mut self,
         call: CallId,
         mut word: Word,
@@ -155,7 +155,8 @@ impl Streams {
             // A closing tunnel refuses every call under the same stream ID, so do not track the
             // call.
             if tunnel.is_open() {
-                self.open.insert(stream, Open { call, asked: end, said: false, left });
+                self.open
+                    .insert(stream, Open { call, request_done: end, response_done: false, left });
             }
             return Some(rpc::Input::Open { stream, tag: call, head, end });
         }
@@ -169,13 +170,13 @@ impl Streams {
             *left = left.saturating_sub(wide(bytes.len()));
             *end = *left == 0;
         }
-        self.ended(stream, &word, |open| open.asked = true);
+        self.ended(stream, &word, |open| open.request_done = true);
         Some(rpc::Input::Say { stream, word })
     }
 
     /// Records a stream event from the callee.
-    pub(super) fn said(&mut self, stream: StreamId, word: &Word) {
-        self.ended(stream, word, |open| open.said = true);
+    pub(super) fn callee_event(&mut self, stream: StreamId, word: &Word) {
+        self.ended(stream, word, |open| open.response_done = true);
     }
 
     /// Records whether an event ends one direction of a call or resets it, and removes the call
@@ -185,7 +186,7 @@ impl Streams {
             && let Some(open) = self.open.get_mut(stream)
         {
             mark(open);
-            if matches!(word, Word::Reset(_)) || (open.asked && open.said) {
+            if matches!(word, Word::Reset(_)) || (open.request_done && open.response_done) {
                 if stream <= self.indexed
                     && let Ok(entry) =
                         self.by_call.find_entry(hash(open.call), |one| *one == stream)
@@ -237,7 +238,7 @@ pub(super) const fn decline(stream: StreamId) -> rpc::Input<CallId> {
 
 /// Returns how long a call may wait for a free stream. The wait is short if other upstreams could
 /// serve the call.
-pub(super) const fn patience(others: bool) -> Duration {
+pub(super) const fn queue_timeout(others: bool) -> Duration {
     if others { Duration::from_millis(100) } else { Duration::from_secs(5) }
 }
 

@@ -26,7 +26,7 @@ impl Worker {
         entry.kind = Kind::Agent(Box::new(agent));
         self.count(conn);
         self.recount(Role::Client);
-        self.tell_step(conn);
+        self.sync_drain_step(conn);
     }
 
     /// Records that a tunnel now serves `endpoint`, and notifies the control plane, which updates
@@ -44,22 +44,22 @@ impl Worker {
         let place = Place::Tunnel { worker: self.id, conn };
         if holder.is_some() {
             self.tally.tunnels.shortcuts += 1;
-            return self.write_node(Letter::Shortcut { endpoint, place, holder });
+            return self.send_to_node(Letter::Shortcut { endpoint, place, holder });
         }
-        self.tell_urls(conn, &endpoint);
+        self.send_urls(conn, &endpoint);
         let upstream = routing::Upstream { place, weight: 1 };
-        self.write_node(Letter::Changed(Change::Put(endpoint, upstream)));
+        self.send_to_node(Letter::Changed(Change::Put(endpoint, upstream)));
         if self.links.nodes() > 1 {
-            self.tell_nodes(conn);
+            self.send_node_count(conn);
         }
     }
 
     /// Sends an agent the public URLs of its endpoint, if a public URL is configured.
-    pub(super) fn tell_urls(&mut self, conn: ConnId, endpoint: &EndpointId) {
+    pub(super) fn send_urls(&mut self, conn: ConnId, endpoint: &EndpointId) {
         let Some(url) = &self.settings.public_url else { return };
         let (now, urls) = (self.clock.now(), url.all(endpoint, &self.endpoints.hosts));
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-            agent.tell_urls(now, urls);
+            agent.send_urls(now, urls);
             self.touch(conn);
         }
     }
@@ -73,7 +73,7 @@ impl Worker {
             let now = self.clock.now();
             match self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
                 Some(Kind::Agent(agent)) => agent.suspect(now),
-                Some(_) | None => self.write_node(Letter::Trust(place)),
+                Some(_) | None => self.send_to_node(Letter::Trust(place)),
             }
             self.touch(conn);
         }
@@ -85,10 +85,10 @@ impl Worker {
     }
 
     /// Closes the tunnels that match a predicate, and aborts their calls in flight.
-    pub(super) fn disconnect_if(&mut self, is_meant: impl Fn(&AgentConnection) -> bool) {
+    pub(super) fn disconnect_if(&mut self, is_match: impl Fn(&AgentConnection) -> bool) {
         for conn in self.conns.ids().collect::<Vec<_>>() {
             if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind)
-                && is_meant(agent)
+                && is_match(agent)
             {
                 agent.disconnect(self.clock.now());
                 self.touch(conn);
@@ -108,8 +108,8 @@ impl Worker {
         self.serving.remove(&(endpoint.clone(), number));
         if holder.is_some() {
             self.tally.tunnels.shortcuts -= 1;
-            return self.write_node(Letter::Shortcut { endpoint, place, holder: None });
+            return self.send_to_node(Letter::Shortcut { endpoint, place, holder: None });
         }
-        self.write_node(Letter::Changed(Change::Remove(endpoint, place)));
+        self.send_to_node(Letter::Changed(Change::Remove(endpoint, place)));
     }
 }

@@ -19,17 +19,17 @@ use alloc::vec::Vec;
 impl Worker {
     /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count
     /// against rate limits.
-    pub(super) fn begin_call(&mut self, sought: Box<PendingCall>, token: Option<RevokedName>) {
-        let role = self.conns.get(sought.call.conn).map(|entry| entry.connection().role());
+    pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<RevokedName>) {
+        let role = self.conns.get(pending.call.conn).map(|entry| entry.connection().role());
         if role == Some(Role::Client)
-            && sought.tried.is_none()
-            && let Err(quota) = self.charge_call(&sought.endpoint, token)
-            && let Some(entry) = self.conns.get_mut(sought.call.conn)
+            && pending.tried.is_none()
+            && let Err(quota) = self.charge_call(&pending.endpoint, token)
+            && let Some(entry) = self.conns.get_mut(pending.call.conn)
         {
             let now = self.clock.now();
-            return entry.connection_mut().ruled(now, sought.call.serial, Err(quota));
+            return entry.connection_mut().quota_decided(now, pending.call.serial, Err(quota));
         }
-        self.begin(sought, false);
+        self.begin(pending, false);
     }
 
     /// Starts a call at the best upstream.
@@ -37,32 +37,32 @@ impl Worker {
     /// If this worker has no upstream, it asks the control plane, which learns of new upstreams
     /// first. That makes an agent reachable from every worker as soon as it is online. A call
     /// forwarded by another node goes only to a local tunnel, and is never forwarded again.
-    pub(super) fn begin(&mut self, mut sought: Box<PendingCall>, node_asked: bool) {
-        let caller = self.conns.get(sought.call.conn).map(Entry::connection);
+    pub(super) fn begin(&mut self, mut pending: Box<PendingCall>, node_asked: bool) {
+        let caller = self.conns.get(pending.call.conn).map(Entry::connection);
         // Drop the call if its connection has since closed or become an agent connection.
         let asks = |caller: &&dyn Connection| !caller.is_closed() && caller.role() != Role::Agent;
         let Some(caller) = caller.filter(asks) else { return };
         let forwarded = caller.role() != Role::Client;
-        let known = caller.call(sought.call.serial);
+        let known = caller.call(pending.call.serial);
         let mut refused_at = known.map_or(&[][..], Call::refused_at).to_vec();
         let holder = known.and_then(Call::holder_of_lost_shortcut);
         if !forwarded {
-            self.linger_on();
+            self.extend_drain_delay();
         }
-        if !node_asked && sought.tried.is_some() {
+        if !node_asked && pending.tried.is_some() {
             self.tally.calls.retried += 1;
         }
         let now = self.clock.now();
         self.loads.pass(now);
-        if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut sought, node_asked)) {
-            return self.write_node(Letter::Seek(sought));
+        if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut pending, node_asked)) {
+            return self.send_to_node(Letter::Seek(pending));
         }
-        let tried = sought.tried;
-        let upstreams = self.routes.get(&sought.endpoint);
+        let tried = pending.tried;
+        let upstreams = self.routes.get(&pending.endpoint);
         let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
         // With connection-bound authentication, keep the client on the same agent while that agent
         // is available.
-        let client = sought.head.fields.get(rules::CONNECTION);
+        let client = pending.head.fields.get(rules::CONNECTION);
         let mut find = |refused_at: &[Tried]| {
             let others = (!refused_at.is_empty()).then(|| without(upstreams, refused_at));
             let upstreams = others.as_deref().unwrap_or(upstreams);
@@ -78,22 +78,22 @@ impl Worker {
             found = find(&refused_at);
         }
         if found.is_none() && !node_asked {
-            return self.write_node(Letter::Seek(sought));
+            return self.send_to_node(Letter::Seek(pending));
         }
         let may_shortcut = client.is_none() && tried.is_none() && !node_asked;
-        self.send(*sought, found, forwarded, may_shortcut);
+        self.send(*pending, found, forwarded, may_shortcut);
     }
 
     /// Sends a call to the chosen upstream, through a shortcut if possible. With no upstream,
     /// notifies the caller instead.
     fn send(
         &mut self,
-        sought: PendingCall,
+        pending: PendingCall,
         found: Option<Upstream>,
         forwarded: bool,
         may_shortcut: bool,
     ) {
-        let PendingCall { call, mut head, end, endpoint, .. } = sought;
+        let PendingCall { call, mut head, end, endpoint, .. } = pending;
         let Some(chosen) = found else {
             self.placed(call, None);
             return;
@@ -116,7 +116,7 @@ impl Worker {
         if self.placed(call, Some(Placement { place, holder, endpoint, head: head.clone() })) {
             self.loads.begin_for(place, holder);
             self.tally.sent_to(place);
-            self.ask(place, call, Word::Request { head, end });
+            self.send_to_callee(place, call, Word::Request { head, end });
         }
     }
 
@@ -125,7 +125,7 @@ impl Worker {
     fn placed(&mut self, call: CallId, place: Option<Placement>) -> bool {
         let now = self.clock.now();
         let Some(entry) = self.conns.get_mut(call.conn) else { return false };
-        let goes = entry.dated(now, self.wall).placed(now, call.serial, place);
+        let goes = entry.with_wall_clock(now, self.wall).placed(now, call.serial, place);
         self.touch(call.conn);
         goes
     }
@@ -134,16 +134,16 @@ impl Worker {
     ///
     /// A request forwarded by another node is not queued at a full tunnel, because it would occupy
     /// a stream of the link that other calls need.
-    pub(super) fn ask(&mut self, place: Place, call: CallId, word: Word) {
+    pub(super) fn send_to_callee(&mut self, place: Place, call: CallId, word: Word) {
         let waits = !matches!(word, Word::Request { .. })
             || self
                 .conns
                 .get(call.conn)
                 .is_some_and(|caller| caller.connection().role() == Role::Client);
         match place {
-            Place::Node(boot) => self.ask_node(boot, call, word),
+            Place::Node(boot) => self.send_over_link(boot, call, word),
             Place::Tunnel { worker, conn } if worker == self.id => {
-                self.asked(conn, call, word, waits);
+                self.caller_event(conn, call, word, waits);
             }
             Place::Tunnel { worker, conn: to } => {
                 let letter = if waits {
@@ -158,13 +158,13 @@ impl Worker {
 
     /// Delivers a caller's stream event to a tunnel of this worker. `waits` allows a request to be
     /// queued there. If the tunnel has closed, a request is reset as not started.
-    pub(super) fn asked(&mut self, conn: ConnId, call: CallId, word: Word, waits: bool) {
+    pub(super) fn caller_event(&mut self, conn: ConnId, call: CallId, word: Word, waits: bool) {
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-            agent.asked(self.clock.now(), call, word, waits, &self.routes);
+            agent.caller_event(self.clock.now(), call, word, waits, &self.routes);
             self.touch(conn);
         } else if matches!(word, Word::Request { .. }) {
             let reset = Reset { reason: Reason::UpstreamLost, started: false };
-            self.answer(call, Word::Reset(reset));
+            self.send_to_caller(call, Word::Reset(reset));
         }
     }
 
@@ -179,9 +179,9 @@ impl Worker {
     }
 
     /// Sends a callee's stream event to the caller.
-    pub(super) fn answer(&mut self, call: CallId, mut word: Word) {
+    pub(super) fn send_to_caller(&mut self, call: CallId, mut word: Word) {
         if call.worker == self.id {
-            return self.answered(call, word);
+            return self.callee_event(call, word);
         }
         // The other worker may be slow to take the message, so avoid pinning a whole read buffer.
         if let Word::Data { bytes, .. } = &mut word {
@@ -193,10 +193,10 @@ impl Worker {
 
     /// Delivers a callee's stream event to a caller on this worker. If the caller has closed, the
     /// event is dropped: the caller's reset is already in transit.
-    pub(super) fn answered(&mut self, call: CallId, word: Word) {
+    pub(super) fn callee_event(&mut self, call: CallId, word: Word) {
         let now = self.clock.now();
         if let Some(entry) = self.conns.get_mut(call.conn) {
-            entry.dated(now, self.wall).answered(now, call.serial, word);
+            entry.with_wall_clock(now, self.wall).callee_event(now, call.serial, word);
             self.touch(call.conn);
         }
     }

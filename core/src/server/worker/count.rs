@@ -13,7 +13,7 @@ use crate::varint::wide;
 
 impl Tally {
     /// Counts the bytes of a socket event.
-    pub(super) fn saw(&mut self, role: Role, event: &Event) {
+    pub(super) fn count_io(&mut self, role: Role, event: &Event) {
         let port = self.port(role);
         match event {
             Event::Received(bytes) => port.received += wide(bytes.len()),
@@ -135,16 +135,16 @@ impl Worker {
             }
         }
         if self.settings.tokens.contains(&Port::Upstream) {
-            tally.tunnels.ending = self.tunnels_ending();
+            tally.tunnels.ending = self.tunnels_expiring();
         }
         tally
     }
 
-    fn tunnels_ending(&self) -> u64 {
+    fn tunnels_expiring(&self) -> u64 {
         let now = self.clock.now();
         let ends = |conn: &&ConnId| {
             let kind = self.conns.get(**conn).map(|entry| &entry.kind);
-            matches!(kind, Some(Kind::Agent(agent)) if agent.ends_soon(now))
+            matches!(kind, Some(Kind::Agent(agent)) if agent.expires_soon(now))
         };
         wide(self.serving.values().filter(ends).count())
     }
@@ -153,7 +153,7 @@ impl Worker {
     pub(super) fn note(&mut self, mut note: Note) {
         if let Note::Request(request) = &mut note {
             let exceeds = request.reason == Some(Reason::QuotaExceeded);
-            if exceeds && !self.refusals.tell_request(self.clock.now()) {
+            if exceeds && !self.refusals.should_log_request(self.clock.now()) {
                 return;
             }
             request.node = match request.upstream {
@@ -161,16 +161,16 @@ impl Worker {
                 Some(Place::Tunnel { .. }) | None => None,
             };
         } else if let Note::Refused { port, reason, suppressed, .. } = &mut note {
-            let Some(untold) = self.refused(*port, *reason) else { return };
-            *suppressed = untold;
+            let Some(skipped) = self.refused(*port, *reason) else { return };
+            *suppressed = skipped;
         } else if let Note::AgentRefused { reason, suppressed, .. } = &mut note {
-            let Some(untold) = self.refused(Port::Upstream, *reason) else { return };
-            *suppressed = untold;
+            let Some(skipped) = self.refused(Port::Upstream, *reason) else { return };
+            *suppressed = skipped;
         } else if let Note::Denied { rule, reason, suppressed, .. } = &mut note {
-            let Some(untold) = self.refusals.tell_rule(rule, *reason, self.clock.now()) else {
+            let Some(skipped) = self.refusals.throttle_rule(rule, *reason, self.clock.now()) else {
                 return;
             };
-            *suppressed = untold;
+            *suppressed = skipped;
         } else if let Note::Unregistered { reason, .. } = &note {
             self.tally.tunnels.closed.add(*reason, 1);
         }
@@ -183,7 +183,7 @@ impl Worker {
         self.tally.refused.add(reason, 1);
         // Exceeded quotas are logged separately, under the quota's name.
         let named = reason == Reason::QuotaExceeded;
-        if named { None } else { self.refusals.tell(port, reason, self.clock.now()) }
+        if named { None } else { self.refusals.throttle_port(port, reason, self.clock.now()) }
     }
 
     /// Counts the start of a client request or of a call forwarded by another node.
@@ -209,7 +209,7 @@ impl Worker {
     }
 
     /// Accounts for a removed connection. Its aborted calls are counted and logged like any others.
-    pub(super) fn gone(&mut self, mut entry: Entry) {
+    pub(super) fn count_removed(&mut self, mut entry: Entry) {
         let connection = entry.connection_mut();
         let role = connection.role();
         let port = self.tally.port(role);

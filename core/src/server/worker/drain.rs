@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 /// The shutdown state of a worker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Life {
+pub(super) enum Lifecycle {
     Serving,
     /// New requests are still accepted until the first time, so that load balancers can deregister
     /// the node. Each request extends that time, up to the second one.
@@ -21,10 +21,10 @@ pub(super) enum Life {
     /// No callers remain, and the control plane has been notified.
     Quiet,
     /// Tunnels are closing. Any that remain at the deadline are dropped.
-    Parting(Instant),
+    Closing(Instant),
     /// The tunnels are closed. Other nodes still send sync requests until they learn that this node
     /// has left.
-    Parted,
+    TunnelsClosed,
     /// The cluster has learned that this node has left. Connections that remain at the deadline are
     /// dropped.
     Leaving(Instant),
@@ -50,16 +50,16 @@ impl Worker {
     }
 
     /// Notifies a new connection of the current shutdown step, if any.
-    pub(super) fn tell_step(&mut self, conn: ConnId) {
-        let step = match self.life {
-            Life::Serving => return,
-            Life::Lingering(..) => Step::Announce,
-            Life::Draining
-            | Life::Quiet
-            | Life::Parting(_)
-            | Life::Parted
-            | Life::Leaving(_)
-            | Life::Over => Step::Finish,
+    pub(super) fn sync_drain_step(&mut self, conn: ConnId) {
+        let step = match self.lifecycle {
+            Lifecycle::Serving => return,
+            Lifecycle::Lingering(..) => Step::Announce,
+            Lifecycle::Draining
+            | Lifecycle::Quiet
+            | Lifecycle::Closing(_)
+            | Lifecycle::TunnelsClosed
+            | Lifecycle::Leaving(_)
+            | Lifecycle::Over => Step::Finish,
         };
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.connection_mut().drain(self.clock.now(), step);
@@ -69,21 +69,21 @@ impl Worker {
     /// Starts the first shutdown step: agents are asked to reconnect elsewhere, and clients are
     /// served as before.
     pub(super) fn linger(&mut self) {
-        if self.life != Life::Serving {
+        if self.lifecycle != Lifecycle::Serving {
             return;
         }
         let now = self.clock.now();
         let delay = self.settings.drain_delay;
         let last = now + delay.max(self.settings.grace_period / 2);
-        self.life = Life::Lingering(now + delay, last);
-        self.write_node(Letter::Draining(self.loads.total()));
+        self.lifecycle = Lifecycle::Lingering(now + delay, last);
+        self.send_to_node(Letter::Draining(self.loads.total()));
         self.each_step(Step::Announce);
     }
 
     /// Extends the drain delay after a client request, which shows that the load balancer still
     /// routes to this node.
-    pub(super) fn linger_on(&mut self) {
-        if let Life::Lingering(until, last) = &mut self.life {
+    pub(super) fn extend_drain_delay(&mut self) {
+        if let Lifecycle::Lingering(until, last) = &mut self.lifecycle {
             *until = (*until).max((self.clock.now() + self.settings.drain_delay).min(*last));
         }
     }
@@ -91,7 +91,7 @@ impl Worker {
     /// Asks `count` random agents to reconnect elsewhere. Skips shortcuts and agents that were
     /// already asked.
     pub(super) fn shed(&mut self, count: u64) {
-        if self.life != Life::Serving {
+        if self.lifecycle != Lifecycle::Serving {
             return;
         }
         let can_move = |entry: &Entry| matches!(&entry.kind, Kind::Agent(one) if one.can_move() && one.holder().is_none());
@@ -113,7 +113,7 @@ impl Worker {
 
     /// Starts the second shutdown step: clients and other nodes finish their calls in flight.
     fn drain(&mut self) {
-        self.life = Life::Draining;
+        self.lifecycle = Lifecycle::Draining;
         self.unlisten(&[Port::Proxy, Port::Upstream]);
         self.each_step(Step::Finish);
     }
@@ -127,61 +127,73 @@ impl Worker {
 
     /// Starts the third shutdown step: closes the tunnels, which no worker's clients need anymore.
     /// The gossip port stays open, because the node is a cluster member until it has left.
-    pub(super) fn part(&mut self) {
-        if matches!(self.life, Life::Parting(_) | Life::Parted | Life::Leaving(_) | Life::Over) {
+    pub(super) fn close_all(&mut self) {
+        if matches!(
+            self.lifecycle,
+            Lifecycle::Closing(_)
+                | Lifecycle::TunnelsClosed
+                | Lifecycle::Leaving(_)
+                | Lifecycle::Over
+        ) {
             return;
         }
-        self.life = Life::Parting(self.clock.now() + self.settings.limits.linger_timeout);
+        self.lifecycle = Lifecycle::Closing(self.clock.now() + self.settings.limits.linger_timeout);
         self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin]);
         // Calls on a splice are not visible here. Count one for each splice, because an idle one
         // would already have been closed.
         let splices = self.conns.iter().filter(|(_, one)| one.connection().role() == Role::Splice);
-        self.write_node(Letter::Parted(self.loads.total() + wide(splices.count())));
+        self.send_to_node(Letter::Parted(self.loads.total() + wide(splices.count())));
         self.each_step(Step::Close);
     }
 
     /// Starts the last shutdown step, once the cluster has learned that the node has left.
     pub(super) fn leave(&mut self) {
-        if matches!(self.life, Life::Leaving(_) | Life::Over) {
+        if matches!(self.lifecycle, Lifecycle::Leaving(_) | Lifecycle::Over) {
             return;
         }
-        self.part();
-        self.life = Life::Leaving(self.clock.now() + self.settings.limits.linger_timeout);
+        self.close_all();
+        self.lifecycle = Lifecycle::Leaving(self.clock.now() + self.settings.limits.linger_timeout);
         self.actions.push_back(Action::Unlisten(Port::Gossip));
         self.each_step(Step::Leave);
     }
 
     /// Advances the shutdown when the connections that it waits for have closed.
-    pub(super) fn settle_life(&mut self) {
-        if self.life == Life::Draining && self.callers == 0 && !self.listening {
-            self.life = Life::Quiet;
-            self.write_node(Letter::Quiet(self.id));
-        } else if matches!(self.life, Life::Leaving(_)) && self.conns.is_empty() {
-            self.life = Life::Over;
+    pub(super) fn advance_shutdown(&mut self) {
+        if self.lifecycle == Lifecycle::Draining && self.callers == 0 && !self.listening {
+            self.lifecycle = Lifecycle::Quiet;
+            self.send_to_node(Letter::Quiet(self.id));
+        } else if matches!(self.lifecycle, Lifecycle::Leaving(_)) && self.conns.is_empty() {
+            self.lifecycle = Lifecycle::Over;
             self.actions.push_back(Action::Done);
         }
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
-        match self.life {
-            Life::Lingering(until, _) | Life::Parting(until) | Life::Leaving(until) => Some(until),
-            Life::Serving | Life::Draining | Life::Quiet | Life::Parted | Life::Over => None,
+        match self.lifecycle {
+            Lifecycle::Lingering(until, _)
+            | Lifecycle::Closing(until)
+            | Lifecycle::Leaving(until) => Some(until),
+            Lifecycle::Serving
+            | Lifecycle::Draining
+            | Lifecycle::Quiet
+            | Lifecycle::TunnelsClosed
+            | Lifecycle::Over => None,
         }
     }
 
     /// Advances the shutdown when the current step times out.
-    pub(super) fn tick_life(&mut self, now: Instant) {
+    pub(super) fn tick_shutdown(&mut self, now: Instant) {
         if self.due().is_none_or(|until| until > now) {
             return;
         }
-        if let Life::Lingering(..) = self.life {
+        if let Lifecycle::Lingering(..) = self.lifecycle {
             self.drain();
-        } else if let Life::Parting(_) = self.life {
-            self.life = Life::Parted;
+        } else if let Lifecycle::Closing(_) = self.lifecycle {
+            self.lifecycle = Lifecycle::TunnelsClosed;
             self.drop_all(|role| !matches!(role, Role::Peer | Role::Consultation));
         } else {
             self.drop_all(|_| true);
-            self.settle_life();
+            self.advance_shutdown();
         }
     }
 

@@ -32,7 +32,7 @@ enum EvictionOrder {
 impl Worker {
     /// Evicts inactive connections until a new connection fits, provided that there are enough of
     /// them. The connection limit is raised by `beyond`.
-    pub(super) fn make_room(&mut self, beyond: usize) {
+    pub(super) fn evict_inactive(&mut self, beyond: usize) {
         let (now, most) =
             (self.clock.now(), self.settings.limits.connections.saturating_add(beyond));
         while let Some(excess) = self.conns.len().checked_sub(most) {
@@ -46,7 +46,7 @@ impl Worker {
                 // Keep a batch of candidates, because scanning all connections for each eviction
                 // would be slow.
                 ranked.sort_unstable();
-                ranked.truncate(excess + LOOKED_UP);
+                ranked.truncate(excess + RANKED_BATCH);
                 ranked.reverse();
                 ranked.shrink_to_fit();
                 *at = now;
@@ -69,10 +69,10 @@ impl Worker {
 
 fn rank(entry: &Entry, now: Instant) -> Option<EvictionOrder> {
     match entry.connection().inactivity()? {
-        Inactivity::Idle(since) if now.since(since) < MOMENT => {
+        Inactivity::Idle(since) if now.since(since) < FIRST_REQUEST_GRACE => {
             Some(EvictionOrder::JustIdle(since))
         }
-        Inactivity::Silent(since) if now.since(since) < MOMENT => None,
+        Inactivity::Silent(since) if now.since(since) < FIRST_REQUEST_GRACE => None,
         Inactivity::Idle(since) | Inactivity::Silent(since) => Some(EvictionOrder::Idle(since)),
         Inactivity::Stalled(since) => {
             (now.since(since) >= STALLED).then_some(EvictionOrder::Stalled(since))
@@ -81,10 +81,10 @@ fn rank(entry: &Entry, now: Instant) -> Option<EvictionOrder> {
 }
 
 /// How long a peer may take to send a request after connecting.
-const MOMENT: Duration = Duration::from_secs(1);
+const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
 /// How long a connection must make no progress to count as stalled. A slow reader's socket accepts
 /// data in steps of about 64 KiB, with long pauses in between.
 const STALLED: Duration = Duration::from_secs(5);
 /// The number of extra eviction candidates that one scan caches. They stay valid for `RANKED_FOR`.
-const LOOKED_UP: usize = 64;
+const RANKED_BATCH: usize = 64;
 const RANKED_FOR: Duration = Duration::from_millis(100);

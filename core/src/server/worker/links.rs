@@ -63,10 +63,10 @@ impl Links {
     }
 
     /// Returns the number of nodes that agents can connect to, including this one, capped at
-    /// `NODES_TOLD_MAX`.
+    /// `NODE_COUNT_MAX`.
     pub(super) fn nodes(&self) -> usize {
         let stays = |peer: &&Peer| peer.standing != PeerHealth::Leaving;
-        1 + self.peers.values().filter(stays).take(NODES_TOLD_MAX - 1).count()
+        1 + self.peers.values().filter(stays).take(NODE_COUNT_MAX - 1).count()
     }
 
     /// Returns the health of node `boot` from this worker's view, or `None` if it is not a peer.
@@ -124,7 +124,7 @@ impl Links {
 impl Worker {
     /// Applies a new peer list from the control plane, and closes links to nodes that are no longer
     /// in it.
-    pub(super) fn meet(&mut self, peers: Arc<Peers>) {
+    pub(super) fn update_peers(&mut self, peers: Arc<Peers>) {
         self.links.avoided.retain(|boot, _| peers.contains_key(boot));
         self.links.outages.retain(|boot| peers.contains_key(boot));
         self.links.leaving.retain(|boot| peers.contains_key(boot));
@@ -139,27 +139,27 @@ impl Worker {
         if self.links.nodes() != before {
             let tunnels: Vec<ConnId> = self.serving.values().copied().collect();
             for conn in tunnels {
-                self.tell_nodes(conn);
+                self.send_node_count(conn);
             }
         }
         for conn in gone {
             let now = self.clock.now();
-            self.tell_link(conn, |link| link.close(now, Reason::Closed));
+            self.with_link(conn, |link| link.close(now, Reason::Closed));
         }
     }
 
     /// Sends an agent the number of nodes that it can connect to.
-    pub(super) fn tell_nodes(&mut self, conn: ConnId) {
+    pub(super) fn send_node_count(&mut self, conn: ConnId) {
         let (now, nodes) = (self.clock.now(), self.links.nodes());
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-            agent.tell_nodes(now, nodes);
+            agent.send_node_count(now, nodes);
             self.touch(conn);
         }
     }
 
     /// Avoids a node whose link failed on another worker, unless this worker's own link to it is
     /// up.
-    pub(super) fn shun(&mut self, boot: Boot) {
+    pub(super) fn avoid_node(&mut self, boot: Boot) {
         let linked = self.links.open.get(&boot).is_some_and(|conn| self.is_up(*conn));
         if !linked {
             let now = self.clock.now();
@@ -168,17 +168,17 @@ impl Worker {
     }
 
     /// Sends a caller's stream event to another node, dialing a link if a new call needs one.
-    pub(super) fn ask_node(&mut self, boot: Boot, call: CallId, word: Word) {
+    pub(super) fn send_over_link(&mut self, boot: Boot, call: CallId, word: Word) {
         let begins = matches!(word, Word::Request { .. });
         let open = self.links.open.get(&boot).copied();
         match open.or_else(|| if begins { self.dial(boot) } else { None }) {
             Some(conn) => {
                 let now = self.clock.now();
-                self.tell_link(conn, |link| link.asked(now, call, word));
+                self.with_link(conn, |link| link.caller_event(now, call, word));
             }
             None if begins => {
                 let reset = Reset { reason: Reason::UpstreamLost, started: false };
-                self.answer(call, Word::Reset(reset));
+                self.send_to_caller(call, Word::Reset(reset));
             }
             // The call's link has closed, and the caller's reset is already in transit.
             None => {}
@@ -226,14 +226,14 @@ impl Worker {
         let broken = why.is_some();
         self.tally.links.lost += u64::from(broken);
         let now = self.clock.now();
-        let news = broken && self.links.avoid(boot, now, &self.settings.limits);
-        if news {
-            self.write_node(Letter::LinkLost(boot));
+        let is_new = broken && self.links.avoid(boot, now, &self.settings.limits);
+        if is_new {
+            self.send_to_node(Letter::LinkLost(boot));
         }
         let Some(node) = self.node_name(boot) else { return };
         // Log an outage once, not for every retry or on every worker.
-        let told = broken && (!self.links.outages.insert(boot) || !news);
-        if !told {
+        let logged = broken && (!self.links.outages.insert(boot) || !is_new);
+        if !logged {
             self.actions.push_back(Action::Note(Note::LinkDown { node, why }));
         }
     }
@@ -262,9 +262,9 @@ impl Worker {
     }
 
     /// Applies a function to an outbound link, and schedules the link for polling.
-    fn tell_link(&mut self, conn: ConnId, tell: impl FnOnce(&mut OutboundLink)) {
+    fn with_link(&mut self, conn: ConnId, act: impl FnOnce(&mut OutboundLink)) {
         if let Some(Kind::Outbound(link)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-            tell(link);
+            act(link);
             self.touch(conn);
         }
     }
@@ -272,4 +272,4 @@ impl Worker {
 
 /// The largest node count sent to agents. An agent cannot use more nodes than it has tunnels per
 /// endpoint.
-const NODES_TOLD_MAX: usize = crate::agent::TUNNELS_MAX;
+const NODE_COUNT_MAX: usize = crate::agent::TUNNELS_MAX;

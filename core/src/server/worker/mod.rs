@@ -39,7 +39,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use core::time::Duration;
-use drain::Life;
+use drain::Lifecycle;
 use eviction::EvictionCandidates;
 use links::Links;
 use refusals::Refusals;
@@ -92,7 +92,7 @@ pub struct Worker {
     ready: bool,
     /// Whether the proxy port may still deliver new connections.
     listening: bool,
-    life: Life,
+    lifecycle: Lifecycle,
     settings: Arc<Settings>,
 }
 
@@ -132,14 +132,14 @@ impl Worker {
             status_queries: StatusQueries::default(),
             ready: false,
             listening: true,
-            life: Life::Serving,
+            lifecycle: Lifecycle::Serving,
             settings,
         }
     }
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
         let now = self.clock.now();
-        self.make_room(if port == Port::Admin { admit::RESERVE / 2 } else { 0 });
+        self.evict_inactive(if port == Port::Admin { admit::RESERVE / 2 } else { 0 });
         let limits = &self.settings.limits;
         let full = match admit::connection(self.conns.len(), self.callers, port, limits) {
             Ok(full) => full,
@@ -176,10 +176,10 @@ impl Worker {
             }
         };
         let mut entry = Entry::new(kind);
-        entry.connection_mut().obey(&self.endpoints);
+        entry.connection_mut().set_rules(&self.endpoints);
         self.conns.insert(conn, entry);
         self.count(conn);
-        self.tell_step(conn);
+        self.sync_drain_step(conn);
         self.claim_connection(conn, port, peer.ip());
         self.touch(conn);
     }
@@ -192,14 +192,14 @@ impl Worker {
             let seed = self.seed.fork_at("http2", conn.number());
             self.conns.insert(conn, entry.into_http2(seed));
         }
-        let crowded = self.consultations >= self.settings.limits.consults;
+        let limit_reached = self.consultations >= self.settings.limits.consults;
         if let Some(entry) = self.conns.get_mut(conn) {
-            self.tally.saw(entry.connection().role(), &event);
+            self.tally.count_io(entry.connection().role(), &event);
             if let Kind::Inbound(link) = &mut entry.kind {
-                link.crowd(crowded);
+                link.set_query_limit_reached(limit_reached);
             }
             let now = self.clock.now();
-            entry.dated(now, self.wall).event(now, event);
+            entry.with_wall_clock(now, self.wall).event(now, event);
             if entry.counted != Some(entry.connection().role()) {
                 self.count(conn);
             }
@@ -241,7 +241,7 @@ impl Worker {
         {
             self.carry_out(conn, action);
         }
-        self.look(conn);
+        self.sync_interest(conn);
     }
 
     fn carry_out(&mut self, conn: ConnId, action: connection::Action) {
@@ -249,16 +249,16 @@ impl Worker {
             connection::Action::Begin(sought, token) => self.begin_call(sought, token),
             connection::Action::Charge(serial, address) => self.charge(conn, serial, address),
             connection::Action::Claim(endpoint, claims) => self.claim(conn, endpoint, claims),
-            connection::Action::Ask(place, call, word) => self.ask(place, call, word),
+            connection::Action::Ask(place, call, word) => self.send_to_callee(place, call, word),
             connection::Action::Answer(call, word) => {
                 self.prefetch_callers(conn, call.conn, &word);
-                self.answer(call, word);
+                self.send_to_caller(call, word);
             }
             connection::Action::Leave(place) => self.loads.end(place),
             connection::Action::Avoid(place) => self.loads.avoid(self.clock.now(), place),
             connection::Action::Busy(place) => {
                 if self.loads.busy(self.clock.now(), place) {
-                    self.write_node(Letter::Busy(place));
+                    self.send_to_node(Letter::Busy(place));
                 }
             }
             connection::Action::Begun => self.begun(conn),
@@ -270,7 +270,7 @@ impl Worker {
                 self.inquire(conn, query, node, format);
             }
             connection::Action::Consult(bytes) => {
-                self.write_node(Letter::Asked { worker: self.id, conn, bytes });
+                self.send_to_node(Letter::Asked { worker: self.id, conn, bytes });
             }
             connection::Action::Verify(port, token) => self.verify(conn, port, token),
             connection::Action::Register(admitted) => self.register(conn, *admitted),
@@ -284,11 +284,11 @@ impl Worker {
                 self.leaves(conn, endpoint, number, holder);
             }
             connection::Action::Silent => {
-                self.write_node(Letter::Suspect(Place::Tunnel { worker: self.id, conn }));
+                self.send_to_node(Letter::Suspect(Place::Tunnel { worker: self.id, conn }));
             }
             connection::Action::Alive => {
                 let place = Place::Tunnel { worker: self.id, conn };
-                self.write_node(Letter::Trust(place));
+                self.send_to_node(Letter::Trust(place));
             }
             connection::Action::LinkUp(boot) => self.link_up(boot),
             connection::Action::LinkLeaving(boot) => self.link_leaving(boot),
@@ -300,9 +300,9 @@ impl Worker {
     }
 
     /// Reports a connection's I/O interest to the driver, and its deadline to the timer queue.
-    fn look(&mut self, conn: ConnId) {
+    fn sync_interest(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
-        entry.tell(conn, &mut self.actions);
+        entry.report_interest(conn, &mut self.actions);
         let deadline = entry.connection().deadline();
         if deadline.is_some_and(|at| entry.due.is_none_or(|due| at < due)) {
             entry.due = deadline;
@@ -315,7 +315,7 @@ impl Worker {
         host::close(conn, entry.connection().was_cut(), &mut self.actions);
         self.agenda.forget(conn);
         self.discount(entry.counted);
-        self.release(conn, entry.standing);
+        self.release(conn, entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
             self.links.down(link.boot(), conn);
         }
@@ -323,25 +323,25 @@ impl Worker {
             self.links.release(conn);
         }
         self.splices.remove(&conn);
-        self.gone(entry);
+        self.count_removed(entry);
     }
 
-    fn write_node(&mut self, letter: Letter) {
+    fn send_to_node(&mut self, letter: Letter) {
         self.actions.push_back(Action::Letter { to: Address::Node, letter });
     }
 
     fn letter(&mut self, letter: Letter) {
         match letter {
-            Letter::Ask { to, call, word } => self.asked(to, call, word, true),
-            Letter::Relay { to, call, word } => self.asked(to, call, word, false),
-            Letter::Answer { call, word } => self.answered(call, word),
+            Letter::Ask { to, call, word } => self.caller_event(to, call, word, true),
+            Letter::Relay { to, call, word } => self.caller_event(to, call, word, false),
+            Letter::Answer { call, word } => self.callee_event(call, word),
             Letter::Routes(routes) => self.routes = routes,
             Letter::OfferShortcut { tunnel, first, wanted } => {
                 self.offer_shortcut(tunnel, first, wanted);
             }
-            Letter::Peers(peers) => self.meet(peers),
+            Letter::Peers(peers) => self.update_peers(peers),
             Letter::Consulted { to, bytes } => self.reply(to, answer::bytes(&bytes)),
-            Letter::Inquire(inquiry) => self.asked_by(&inquiry),
+            Letter::Inquire(inquiry) => self.report_part(&inquiry),
             Letter::Reported(ask, part) => self.reported(ask, *part),
             Letter::Ready(ready) => {
                 self.ready = ready;
@@ -356,18 +356,18 @@ impl Worker {
             Letter::Busy(place) => _ = self.loads.busy(self.clock.now(), place),
             Letter::Shed(count) => self.shed(count),
             Letter::Drain => self.linger(),
-            Letter::Part => self.part(),
+            Letter::Part => self.close_all(),
             Letter::Left => self.leave(),
             Letter::Sought(sought) => self.begin(sought, true),
-            Letter::LinkLost(boot) => self.shun(boot),
+            Letter::LinkLost(boot) => self.avoid_node(boot),
             Letter::CertificateEnds(port, at) => self.tally.ports.of(port).certificate_ends = at,
             Letter::UnusableFiles(count) => self.tally.unusable_files = count,
             Letter::Verified { port, token, found } => self.verified(&(port, token), found),
             Letter::VerifyAgain => self.verify_again(),
             Letter::Disconnect(endpoint) => self.disconnect(&endpoint),
             Letter::Revoked(revocation) => self.revoked(&revocation),
-            Letter::Endpoints(rules) => self.take_rules(rules),
-            Letter::Ruling(ruling) => self.ruled(ruling),
+            Letter::Endpoints(rules) => self.replace_rules(rules),
+            Letter::Ruling(ruling) => self.handle_ruling(ruling),
             Letter::Changed(_)
             | Letter::Shortcut { .. }
             | Letter::Revocations(_)
@@ -388,7 +388,7 @@ impl Machine for Worker {
 
     fn handle(&mut self, now: Instant, input: Input<Letter>) {
         let now = self.clock.advance(now);
-        if self.life == Life::Over {
+        if self.lifecycle == Lifecycle::Over {
             return;
         }
         match input {
@@ -436,12 +436,12 @@ impl Machine for Worker {
         while let Some(conn) = self.agenda.pop(now) {
             if let Some(entry) = self.conns.get_mut(conn) {
                 entry.due = None;
-                entry.dated(now, self.wall).tick(now);
+                entry.with_wall_clock(now, self.wall).tick(now);
                 self.touch(conn);
             }
         }
         self.tick_status(now);
-        self.tick_life(now);
+        self.tick_shutdown(now);
     }
 
     fn poll(&mut self) -> Option<Action<Letter>> {
@@ -449,8 +449,8 @@ impl Machine for Worker {
         host::retract_finish(&mut self.actions, was_cut);
         while self.actions.is_empty() && self.step() {}
         if self.actions.is_empty() {
-            self.tell_usage();
-            self.settle_life();
+            self.report_usage();
+            self.advance_shutdown();
         }
         next_action(&mut self.actions, false)
     }
@@ -458,7 +458,7 @@ impl Machine for Worker {
     fn deadline(&self) -> Option<Instant> {
         let own = self.due().into_iter().chain(self.status_due());
         let next = self.agenda.deadline().into_iter().chain(own).min();
-        next.filter(|_| self.life != Life::Over)
+        next.filter(|_| self.lifecycle != Lifecycle::Over)
     }
 }
 

@@ -10,7 +10,7 @@ use crate::quotas::{Claim, Exceeded, Owner, Quota, Ruling, Usage};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::admit::RESERVE;
-use crate::server::connection::Standing;
+use crate::server::connection::QuotaState;
 use crate::server::letter::Letter;
 use alloc::vec::Vec;
 use core::net::IpAddr;
@@ -23,43 +23,45 @@ impl Worker {
         let quota = Quota::of_port(port).filter(|quota| self.settings.quotas.get(*quota).is_some());
         let Some(quota) = quota.filter(|_| !self.settings.trusts(peer)) else { return };
         if let Some(entry) = self.conns.get_mut(conn) {
-            entry.standing = Standing::Asked;
+            entry.quota_state = QuotaState::Pending;
         }
         let claim = Claim { quota, owner: Owner::at(peer) };
-        self.write_node(Letter::Usage(Usage::Claimed(self.id, conn, None, Vec::from([claim]))));
+        self.send_to_node(Letter::Usage(Usage::Claimed(self.id, conn, None, Vec::from([claim]))));
     }
 
     /// Asks the control plane to grant the quota claims of a new tunnel for `endpoint`.
     pub(super) fn claim(&mut self, conn: ConnId, endpoint: EndpointId, claims: Vec<Claim>) {
         if let Some(entry) = self.conns.get_mut(conn) {
-            entry.standing = Standing::Counted;
+            entry.quota_state = QuotaState::Counted;
             let usage = Usage::Claimed(self.id, conn, Some(endpoint), claims);
-            self.write_node(Letter::Usage(usage));
+            self.send_to_node(Letter::Usage(usage));
         }
     }
 
     /// Releases the quota claims of a closed connection, if it had any.
-    pub(super) fn release(&mut self, conn: ConnId, standing: Standing) {
-        if standing != Standing::Uncounted {
-            self.write_node(Letter::Usage(Usage::Released(self.id, conn)));
+    pub(super) fn release(&mut self, conn: ConnId, quota_state: QuotaState) {
+        if quota_state != QuotaState::Uncounted {
+            self.send_to_node(Letter::Usage(Usage::Released(self.id, conn)));
         }
     }
 
     /// Handles a quota decision or rate limit update from the control plane.
-    pub(super) fn ruled(&mut self, ruling: Ruling) {
+    pub(super) fn handle_ruling(&mut self, ruling: Ruling) {
         let now = self.clock.now();
         let (conn, ruling) = match ruling {
             Ruling::Claimed(conn, ruling) => (conn, ruling),
             Ruling::Spent(all) => {
-                return all.iter().for_each(|(claim, spent)| self.rates.hear(now, claim, *spent));
+                return all
+                    .iter()
+                    .for_each(|(claim, spent)| self.rates.apply_update(now, claim, *spent));
             }
         };
         let Some(entry) = self.conns.get_mut(conn) else { return };
-        let is_new = entry.standing == Standing::Asked;
-        entry.standing = Standing::Counted;
+        let is_new = entry.quota_state == QuotaState::Pending;
+        entry.quota_state = QuotaState::Counted;
         let allowed = ruling.as_ref().copied().map_err(|exceeded| exceeded.claim.quota);
         if !is_new {
-            entry.connection_mut().ruled(now, 0, allowed);
+            entry.connection_mut().quota_decided(now, 0, allowed);
             // Verify the token again, because keys or rules may have changed during the wait.
             for (port, token) in entry.connection_mut().tokens() {
                 self.verify(conn, port, token);
@@ -91,7 +93,7 @@ impl Worker {
     pub(super) fn charge(&mut self, conn: ConnId, serial: u64, address: IpAddr) {
         let ruling = self.spend(Quota::AddressRequests, || Owner::at(address));
         if let Some(entry) = self.conns.get_mut(conn) {
-            entry.connection_mut().ruled(self.clock.now(), serial, ruling);
+            entry.connection_mut().quota_decided(self.clock.now(), serial, ruling);
         }
     }
 
@@ -121,16 +123,16 @@ impl Worker {
 
     /// Logs an exceeded quota, subject to log throttling.
     fn exceeded(&mut self, claim: &Claim) {
-        if let Some(suppressed) = self.refusals.tell_quota(claim.quota, self.clock.now()) {
+        if let Some(suppressed) = self.refusals.throttle_quota(claim.quota, self.clock.now()) {
             let (quota, owner) = (claim.quota.key(), claim.owner.text());
             self.actions.push_back(Action::Note(Note::Exceeded { quota, owner, suppressed }));
         }
     }
 
     /// Sends pending rate limit usage to the control plane.
-    pub(super) fn tell_usage(&mut self) {
-        if let Some(news) = self.rates.news() {
-            self.write_node(Letter::Usage(Usage::Spent(news)));
+    pub(super) fn report_usage(&mut self) {
+        if let Some(updates) = self.rates.take_updates() {
+            self.send_to_node(Letter::Usage(Usage::Spent(updates)));
         }
     }
 }

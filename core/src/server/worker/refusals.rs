@@ -23,25 +23,35 @@ pub(super) struct Refusals {
 impl Refusals {
     /// Throttles logging of a refusal on `port`. If the refusal should be logged, returns the
     /// number of refusals suppressed before it.
-    pub(super) fn tell(&mut self, port: Port, reason: Reason, now: Instant) -> Option<u64> {
+    pub(super) fn throttle_port(
+        &mut self,
+        port: Port,
+        reason: Reason,
+        now: Instant,
+    ) -> Option<u64> {
         self.ports.entry((port, reason)).or_default().tell(now, QUIET)
     }
 
     /// Throttles logging of a refusal by an endpoint rule. Returns the suppressed count if the
     /// refusal should be logged.
-    pub(super) fn tell_rule(&mut self, rule: &str, reason: Reason, now: Instant) -> Option<u64> {
+    pub(super) fn throttle_rule(
+        &mut self,
+        rule: &str,
+        reason: Reason,
+        now: Instant,
+    ) -> Option<u64> {
         self.rules.entry((rule.into(), reason)).or_default().tell(now, QUIET)
     }
 
     /// Throttles logging of an exceeded quota, across all owners. Returns the suppressed count if
     /// the event should be logged.
-    pub(super) fn tell_quota(&mut self, quota: Quota, now: Instant) -> Option<u64> {
+    pub(super) fn throttle_quota(&mut self, quota: Quota, now: Instant) -> Option<u64> {
         self.quotas.entry(quota).or_default().tell(now, QUIET)
     }
 
     /// Returns whether to log a request that exceeded a quota. A few are logged each second, so
     /// that they can be found without flooding the log.
-    pub(super) fn tell_request(&mut self, now: Instant) -> bool {
+    pub(super) fn should_log_request(&mut self, now: Instant) -> bool {
         let (since, count) = &mut self.exceeding;
         if *since + SECOND <= now {
             (*since, *count) = (now, 0);

@@ -142,7 +142,7 @@ impl Worker {
             entry.kind = Kind::Agent(Box::new(agent));
             self.count(conn);
             self.recount(Role::Peer);
-            self.tell_step(conn);
+            self.sync_drain_step(conn);
         }
     }
 
@@ -152,7 +152,7 @@ impl Worker {
     /// Sets `call.tried` to control whether the holder is chosen again. Returns `true` to retry
     /// now, or `false` to wait for a route update.
     pub(super) fn reroute_lost(&self, holder: Boot, call: &mut PendingCall, waited: bool) -> bool {
-        let is_well = |place| match place {
+        let is_healthy = |place| match place {
             Place::Node(boot) => {
                 self.links.standing(boot, self.clock.now()) == Some(PeerHealth::Alive)
             }
@@ -160,10 +160,10 @@ impl Worker {
         };
         let place = Place::Node(holder);
         let mut others = self.routes.get(&call.endpoint).iter().filter(|one| one.place != place);
-        let better = others.clone().any(|one| is_well(one.place));
+        let better = others.clone().any(|one| is_healthy(one.place));
         if waited {
             let last = Tried { place, failure: Failure::Unreached };
-            call.tried = (better || !is_well(place)).then_some(last);
+            call.tried = (better || !is_healthy(place)).then_some(last);
         } else if others.next().is_some() {
             // Mark the holder as stale, so that the call waits for a route update even though other
             // upstreams are known.

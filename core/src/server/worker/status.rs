@@ -79,11 +79,11 @@ impl Worker {
         let ask = AskId(self.status_queries.asked);
         let pending = StatusQuery { asker, query: query.clone(), format, parts, node: None, due };
         self.status_queries.open.insert(ask, pending);
-        self.write_node(Letter::Inquire(Box::new(Inquiry { by: self.id, ask, query, node })));
+        self.send_to_node(Letter::Inquire(Box::new(Inquiry { by: self.id, ask, query, node })));
     }
 
     /// Sends this worker's part of a status query to the worker that assembles the result.
-    pub(super) fn asked_by(&mut self, inquiry: &Inquiry) {
+    pub(super) fn report_part(&mut self, inquiry: &Inquiry) {
         let part = Part::Worker(self.id, self.part_of(&inquiry.query));
         let letter = Letter::Reported(inquiry.ask, Box::new(part));
         self.actions.push_back(Action::Letter { to: Address::Worker(inquiry.by), letter });
@@ -141,7 +141,7 @@ impl Worker {
     pub(super) fn reply(&mut self, asker: ConnId, reply: Reply) {
         let now = self.clock.now();
         if let Some(entry) = self.conns.get_mut(asker) {
-            entry.dated(now, self.wall).replied(now, reply);
+            entry.with_wall_clock(now, self.wall).replied(now, reply);
             self.touch(asker);
         }
     }
@@ -155,7 +155,7 @@ impl Worker {
             Query::Revoke(revocation) => {
                 let ends = |conn: &&ConnId| {
                     let kind = self.conns.get(**conn).map(|entry| &entry.kind);
-                    matches!(kind, Some(Kind::Agent(agent)) if agent.is_ended_by(revocation))
+                    matches!(kind, Some(Kind::Agent(agent)) if agent.is_revoked_by(revocation))
                 };
                 WorkerPart::Tunnels(Vec::new(), self.serving.values().filter(ends).count())
             }

@@ -17,7 +17,7 @@ pub(super) struct Tokens {
     /// The cache of successfully verified tokens.
     valid: BTreeMap<(Port, Token), Access>,
     /// The tokens being verified, each with the connections that wait for the result.
-    asked: BTreeMap<(Port, Token), Vec<ConnId>>,
+    pending: BTreeMap<(Port, Token), Vec<ConnId>>,
 }
 
 impl Worker {
@@ -31,29 +31,33 @@ impl Worker {
     /// from the limit on pending verifications.
     fn ask_verifier(&mut self, conn: ConnId, port: Port, token: Token, again: bool) {
         let now = self.clock.now();
-        let shown = (port, token);
-        if let Some(access) = self.tokens.valid.get(&shown) {
+        let presented = (port, token);
+        if let Some(access) = self.tokens.valid.get(&presented) {
             if !access.is_over(now) {
                 let access = access.clone();
-                return self.tell_access(conn, &shown, Ok(access));
+                return self.deliver_access(conn, &presented, Ok(access));
             }
-            self.tokens.valid.remove(&shown);
+            self.tokens.valid.remove(&presented);
         }
-        if let Some(waiting) = self.tokens.asked.get_mut(&shown) {
+        if let Some(waiting) = self.tokens.pending.get_mut(&presented) {
             return waiting.push(conn);
         }
-        if self.tokens.asked.len() >= ASKED_MAX && !again {
-            return self.tell_access(conn, &shown, Err(Reason::Overloaded));
+        if self.tokens.pending.len() >= PENDING_MAX && !again {
+            return self.deliver_access(conn, &presented, Err(Reason::Overloaded));
         }
-        let (port, token) = shown.clone();
-        self.tokens.asked.insert(shown, Vec::from([conn]));
+        let (port, token) = presented.clone();
+        self.tokens.pending.insert(presented, Vec::from([conn]));
         let letter = Letter::Verify { worker: self.id, port, token, again };
         self.actions.push_back(Action::Letter { to: Address::Verifier, letter });
     }
 
     /// Caches the verifier's result, and delivers it to the waiting connections.
-    pub(super) fn verified(&mut self, shown: &(Port, Token), found: Result<Arc<Grant>, Reason>) {
-        let Some(waiting) = self.tokens.asked.remove(shown) else { return };
+    pub(super) fn verified(
+        &mut self,
+        presented: &(Port, Token),
+        found: Result<Arc<Grant>, Reason>,
+    ) {
+        let Some(waiting) = self.tokens.pending.remove(presented) else { return };
         let now = self.clock.now();
         let access = found.map(|grant| Access::new(now, grant));
         if let Ok(access) = &access {
@@ -65,10 +69,10 @@ impl Worker {
             if self.tokens.valid.len() >= VALID_MAX {
                 self.tokens.valid.pop_first();
             }
-            self.tokens.valid.insert(shown.clone(), access.clone());
+            self.tokens.valid.insert(presented.clone(), access.clone());
         }
         for conn in waiting {
-            self.tell_access(conn, shown, access.clone());
+            self.deliver_access(conn, presented, access.clone());
         }
     }
 
@@ -90,16 +94,21 @@ impl Worker {
         let (now, ids) = (self.clock.now(), self.conns.ids().collect::<Vec<_>>());
         for conn in ids {
             if let Some(entry) = self.conns.get_mut(conn) {
-                entry.dated(now, self.wall).revoked(now, revocation);
+                entry.with_wall_clock(now, self.wall).revoked(now, revocation);
                 self.touch(conn);
             }
         }
     }
 
-    fn tell_access(&mut self, conn: ConnId, shown: &(Port, Token), access: Result<Access, Reason>) {
+    fn deliver_access(
+        &mut self,
+        conn: ConnId,
+        presented: &(Port, Token),
+        access: Result<Access, Reason>,
+    ) {
         let now = self.clock.now();
         if let Some(entry) = self.conns.get_mut(conn) {
-            entry.dated(now, self.wall).verified(now, shown, access);
+            entry.with_wall_clock(now, self.wall).verified(now, presented, access);
             self.touch(conn);
         }
     }
@@ -109,4 +118,4 @@ impl Worker {
 /// its claims.
 const VALID_MAX: usize = 4_096;
 /// The maximum number of pending verifications for new requests.
-const ASKED_MAX: usize = 1_024;
+const PENDING_MAX: usize = 1_024;

@@ -23,11 +23,11 @@ impl Node {
 
     fn change(&mut self, now: Instant, change: &Change) {
         self.balance.apply(&mut self.routes, change);
-        self.balance.watch(now);
+        self.balance.schedule_check(now);
     }
 
     /// Connects an agent to `worker`, and reports the same change `times` times.
-    fn come(&mut self, now: Instant, worker: usize, endpoint: EndpointId, times: u64) {
+    fn connect(&mut self, now: Instant, worker: usize, endpoint: EndpointId, times: u64) {
         let worker = WorkerId(u16::try_from(worker).expect("small count fits"));
         let place = Place::Tunnel { worker, conn: self.ids.issue() };
         let put = Change::Put(endpoint.clone(), Upstream { place, weight: 1 });
@@ -38,13 +38,13 @@ impl Node {
     }
 
     /// Connects an agent to a random worker, for one of 20 endpoints.
-    fn come_by_chance(&mut self, now: Instant, dice: &mut Dice) {
+    fn connect_random(&mut self, now: Instant, dice: &mut Dice) {
         let worker = any(dice, self.balance.tunnels.len());
-        self.come(now, worker, endpoint(dice.below(20)), 1 + dice.below(2));
+        self.connect(now, worker, endpoint(dice.below(20)), 1 + dice.below(2));
     }
 
     /// Disconnects a random agent. Returns `false` if there is none.
-    fn go(&mut self, now: Instant, dice: &mut Dice) -> bool {
+    fn disconnect_random(&mut self, now: Instant, dice: &mut Dice) -> bool {
         if self.held.is_empty() {
             return false;
         }
@@ -58,7 +58,7 @@ impl Node {
         let all = |count: fn(&[Upstream]) -> u64| -> u64 {
             (0..20).map(|at| count(self.routes.get(&endpoint(at)))).sum()
         };
-        assert_eq!(self.balance.own, all(|upstreams| step(local(upstreams))));
+        assert_eq!(self.balance.own, all(|upstreams| rounded(local(upstreams))));
         assert_eq!(self.balance.others.values().sum::<u64>(), all(remote));
         assert!(
             self.balance.others.values().all(|held| *held > 0),
@@ -115,8 +115,8 @@ fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
         for _ in 0..200 {
             now = now + Duration::from_millis(dice.below(1500));
             match dice.below(8) {
-                0..=3 => node.come_by_chance(now, &mut dice),
-                4 => _ = node.go(now, &mut dice),
+                0..=3 => node.connect_random(now, &mut dice),
+                4 => _ = node.disconnect_random(now, &mut dice),
                 5 => {
                     let (boot, number) = (1 + dice.below(4), dice.below(20));
                     let weight = u32::try_from(dice.below(12)).expect("small value fits");
@@ -131,11 +131,16 @@ fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
                 due.is_none() || settings.threshold_permille.is_some(),
                 "no check may be scheduled while rebalancing is disabled"
             );
-            let Some(surplus) = node.balance.look(now, (1..=well).map(Boot)) else { continue };
+            let Some(surplus) = node.balance.check_balance(now, (1..=well).map(Boot)) else {
+                continue;
+            };
             let count: u64 = surplus.workers.iter().sum();
             let threshold = settings.threshold_permille.expect("rebalancing is enabled");
             assert!(due.is_some_and(|due| due <= now), "a check must not run before its deadline");
-            assert!(looked.is_none_or(|at| now >= at + EVERY), "at most one check per second");
+            assert!(
+                looked.is_none_or(|at| now >= at + CHECK_INTERVAL),
+                "at most one check per second"
+            );
             looked = Some(now);
             assert!(well > 0, "rebalancing needs a healthy peer");
             asked.retain(|(at, _): &(Instant, u64)| *at + MOVES_WITHIN > now);
@@ -166,22 +171,22 @@ fn a_cluster_comes_to_rest_with_no_node_far_above_its_share() {
         let first = dice.below(2);
         for _ in 0..agents {
             let at = if first == 0 { 0 } else { any(&mut dice, count) };
-            nodes[at].come_by_chance(now, &mut dice);
+            nodes[at].connect_random(now, &mut dice);
         }
         let mut leaving: VecDeque<(Instant, usize)> = VecDeque::new();
         let mut last = 0;
         for second in 0..300 {
-            now = now + EVERY;
+            now = now + CHECK_INTERVAL;
             while let Some((_, from)) = leaving.pop_front_if(|(at, _)| *at <= now) {
-                if nodes[from].go(now, &mut dice) {
+                if nodes[from].disconnect_random(now, &mut dice) {
                     let to = any(&mut dice, count);
-                    nodes[to].come_by_chance(now, &mut dice);
+                    nodes[to].connect_random(now, &mut dice);
                 }
             }
-            tell(&mut nodes, now);
+            gossip_counts(&mut nodes, now);
             for (at, node) in nodes.iter_mut().enumerate() {
                 let well = (1..).zip(0..count).filter(|(_, other)| *other != at);
-                let surplus = node.balance.look(now, well.map(|(boot, _)| Boot(boot)));
+                let surplus = node.balance.check_balance(now, well.map(|(boot, _)| Boot(boot)));
                 for _ in 0..surplus.map_or(0, |surplus| surplus.workers.iter().sum()) {
                     leaving.push_back((now + Duration::from_secs(5), at));
                     last = second;
@@ -199,7 +204,7 @@ fn a_cluster_comes_to_rest_with_no_node_far_above_its_share() {
 }
 
 /// Simulates gossip: delivers each node's upstream counts to all other nodes.
-fn tell(nodes: &mut [Node], now: Instant) {
+fn gossip_counts(nodes: &mut [Node], now: Instant) {
     for (from, number) in (0..nodes.len()).flat_map(|from| (0..20).map(move |at| (from, at))) {
         let own = local(nodes[from].routes.get(&endpoint(number)));
         let change = elsewhere(wide(from) + 1, number, weight_of(own).into());
@@ -215,7 +220,7 @@ fn holding(agents: [u64; 2]) -> Node {
     for (worker, count) in agents.into_iter().enumerate() {
         for _ in 0..count {
             let own = endpoint(wide(node.held.len()));
-            node.come(Instant::ZERO, worker, own, 1);
+            node.connect(Instant::ZERO, worker, own, 1);
         }
     }
     node
@@ -225,8 +230,10 @@ fn holding(agents: [u64; 2]) -> Node {
 fn what_is_asked_of_each_worker_is_in_proportion_to_what_it_holds() {
     let mut node = holding([900, 100]);
     let others = core::iter::once(Boot(1));
-    let surplus =
-        node.balance.look(Instant::ZERO + EVERY, others).expect("this node holds all upstreams");
+    let surplus = node
+        .balance
+        .check_balance(Instant::ZERO + CHECK_INTERVAL, others)
+        .expect("this node holds all upstreams");
     assert_eq!((surplus.held, surplus.share, surplus.begins), (1000, 500, true));
     assert_eq!(surplus.workers.iter().sum::<u64>(), 100, "a tenth should move");
     assert!((80..=99).contains(&surplus.workers[0]), "{surplus:?}");
@@ -237,8 +244,8 @@ fn agents_that_come_back_are_left_alone_for_a_while() {
     let mut node = holding([100, 0]);
     let mut now = Instant::ZERO;
     let mut second = || {
-        now = now + EVERY;
-        let surplus = node.balance.look(now, core::iter::once(Boot(1)));
+        now = now + CHECK_INTERVAL;
+        let surplus = node.balance.check_balance(now, core::iter::once(Boot(1)));
         surplus.map_or(0, |surplus| surplus.workers.iter().sum::<u64>())
     };
     let first: u64 = (0..60).map(|_| second()).sum();

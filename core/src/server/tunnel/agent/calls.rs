@@ -6,7 +6,7 @@ use crate::routing::Routes;
 use crate::rpc::{Reset, Word};
 use crate::server::connection::Action;
 use crate::server::letter::CallId;
-use crate::server::tunnel::streams::patience;
+use crate::server::tunnel::streams::queue_timeout;
 use crate::time::Instant;
 use crate::tunnel::stage::Stage;
 
@@ -15,7 +15,7 @@ impl AgentConnection {
     ///
     /// If the tunnel is at its stream limit, a request is queued only if `waits` is set. The queue
     /// timeout is shorter if `routes` has other upstreams for the endpoint.
-    pub(in crate::server) fn asked(
+    pub(in crate::server) fn caller_event(
         &mut self,
         now: Instant,
         call: CallId,
@@ -36,18 +36,19 @@ impl AgentConnection {
                 (Word::Request { .. }, Some(due)) if !waits && others() => Some(due.max(now)),
                 (Word::Request { .. }, Some(_)) if !tunnel.is_busy() => None,
                 (Word::Request { .. }, _) if registration.paused => None,
-                _ => (waits && (tunnel.is_busy() || self.streams.is_awaited()))
+                _ => (waits && (tunnel.is_busy() || self.streams.has_queued()))
                     // The response timeout starts after the queue wait, and must be the longer of
                     // the two.
                     .then(|| {
-                        now + patience(others()).min(self.settings.limits.response_timeout / 2)
+                        now + queue_timeout(others()).min(self.settings.limits.response_timeout / 2)
                     }),
             };
             let mut word = Some(word);
             if let Some(until) = until {
                 word = word.and_then(|word| self.streams.wait(call, word, until, tunnel.most()));
             }
-            if let Some(input) = word.and_then(|word| self.streams.ask(call, word, tunnel)) {
+            if let Some(input) = word.and_then(|word| self.streams.caller_event(call, word, tunnel))
+            {
                 self.stage.rpc(now, input);
             }
         } else if matches!(word, Word::Request { .. }) {

@@ -12,7 +12,7 @@ use alloc::string::String;
 impl AgentConnection {
     /// Handles the result of verifying the token of a handshake, a replacement token, or the
     /// tunnel's current token.
-    pub(super) fn heed_access(
+    pub(super) fn handle_verification(
         &mut self,
         now: Instant,
         at: &(Port, Token),
@@ -34,7 +34,7 @@ impl AgentConnection {
                 Err(reason) => self.refuse_agent(now, reason, &admitted.endpoint, &subject),
             }
         } else if let Some(registration) = &mut self.registration
-            && let Some(token) = registration.fresh.take_if(|token| **token == at.1)
+            && let Some(token) = registration.replacement_token.take_if(|token| **token == at.1)
         {
             // Keep the current token if the replacement does not cover the endpoint, or if it has
             // another subject while tunnels are counted per subject. The agent then reconnects when
@@ -68,18 +68,18 @@ impl AgentConnection {
     }
 
     /// Closes the tunnel if `revocation` applies to it and its lease is in the grace period.
-    pub(super) fn heed_revocation(&mut self, now: Instant, revocation: &Revocation) {
+    pub(super) fn handle_revocation(&mut self, now: Instant, revocation: &Revocation) {
         // Tunnels with a valid token are closed when the token is verified again. That does not
         // happen during the grace period.
         let mut lease = self.registration.iter().filter_map(|one| one.lease.as_deref());
-        if lease.any(|(_, lease)| lease.is_over()) && self.is_ended_by(revocation) {
+        if lease.any(|(_, lease)| lease.is_over()) && self.is_revoked_by(revocation) {
             self.leave();
             self.stage.close(now, Reason::Unauthenticated);
         }
     }
 
     /// Returns whether `revocation` applies to this tunnel.
-    pub(in crate::server) fn is_ended_by(&self, revocation: &Revocation) -> bool {
+    pub(in crate::server) fn is_revoked_by(&self, revocation: &Revocation) -> bool {
         self.registration.as_ref().is_some_and(|one| {
             let grant = one.lease.as_deref().map(|(_, lease)| lease.access().grant());
             revocation.ends(&one.endpoint, grant)
@@ -102,7 +102,7 @@ impl AgentConnection {
 
     /// Closes a tunnel with an expired lease once its last call has finished. Returns whether it
     /// closed the tunnel.
-    pub(super) fn close_if_spent(&mut self, now: Instant) -> bool {
+    pub(super) fn close_if_expired_and_idle(&mut self, now: Instant) -> bool {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let over = lease.is_some_and(|(_, lease)| lease.is_over());
         let spent = over

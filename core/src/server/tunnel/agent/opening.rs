@@ -65,12 +65,12 @@ impl AgentConnection {
         let Some(handshake) = self.stage.take_handshake() else { return };
         let tunnel = handshake.into_tunnel(now, answer, &self.settings.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));
-        let (serves, asked, agent, rtt) = (false, false, None, None);
+        let (serves, asked_to_move, agent, rtt) = (false, false, None, None);
         self.registration = Some(Box::new(Registration {
             endpoint,
             holder: shortcut.map(|shortcut| shortcut.holder),
             serves,
-            asked,
+            asked_to_move,
             paused: false,
             since: now,
             agent,
@@ -78,13 +78,13 @@ impl AgentConnection {
             suspected: None,
             awaited: None,
             lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
-            fresh: None,
+            replacement_token: None,
         }));
     }
 
     fn refuse(&mut self, now: Instant, reason: Reason) {
         let (port, peer) = (Port::Upstream, self.peer);
-        self.refuse_as(now, reason, Note::Refused { port, peer, reason, suppressed: 0 });
+        self.refuse_with(now, reason, Note::Refused { port, peer, reason, suppressed: 0 });
     }
 
     /// Refuses an agent's handshake, and logs the endpoint and the token's subject, which may be
@@ -98,10 +98,10 @@ impl AgentConnection {
     ) {
         let (endpoint, subject, peer) = (endpoint.to_string(), subject.into(), self.peer);
         let note = Note::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
-        self.refuse_as(now, reason, note);
+        self.refuse_with(now, reason, note);
     }
 
-    fn refuse_as(&mut self, now: Instant, reason: Reason, note: Note) {
+    fn refuse_with(&mut self, now: Instant, reason: Reason, note: Note) {
         if let Stage::Opening(handshake) = &mut self.stage {
             handshake.refuse(now, reason);
         }
