@@ -115,8 +115,8 @@ fn parse(file: &Path, text: &str, asks_for_tokens: bool) -> Result<EndpointRules
         if let Some(above) = rules.iter().find(|above| above.endpoint.covers(&rule.endpoint)) {
             let above = above.endpoint.as_str();
             let why = format!(
-                "this rule can never hold: the one for {above} stands above it, and fits all of \
-                 its endpoints"
+                "this rule is unreachable: the earlier rule for {above} matches all of its \
+                 endpoints; move this rule above that one"
             );
             flaws.add(line, why);
         }
@@ -145,15 +145,13 @@ impl Written {
     ) -> Option<EndpointRule> {
         let text = &self.endpoint.value;
         let endpoint = EndpointPattern::parse(text).map_err(|_| {
-            format!(
-                "endpoint: expected the characters of an endpoint ID and one * at most, not {text:?}"
-            )
+            format!("endpoint: expected an endpoint ID with at most one *, not {text:?}")
         });
         let endpoint = flaws.take(self.endpoint.referenced.line(), endpoint)?;
         let one = EndpointId::parse(endpoint.as_str().as_bytes());
         each("hosts", self.hosts.take(), flaws, |host| match &one {
             Ok(one) => hosts.add(host, one).map_err(|why| format!("{host:?}: {why}")),
-            Err(_) => Err("they can be for one endpoint only, without *".into()),
+            Err(_) => Err("custom domains require a single endpoint, not a pattern with *".into()),
         });
         let (access, users) = (self.access.as_ref(), self.users_file.as_ref());
         let at = users.map(|it| it.referenced).or(access.map(|it| it.referenced));
@@ -175,12 +173,12 @@ impl Written {
                 found.map(Access::Basic).map_err(|why| format!("users-file: {why}"))
             }
             (Some(Wanted::Basic), None) => {
-                Err("users-file is missing, which access: basic needs".into())
+                Err("users-file is missing: access: basic requires it".into())
             }
-            (_, Some(_)) => Err("users-file means nothing without access: basic".into()),
+            (_, Some(_)) => Err("users-file has no effect without access: basic".into()),
             (Some(Wanted::Token), None) if !asks_for_tokens => {
-                Err("access: the port asks for no tokens: proxy.auth.keys-file or \
-                     proxy.auth.rules-file has to say which are valid"
+                Err("access: the proxy port does not verify tokens: set proxy.auth.keys-file or \
+                    proxy.auth.rules-file"
                     .into())
             }
             (Some(Wanted::Public), None) => Ok(Access::Public),
@@ -198,7 +196,7 @@ pub(crate) fn unrestricted(endpoint: EndpointPattern) -> EndpointRule {
 /// Adds a method. With GET goes HEAD.
 pub(crate) fn add_method(methods: &mut Vec<Method>, text: &str) -> Result<(), String> {
     let method = Method::from_bytes(text.to_ascii_uppercase().as_bytes());
-    let method = method.map_err(|_| format!("expected such as GET, not {text:?}"))?;
+    let method = method.map_err(|_| format!("expected a method such as GET, not {text:?}"))?;
     let head = (method == Method::GET).then_some(Method::HEAD);
     for method in [method].into_iter().chain(head) {
         if !methods.contains(&method) {
@@ -211,7 +209,7 @@ pub(crate) fn add_method(methods: &mut Vec<Method>, text: &str) -> Result<(), St
 /// A path, or the beginning of paths.
 pub(crate) fn path(text: &str) -> Result<PathPattern, String> {
     let path = PathPattern::parse(text);
-    path.ok_or_else(|| format!("expected such as /hooks/new or /hooks/*, not {text:?}"))
+    path.ok_or_else(|| format!("expected a path such as /hooks/new or /hooks/*, not {text:?}"))
 }
 
 /// The names and passwords that a file holds.
@@ -228,7 +226,7 @@ fn each<T>(
 ) -> Vec<T> {
     let Some(given) = given else { return Vec::new() };
     if given.value.is_empty() {
-        let why = format!("{key}: expected one at least; without the key, any is meant");
+        let why = format!("{key}: expected at least one value; remove the key to use the default");
         flaws.add(given.referenced.line(), why);
     }
     read_each(key, given, flaws, read)
@@ -248,7 +246,7 @@ fn read_users(file: &Path, text: &str) -> Result<Users, String> {
     }
     flaws.end(file).map_err(|wrong| wrong.join("; "))?;
     if users.is_empty() {
-        Err(format!("there is no user in {}", file.display()))
+        Err(format!("{} contains no users: add a line of the form NAME:PASSWORD", file.display()))
     } else {
         Ok(users)
     }
@@ -256,12 +254,12 @@ fn read_users(file: &Path, text: &str) -> Result<Users, String> {
 
 fn add_user(users: &mut Users, line: &str) -> Result<(), &'static str> {
     match line.split_once(':') {
-        None | Some(("", _) | (_, "")) => Err("expected a name, a colon and a password"),
+        None | Some(("", _) | (_, "")) => Err("expected a name and a password, as NAME:PASSWORD"),
         Some((_, password)) if HASHED.iter().any(|start| password.starts_with(start)) => Err(
-            "this is the hash of a password, as htpasswd writes it: write the password itself, in a \
-             file that only the server can read",
+            "password hashes (htpasswd) are not supported: write the password in plain text, and \
+             make the file readable only by Pico",
         ),
-        Some(_) if line.contains(char::is_control) => Err("there is a control character"),
+        Some(_) if line.contains(char::is_control) => Err("the line contains a control character"),
         Some(_) if users.len() >= USERS_MAX => Err("expected at most 1000 users"),
         Some(_) if !users.add(line) => Err("expected at most 255 bytes"),
         Some(_) => Ok(()),
@@ -287,7 +285,7 @@ const HASHED: [&str; 14] = [
 const USERS_MAX: usize = 1000;
 
 /// How a rule may begin, and what a list without any means.
-const FORM: (&str, &str) = ("endpoint: my-endpoint", "says nothing");
+const FORM: (&str, &str) = ("endpoint: my-endpoint", "has no rules");
 
 #[cfg(test)]
 mod tests {
@@ -303,10 +301,10 @@ mod tests {
         assert!(parsed("- endpoint: '*'\n- endpoint: a\n  hosts: [a.com]\n").is_ok());
         let both = parsed("- endpoint: a\n  hosts: a.com\n- endpoint: '*'\n  methods: get\n");
         let rule = both.unwrap().of(&"a".parse().unwrap()).cloned();
-        assert_eq!(rule.expect("that of all holds").endpoint.as_str(), "*");
+        assert_eq!(rule.expect("the wildcard rule applies").endpoint.as_str(), "*");
         assert!(parsed("[]").is_ok());
         for (rule, told) in [
-            ("", "1: expected a list of rules; [] is one that says nothing"),
+            ("", "1: expected a list of rules; [] is one that has no rules"),
             (
                 "# shop\nendpoint: a\naccess: public",
                 "2: expected a list of rules, each behind a dash, such as: - endpoint: my-endpoint",
@@ -317,9 +315,9 @@ mod tests {
                 "- endpoint: a\n- endpoint: b\n  path: [/a]",
                 "3: unknown key path; did you mean paths?",
             ),
-            ("- endpoint: a\n- endpoint: b\n  paths: [a]", "3: paths: expected such as"),
-            ("- endpoint: a\n  paths:\n  - /a\n  - b", "4: paths: expected such as"),
-            ("- endpoint: a\n  paths: []", "2: paths: expected one at least"),
+            ("- endpoint: a\n- endpoint: b\n  paths: [a]", "3: paths: expected a path such as"),
+            ("- endpoint: a\n  paths:\n  - /a\n  - b", "4: paths: expected a path such as"),
+            ("- endpoint: a\n  paths: []", "2: paths: expected at least one"),
             ("- endpoint: a\n  networks:\n", "2: expected one value or a list of them"),
             ("- endpoint: a\n  access:\n", "2: "),
             (
@@ -327,16 +325,16 @@ mod tests {
                 "2: expected one of token, public, basic, not publik; did you mean public?",
             ),
             ("- endpoint: a\n  access: basic", "2: users-file is missing"),
-            ("- endpoint: a\n  users-file: x", "2: users-file means nothing"),
+            ("- endpoint: a\n  users-file: x", "2: users-file has no effect"),
             ("- endpoint: a\n  networks: [10.0.0.1/8]", "2: networks: 10.0.0.1/8 has bits"),
             ("- endpoint: a\n  methods: ['G T']", "2: methods: expected"),
-            ("- endpoint: a*\n  hosts: [a.com]", "2: hosts: they can be for one endpoint"),
+            ("- endpoint: a*\n  hosts: [a.com]", "2: hosts: custom domains require"),
             ("- endpoint: a\n  hosts: ['a.com:80']", "2: hosts: \"a.com:80\": expected a host"),
             (
                 "- endpoint: a\n  hosts: [a.com]\n- endpoint: b\n  hosts: [A.com]",
                 "4: hosts: \"A.com\": it is for a",
             ),
-            ("- endpoint: a*\n- endpoint: ab\n  access: public", "2: this rule can never hold"),
+            ("- endpoint: a*\n- endpoint: ab\n  access: public", "2: this rule is unreachable"),
             (
                 "- endpoint: a\n  access: public\n\n  endpoint: b",
                 "4: endpoint is given twice: does another rule begin here, without its dash?",
@@ -348,7 +346,7 @@ mod tests {
             assert_eq!(why.lines().count(), 1, "{why}");
         }
         let why = parse(Path::new("e"), "- endpoint: a\n  access: token", false).unwrap_err();
-        assert!(why[0].contains("e:2: access: the port asks for no tokens"), "{why:?}");
+        assert!(why[0].contains("e:2: access: the proxy port does not verify tokens"), "{why:?}");
     }
 
     #[test]

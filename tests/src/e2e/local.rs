@@ -89,10 +89,10 @@ mod tests {
 
     #[test]
     fn a_row_is_read_and_a_title_is_not() {
-        let line = "  node-2    ended with 0   -          -        127.0.0.1:1       127.0.0.1:2  \
+        let line = "  node-2    exited with 0  -          -        127.0.0.1:1       127.0.0.1:2  \
                     127.0.0.1:3       127.0.0.1:4";
         let found = row(line, 2).unwrap();
-        assert_eq!((found.state.as_str(), found.process), ("ended with 0", None));
+        assert_eq!((found.state.as_str(), found.process), ("exited with 0", None));
         assert!(row(line, 1).is_none());
         assert!(row("  node      state          says       process", 1).is_none());
     }

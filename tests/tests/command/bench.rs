@@ -21,6 +21,9 @@ pico_sim::on_each_runtime!(
     a_plan_that_cannot_be_is_one_line_and_exit_code_2,
 );
 
+const NO_RESPONSE: &str =
+    "pico: no request received a response: check the URL and the failures in the report";
+
 fn every_request_that_is_due_is_answered_or_told_of(on: Pair) {
     let server = Server::start(on.server, &[]);
     let services = ["shop-1", "shop-2"].map(Service::start);
@@ -69,7 +72,8 @@ fn what_is_refused_is_counted_by_its_code(on: &'static Runtime) {
     assert_eq!(result["statuses"]["502"], result["answers"]);
     assert!(result["latency_us"]["p50"].is_u64(), "{result}");
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!((&*told, output.status.code()), ("pico: not one request succeeded\n", Some(1)));
+    let expected = "pico: no request succeeded: see the failures in the report\n";
+    assert_eq!((&*told, output.status.code()), (expected, Some(1)));
 }
 
 fn what_is_cut_off_is_told_apart_from_nonsense(on: &'static Runtime) {
@@ -106,15 +110,15 @@ fn who_waits_for_late_answers_says_so(on: &'static Runtime) {
     let output = run(on, &address, &arguments);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     let [waiting, end] = told.lines().collect::<Vec<_>>()[..] else { panic!("{told}") };
-    assert!(waiting.starts_with("pico: waiting for 2 late answers, "), "{told}");
-    assert_eq!((end, output.status.code()), ("pico: not one request was answered", Some(1)));
+    assert!(waiting.starts_with("pico: waiting for 2 late responses, "), "{told}");
+    assert_eq!((end, output.status.code()), (NO_RESPONSE, Some(1)));
 }
 
 fn a_bench_of_nobody_says_so_and_ends_with_1(on: &'static Runtime) {
     let address = dead_address().to_string();
     let output = run(on, &address, &["--duration", "300ms", "--connections", "2"]);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(told, "pico: not one request was answered\n");
+    assert_eq!(told, format!("{NO_RESPONSE}\n"));
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stdout).contains("unreachable: "));
 }
@@ -122,13 +126,18 @@ fn a_bench_of_nobody_says_so_and_ends_with_1(on: &'static Runtime) {
 fn a_plan_that_cannot_be_is_one_line_and_exit_code_2(on: &'static Runtime) {
     let cases = [
         ("--rate", "0", "--rate: expected a number from 1 to 10000000, not \"0\""),
-        ("--header", "Connection: x", "--header: expected NAME: VALUE, not \"Connection: x\""),
+        ("--header", "x", "--header: expected NAME: VALUE, not \"x\""),
+        (
+            "--header",
+            "Connection: x",
+            "--header: cannot set Connection: pico bench manages this header; remove it",
+        ),
         ("--duration", "5", "--duration: expected a duration with its unit: 5s, or 5ms?"),
         ("--method", "G T", "--method: expected a method, not \"G T\""),
         (
             "--endpoint",
             "a{2..1}",
-            "--endpoint: expected a name, or many such as shop-{1..100}, not \"a{2..1}\"",
+            "--endpoint: expected a name or a range such as shop-{1..100}, not \"a{2..1}\"",
         ),
     ];
     for (flag, value, told) in cases {

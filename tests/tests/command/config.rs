@@ -406,7 +406,7 @@ fn all_mistakes_of_files_with_rules_are_told_at_once_too(on: &'static Runtime) {
     let output = pico(on, &["config", "check", &file(on, "both.yaml", &text)]);
     let said = String::from_utf8_lossy(&output.stderr);
     for told in [
-        format!("{tokens}:1: endpoints is missing: the rule permits nothing"),
+        format!("{tokens}:1: endpoints is missing: list the endpoints that the rule allows"),
         format!("{tokens}:5: unknown key endpoint; did you mean endpoints?"),
         format!("{tokens}:6: issuer is missing"),
         format!("{endpoints}:2: unknown key acess; did you mean access?"),

@@ -59,9 +59,9 @@ log.level: loud
         &wrong(on, &dir, text),
         &[
             ("10:12: log.level: ", "loud"),
-            ("3:12: proxy.tls.cert: good.pem: ", "no key that was given fits"),
+            ("3:12: proxy.tls.cert: good.pem: ", "no private key matches"),
             ("5:9: upstream.tls.cert: none.pem: cannot be read", &here),
-            ("9:11: admin.tls.cert: good.pem: its key is missing", "tls.key"),
+            ("9:11: admin.tls.cert: good.pem: the private key is missing", "tls.key"),
             ("3:22: proxy.tls.cert: old.pem: it has expired", ""),
         ],
     );

@@ -64,9 +64,9 @@ fn a_key_pauses_an_agent_and_the_terminal_is_left_as_it_was(on: &'static Runtime
     let mut screen = Screen::open(on, &[("NO_COLOR", "1")], &["shop", "1", "--connect.url", &url]);
     let untouched = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
     let before = tcgetattr(&untouched).unwrap().local_modes;
-    screen.wait_for("p pauses");
+    screen.wait_for("press p to pause");
     File::from(screen.terminal.try_clone().unwrap()).write_all(b"p").unwrap();
-    screen.wait_for("paused, p resumes");
+    screen.wait_for("paused, press p to resume");
     let terminal = screen.terminal.try_clone().unwrap();
     assert!(!tcgetattr(&terminal).unwrap().local_modes.contains(LocalModes::ECHO));
     screen.stop();

@@ -111,7 +111,7 @@ fn a_token_that_no_port_takes_is_told_with_its_reason(on: &'static Runtime) {
     // Of 2001, with the signature that Python makes by the same key.
     for (token, keys, why) in [
         (&*token, "others", "no key of this file has signed it"),
-        (ENDED, "keys", "it has expired, or never does (exp)"),
+        (ENDED, "keys", "the token has expired or has no expiration time (exp)"),
     ] {
         fs::write(dir.join("token"), token).unwrap();
         let show = ["token", "show", "token"];

@@ -59,7 +59,7 @@ fn a_rolling_restart_under_load_loses_no_request(on: Pair) {
             load.wait_for_more(50);
         }
         local.tell(&format!("restart {node}"));
-        local.wait_for(node, "ended with 0");
+        local.wait_for(node, "exited with 0");
         local.wait_for(node, "ready");
     }
     let tally = stop(load);
@@ -84,7 +84,7 @@ fn an_agent_that_moves_is_found_by_every_node_and_loses_no_request(on: Pair) {
         load.wait_for_more(20);
     }
     local.tell(&format!("drain {node}"));
-    local.wait_for(node, "ended with 0");
+    local.wait_for(node, "exited with 0");
     for load in loads {
         load.wait_for_more(20);
         let tally = load.stop();
@@ -225,10 +225,10 @@ fn what_is_typed_wrongly_is_one_line_and_changes_nothing(on: &'static Runtime) {
     let mut local = Local::start(on, 2);
     let before = local.row(1);
     for (line, told) in [
-        ("kill", "expected kill and a node, 1 to 2"),
-        ("kill 3", "expected kill and a node, 1 to 2"),
-        ("slay 1", "no such command: \"slay\"; see help"),
-        ("status 1", "status takes nothing more"),
+        ("kill", "expected kill N, where N is a node number from 1 to 2"),
+        ("kill 3", "expected kill N, where N is a node number from 1 to 2"),
+        ("slay 1", "unknown command \"slay\"; type help to list the commands"),
+        ("status 1", "status takes no arguments"),
         ("resume 1", "node-1 is not paused"),
     ] {
         local.tell(line);
@@ -237,7 +237,7 @@ fn what_is_typed_wrongly_is_one_line_and_changes_nothing(on: &'static Runtime) {
     local.tell("pause 1");
     local.wait_for(1, "is paused");
     for (line, told) in [
-        ("pause 1", "node-1 is paused already"),
+        ("pause 1", "node-1 is already paused"),
         ("drain 1", "node-1 is paused: resume it first"),
         ("restart 1", "node-1 is paused: resume it first"),
     ] {
@@ -245,7 +245,7 @@ fn what_is_typed_wrongly_is_one_line_and_changes_nothing(on: &'static Runtime) {
         local.process.wait_for_next(told, |line| (line == told).then_some(()));
     }
     local.tell("resume 1");
-    local.wait_for(1, "goes on");
+    local.wait_for(1, "has resumed");
     assert_eq!(local.row(1).process, before.process, "it is still the same one");
     local.tell("quit");
     let ended = local.process.wait();

@@ -181,10 +181,10 @@ fn an_agent_at_the_port_for_clients_is_told_so(on: Pair) {
     let agent = on.agent.run(&["agent", "http", "a", "1", "--connect.url", &url]);
     let ended = agent.wait();
     assert_eq!(ended.status.code(), Some(1), "{ended:?}");
-    let hint = "this port is for clients, agents connect to the upstream port";
+    let hint = "this is the proxy port; set connect.url to the upstream port";
     assert!(ended.stdout.iter().any(|line| line.contains(hint)), "{ended:?}");
     let url = format!("http://{}", server.admin);
     let mut agent = on.agent.run(&["agent", "http", "a", "1", "--connect.url", &url]);
-    let hint = "the server answered 404; is it a Pico server, and is this its upstream port?";
+    let hint = "the server returned 404; check that connect.url points to the upstream port";
     agent.wait_for_next(hint, |line| line.contains(hint).then_some(()));
 }

@@ -187,7 +187,7 @@ fn what_comes_together_with_the_proxys_answer_is_the_servers(on: &'static Runtim
     let busy = b"HTTP/1.1 503 Busy\r\ncontent-length: 0\r\n\r\n";
     let alert = [21, 3, 3, 0, 2, 2, 40];
     for (scheme, early, words) in [
-        ("http", &busy[..], "the server answered 503"),
+        ("http", &busy[..], "the server returned 503"),
         ("https", &alert, "no common ground (handshake_failure)"),
     ] {
         let answer = [OPEN, early].concat();

@@ -221,7 +221,7 @@ fn certificates_that_cannot_be_used_change_nothing(on: &'static Runtime) {
     let why = rig.server.process.wait_for("word of them", |line| {
         line.contains("keeps the old ones").then(|| line.to_owned())
     });
-    assert!(why.contains("no key that was given fits"), "{why}");
+    assert!(why.contains("no private key matches"), "{why}");
     assert_eq!(shown(&rig.connect()), before);
 }
 
@@ -289,10 +289,10 @@ fn what_is_wrong_with_a_file_is_said_and_nothing_of_it(on: &'static Runtime) {
     let joined = good.key.replace('\n', " ");
     let (cert, key) = (file(on, "good.pem", &good.cert), file(on, "good.key", &good.key));
     let cases = [
-        (file(on, "other.pem", &ca.issue(&["a"]).cert), &key, "no key that was given fits"),
+        (file(on, "other.pem", &ca.issue(&["a"]).cert), &key, "no private key matches"),
         (cert.clone(), &file(on, "joined.key", &joined), "lost its line breaks"),
-        (cert.clone(), &cert, "there is no key in it"),
-        (key.clone(), &key, "there is no certificate in it"),
+        (cert.clone(), &cert, "the file contains no private key"),
+        (key.clone(), &key, "the file contains no certificate"),
         (PathBuf::from("/nowhere"), &key, "cannot be read"),
         (file(on, "old.pem", &format!("{}{}", old.cert, old.key)), &key, "has expired"),
     ];

@@ -71,7 +71,7 @@ fn a_cluster_turns_to_tls_node_by_node_and_loses_no_request(on: Pair) {
 pub(crate) fn restart_all(local: &mut Local) {
     for node in 1..=3 {
         local.tell(&format!("restart {node}"));
-        local.wait_for(node, "ended with 0");
+        local.wait_for(node, "exited with 0");
         local.wait_for(node, "ready");
     }
 }

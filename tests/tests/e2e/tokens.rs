@@ -208,13 +208,13 @@ fn an_agent_registers_what_its_token_covers(on: Pair) {
     let keys = folder.write("keys", KEY);
     let mut server = Server::start(on.server, &["--upstream.auth.keys-file", &keys]);
     let mut refused = agent(on.agent, &server, "a", &service, &["--connect.token", "x"]);
-    wait_for(&mut refused, "401 unauthenticated: what is shown is no token");
+    wait_for(&mut refused, "401 unauthenticated: the token is not a JWT");
     let endpoints = ["a", "team-*"];
     let claims =
         json!({"aud": "pico-upstream", "sub": "ops", "endpoints": endpoints, "exp": now() + 600});
     let token = sign(&claims);
     let mut other = agent(on.agent, &server, "b", &service, &["--connect.token", &token]);
-    wait_for(&mut other, "403 forbidden: the token is for a, team-*, and not for b");
+    wait_for(&mut other, "403 forbidden: the token is for a, team-*, not for b");
     server.process.wait_for("who was refused", |line| {
         let names = ["\"endpoint\":\"b\"", "\"subject\":\"ops\"", "\"code\":\"forbidden\""];
         names.iter().all(|name| line.contains(name)).then_some(())
@@ -280,12 +280,15 @@ fn it_is_told_what_each_rule_makes_of_a_token(on: &Runtime) {
     let said = taken.stdout.join("\n");
     assert!(taken.status.success(), "{taken:?}");
     assert!(said.contains(&format!("{ISSUER}: yes, for team-a")), "{said}");
-    assert!(said.contains("others: no: it is not for other (aud)"), "{said}");
+    assert!(
+        said.contains("others: no: the token's audience (aud) does not include other"),
+        "{said}"
+    );
     let mut wrong = claims();
     wrong["team"] = json!("b");
     let refused = show(wrong);
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    assert!(refused.stdout.join("\n").contains("its claim \"team\" is not as"), "{refused:?}");
+    assert!(refused.stdout.join("\n").contains("claim \"team\" does not match"), "{refused:?}");
 }
 
 fn a_key_that_is_taken_away_ends_what_it_has_opened(on: Pair) {

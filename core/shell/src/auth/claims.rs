@@ -56,8 +56,8 @@ impl Template {
     pub(super) fn parse(template: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "expected the characters of an endpoint ID, one * at most, and {{claim}}, not \
-                 {template:?}"
+                "expected an endpoint ID with at most one * and optional {{claim}} placeholders, \
+                 not {template:?}"
             )
         };
         let (mut pieces, mut plain, mut rest) = (Vec::new(), String::new(), template);

@@ -58,12 +58,18 @@ fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
     let issuer = &*remote.url;
     let at = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
     let found = serde_json::from_slice(&get::<P>(&at, remote)?);
-    let found: Value = found.map_err(|_| format!("{at}: it is no JSON"))?;
+    let found: Value =
+        found.map_err(|_| format!("{at}: the OIDC discovery document is not valid JSON"))?;
     let text = |name| found.get(name).and_then(Value::as_str);
     if text("issuer") != Some(issuer) {
-        return Err(format!("{at}: it describes another issuer"));
+        return Err(format!(
+            "{at}: the issuer in the OIDC discovery document differs from the rule's issuer; they \
+             must match exactly"
+        ));
     }
-    let url = text("jwks_uri").ok_or_else(|| format!("{at}: it has no jwks_uri"))?;
+    let url = text("jwks_uri").ok_or_else(|| {
+        format!("{at}: the OIDC discovery document has no jwks_uri; set keys in the rule")
+    })?;
     super::rules::check(url)?;
     get::<P>(url, remote)
 }
@@ -105,14 +111,14 @@ fn answer(client: &Handle, exchange: u64, patience: Duration) -> Result<Vec<u8>,
     let (mut body, clock) = (Vec::new(), Clock::start());
     loop {
         match client.hear(patience.saturating_sub(clock.now() - Instant::ZERO)) {
-            None => return Err("no answer in time".into()),
+            None => return Err("timed out waiting for a response".into()),
             Some((of, _)) if of != exchange => {}
             Some((_, Event::Response(head))) if head.status.as_u16() != 200 => {
-                return Err(format!("it answers {}", head.status.as_u16()));
+                return Err(format!("expected status 200, received {}", head.status.as_u16()));
             }
             Some((_, Event::Response(_) | Event::Trailers(_))) => {}
             Some((_, Event::Data(bytes))) if body.len() + bytes.len() > KEYS_MAX => {
-                return Err("the answer is too long".into());
+                return Err("the response is larger than the limit of 1 MiB".into());
             }
             Some((_, Event::Data(bytes))) => body.extend_from_slice(&bytes),
             Some((_, Event::End)) => return Ok(body),

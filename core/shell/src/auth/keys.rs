@@ -45,13 +45,15 @@ impl KeySet {
     /// The keys of a JSON Web Key Set (RFC 7517). What is in it for another use, or of a kind that is
     /// not known, is passed over.
     pub(super) fn from_jwks(text: &[u8], public: bool) -> Result<Self, String> {
-        let set: Value = serde_json::from_slice(text).map_err(|_| "it is no JSON".to_owned())?;
+        let set: Value =
+            serde_json::from_slice(text).map_err(|_| "the JWKS is not valid JSON".to_owned())?;
         let listed = set.get("keys").and_then(Value::as_array);
-        let listed = listed.ok_or("it is no key set: there is no list `keys`")?;
+        let listed = listed.ok_or("not a JWKS: the `keys` array is missing")?;
         let keys: Vec<_> = listed.iter().filter_map(|key| Key::from_jwk(key, public)).collect();
         // One that is empty says that there are no keys any more.
         if keys.is_empty() && !listed.is_empty() {
-            let why = "no key in it can verify a token: expected RSA, P-256, P-384 or Ed25519";
+            let why =
+                "the JWKS has no supported signing key: expected RSA, P-256, P-384 or Ed25519";
             return Err(why.into());
         }
         Ok(Self(keys))
@@ -61,11 +63,12 @@ impl KeySet {
         let begins = |what: &[u8]| text.windows(what.len()).filter(|part| *part == what).count();
         if begins(b"PRIVATE KEY-----") > 0 {
             return Err(
-                "it holds a private key, which belongs on no node: expected its public one".into(),
+                "found a private key, which must not be stored on a node: use the public key"
+                    .into(),
             );
         }
         if begins(b"-----BEGIN ") > 1 {
-            return Err("it holds several keys: several have to be a key set".into());
+            return Err("found more than one PEM block: use a JWKS for multiple keys".into());
         }
         let all = |key: DecodingKey| key.family().algorithms().to_vec();
         let found = if let Ok(key) = DecodingKey::from_rsa_pem(text) {
@@ -81,7 +84,7 @@ impl KeySet {
         } else {
             DecodingKey::from_ed_pem(text).ok().map(|key| (all(key.clone()), key))
         };
-        let (algorithms, key) = found.ok_or("expected a key set, or one public key in PEM")?;
+        let (algorithms, key) = found.ok_or("expected a JWKS or one PEM public key")?;
         Ok(Self(vec![Key { id: None, algorithms, decoding: key }]))
     }
 
@@ -117,7 +120,7 @@ impl KeySet {
 impl Key {
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "there are kinds that nobody has thought of"
+        reason = "all other key types, including future ones, are unsupported"
     )]
     fn from_jwk(value: &Value, public: bool) -> Option<Self> {
         let jwk: Jwk = serde_json::from_value(value.clone()).ok()?;

@@ -125,7 +125,7 @@ pub(crate) fn explain<P: Platform>(
         // The rule says that there are none, and not why.
         fetch::fetch_now::<P>(source).unwrap_or_else(|why| log::complain(&why));
     }
-    policy.explain(token, now).ok_or_else(|| "expected one JSON Web Token".into())
+    policy.explain(token, now).ok_or_else(|| "expected exactly one JSON Web Token (JWT)".into())
 }
 
 /// Looks at the files of all ports, and tells the verifier of changes. Returns how many cannot be used.

@@ -73,31 +73,41 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Malformed => "it is no signed JSON Web Token",
+            Self::Malformed => "the token is not a signed JWT",
             Self::Unknown => {
-                "none of this port's keys has signed it, and no rule takes its issuer (iss)"
+                "the token is not signed by any of this port's keys, and no rule matches its \
+                 issuer (iss)"
             }
-            Self::Signature => "its signature is wrong",
+            Self::Signature => "the token's signature is invalid",
             Self::Algorithm(rule) => {
                 return write!(
                     f,
-                    "it is signed by an algorithm that the rule {rule:?} does not take"
+                    "rule {rule:?} does not allow the token's signing algorithm (alg)"
                 );
             }
-            Self::Audience(wanted) => return write!(f, "it is not for {wanted} (aud)"),
-            Self::Expired(subject) if subject.is_empty() => "it has expired, or never does (exp)",
+            Self::Audience(wanted) => {
+                return write!(f, "the token's audience (aud) does not include {wanted}");
+            }
+            Self::Expired(subject) if subject.is_empty() => {
+                "the token has expired or has no expiration time (exp)"
+            }
             Self::Expired(subject) => {
-                return write!(f, "it is that of {subject:?} and has expired, or never does (exp)");
+                return write!(
+                    f,
+                    "the token for {subject:?} has expired or has no expiration time (exp)"
+                );
             }
-            Self::Early => "it is not valid yet (nbf)",
+            Self::Early => "the token is not valid yet (nbf)",
             Self::Revoked(Revoked::Token) => "this token was revoked (jti)",
-            Self::Revoked(_) => "what its subject had was revoked (sub)",
+            Self::Revoked(_) => "the tokens of this subject were revoked (sub)",
             Self::Rule(name, claim) => {
-                return write!(f, "its claim {claim:?} is not as the rule {name:?} wants it");
+                return write!(f, "the token's claim {claim:?} does not match rule {name:?}");
             }
-            Self::NoSuchKey => "its issuer has no such key (kid)",
-            Self::Keys(_) => "its issuer had no such key (kid) a moment ago",
-            Self::NoKeys(_) => "its issuer's keys could not be fetched",
+            Self::NoSuchKey => "the issuer has no key that matches the token (kid)",
+            Self::Keys(_) => {
+                "the issuer's cached keys include none that matches the token (kid); retry later"
+            }
+            Self::NoKeys(_) => "the issuer's keys (JWKS) could not be fetched",
         })
     }
 }

@@ -72,7 +72,12 @@ impl Saved {
         let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
         let read = lines.map(|(at, line)| {
             let entry = EndpointId::parse(line.trim().as_bytes()).ok();
-            let wrong = || format!("{file}: line {} is none that a node has written", at + 1);
+            let wrong = || {
+                format!(
+                    "{file}: line {} is not a valid revocation entry; fix or remove the line",
+                    at + 1
+                )
+            };
             entry.as_ref().and_then(Revocation::read).ok_or_else(wrong)
         });
         read.collect()

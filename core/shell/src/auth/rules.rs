@@ -67,7 +67,7 @@ pub(super) fn parse(
     for Spanned { value, referenced, .. } in list::<Written>(text, FORM, &mut flaws) {
         let line = referenced.line();
         if for_endpoints && value.endpoints.as_ref().is_none_or(|given| given.value.is_empty()) {
-            flaws.add(line, "endpoints is missing: the rule permits nothing".into());
+            flaws.add(line, "endpoints is missing: list the endpoints that the rule allows".into());
         }
         rules.extend(value.read(line, folder, sources, &mut flaws));
     }
@@ -76,7 +76,7 @@ pub(super) fn parse(
 }
 
 /// How a rule may begin, and what a list without any means.
-const FORM: (&str, &str) = ("issuer: https://accounts.example.com", "permits nothing");
+const FORM: (&str, &str) = ("issuer: https://accounts.example.com", "allows nothing");
 
 impl Written {
     /// The rule, which begins in this line. It counts if nothing is wrong.
@@ -91,13 +91,15 @@ impl Written {
         let keys = self.keys(folder, sources).map_err(|why| format!("keys: {why}"));
         let keys = flaws.take(at, keys);
         if self.audience.value.is_empty() {
-            let why = "audience: expected one at least: a token for anybody is for thieves";
+            let why = "audience: expected at least one value; otherwise tokens issued for other \
+                applications would be accepted";
             flaws.add(self.audience.referenced.line(), why.into());
         }
         let audience = read_each("audience", self.audience, flaws, |one| Ok(one.to_owned()));
         let algorithms = self.algorithms.map(|given| {
             read_each("algorithms", given, flaws, |name| {
-                name.parse().map_err(|_| format!("expected such as ES256, not {name:?}"))
+                name.parse()
+                    .map_err(|_| format!("expected an algorithm such as ES256, not {name:?}"))
             })
         });
         let endpoints =
@@ -131,7 +133,8 @@ impl Written {
         };
         if discover && !url.contains("://") {
             return Err(
-                "they are missing, and only an issuer that is a URL can say where they are".into(),
+                "required because the issuer is not a URL, so OIDC discovery is not possible"
+                    .into(),
             );
         }
         check(url)?;
@@ -161,7 +164,10 @@ pub(super) fn check(address: &str) -> Result<(), String> {
     if tls || near {
         return Ok(());
     }
-    Err(format!("expected https://, not {address:?}: who forges keys forges tokens"))
+    Err(format!(
+        "expected https://, not {address:?}: over plain HTTP, an attacker could replace the keys \
+         and forge tokens"
+    ))
 }
 
 #[cfg(test)]

@@ -41,12 +41,16 @@ pub(crate) fn signer(keys: &[Key], token: &str) -> Option<usize> {
 /// Why a port for agents does not take this token for this endpoint, as far as the token itself tells.
 pub(crate) fn trouble(token: &str, endpoint: &str, now: u64) -> Option<String> {
     let Some(claims) = claims(token) else {
-        return Some("what is shown is no token, such as pico token create makes".into());
+        return Some("the token is not a JWT (create one with pico token create)".into());
     };
     let utc = |date| Clock::utc(date).unwrap_or_default();
     match (policy::date(&claims, "exp"), policy::date(&claims, "nbf")) {
-        (Some(ends), _) if ends <= now => return Some(format!("the token ended at {}", utc(ends))),
-        (None, _) => return Some("the token has no end (exp), and such are not taken".into()),
+        (Some(ends), _) if ends <= now => {
+            return Some(format!("the token expired at {}", utc(ends)));
+        }
+        (None, _) => {
+            return Some("the token has no expiration time (exp), which is required".into());
+        }
         (_, Some(begins)) if begins > now => {
             return Some(format!("the token is not valid before {}", utc(begins)));
         }
@@ -54,14 +58,14 @@ pub(crate) fn trouble(token: &str, endpoint: &str, now: u64) -> Option<String> {
     }
     let port = PORTS.into_iter().find(|port| policy::is_for(&claims, &audience(port)))?;
     if port != "upstream" {
-        return Some(format!("the token is for the {port} port, and not for agents"));
+        return Some(format!("the token is for the {port} port, not the upstream port"));
     }
     let listed: Vec<&str> =
         claims.get("endpoints")?.as_array()?.iter().filter_map(Value::as_str).collect();
     let endpoint = endpoint.parse::<EndpointId>().ok()?;
     let fits = |text: &&str| EndpointPattern::parse(text).is_ok_and(|one| one.fits(&endpoint));
     let covers = listed.iter().any(fits);
-    (!covers).then(|| format!("the token is for {}, and not for {endpoint}", listed.join(", ")))
+    (!covers).then(|| format!("the token is for {}, not for {endpoint}", listed.join(", ")))
 }
 
 /// Why no port takes a token of the cluster's own that claims this, if none does.
@@ -70,12 +74,14 @@ pub(crate) fn flaw(claims: &Claims, now: u64) -> Option<String> {
     for port in PORTS {
         match policy::own(claims, &audience(port), now) {
             Ok(grant) if port == ADMIN || !grant.endpoints.is_empty() => return None,
-            Ok(_) => flaw = Some("it covers no endpoint".into()),
+            Ok(_) => flaw = Some("the token allows no endpoints".into()),
             Err(policy::Refusal::Audience(_)) => {}
             Err(why) => flaw = Some(why.to_string()),
         }
     }
-    flaw.or_else(|| Some("aud names none of pico-upstream, pico-proxy and pico-admin".into()))
+    flaw.or_else(|| {
+        Some("the audience (aud) must include pico-upstream, pico-proxy or pico-admin".into())
+    })
 }
 
 #[cfg(test)]
@@ -88,13 +94,13 @@ mod tests {
         let key = Key::parse(&"0f".repeat(32)).unwrap();
         let told = |claims| trouble(&sign(&key, &claims).unwrap(), "shop", 1_000);
         for (claims, why) in [
-            (json!({"exp": 900}), "the token ended at 1970-01-01 00:15:00"),
-            (json!({"aud": "pico-upstream"}), "the token has no end"),
+            (json!({"exp": 900}), "the token expired at 1970-01-01 00:15:00"),
+            (json!({"aud": "pico-upstream"}), "the token has no expiration time"),
             (json!({"exp": 2_000, "nbf": 1_500}), "the token is not valid before 1970"),
             (json!({"exp": 2_000, "aud": "pico-proxy"}), "the token is for the proxy port"),
             (
                 json!({"exp": 2_000, "aud": "pico-upstream", "endpoints": ["a", "b-*"]}),
-                "the token is for a, b-*, and not for shop",
+                "the token is for a, b-*, not for shop",
             ),
         ] {
             let told = told(claims).unwrap();
@@ -102,6 +108,6 @@ mod tests {
         }
         assert_eq!(told(json!({"exp": 2_000, "aud": "pico-upstream", "endpoints": ["sh*"]})), None);
         assert_eq!(told(json!({"exp": 2_000, "aud": "of somebody else"})), None);
-        assert!(trouble("x", "shop", 0).unwrap().contains("no token"));
+        assert!(trouble("x", "shop", 0).unwrap().contains("not a JWT"));
     }
 }

@@ -29,7 +29,7 @@ pub use tally::Tally;
 /// The command and those below it.
 pub(crate) fn command() -> Command {
     Command::new("bench")
-        .about("Measure how requests are answered")
+        .about("Measure latency and throughput")
         .after_help(plan::EXAMPLES)
         .subcommand_required(true)
         .subcommand(plan::command())
@@ -72,11 +72,18 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     })
     .flatten()?;
     threads.join()?;
-    let tally = gathering.join().map_err(|_| io::Error::other("the report was lost"))?;
+    let tally = gathering
+        .join()
+        .map_err(|_| io::Error::other("cannot report results: the reporting thread panicked"))?;
     log::say(&report::text(&tally, &plan))?;
     match (tally.answers(), tally.successes()) {
-        (0, _) => Err(io::Error::other("not one request was answered").into()),
-        (_, 0) => Err(io::Error::other("not one request succeeded").into()),
+        (0, _) => Err(io::Error::other(
+            "no request received a response: check the URL and the failures in the report",
+        )
+        .into()),
+        (_, 0) => {
+            Err(io::Error::other("no request succeeded: see the failures in the report").into())
+        }
         _ => Ok(()),
     }
 }

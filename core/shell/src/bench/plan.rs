@@ -27,11 +27,11 @@ pub struct Plan {
     pub fields: Vec<(String, String)>,
     /// Endpoints that are asked in turn; if there are none, nobody is named.
     pub endpoints: Vec<String>,
-    /// Bytes of each request's body.
+    /// Size of each request body.
     pub body: usize,
     /// Connections.
     pub connections: usize,
-    /// Requests at once on each connection, by HTTP/2. None is HTTP/1, where there is one at a time.
+    /// Concurrent requests per HTTP/2 connection. 0 selects HTTP/1, with one request at a time.
     pub streams: usize,
     /// Requests a second, whatever the answers; without it, each connection sends its next
     /// request when it has its answer.
@@ -40,7 +40,7 @@ pub struct Plan {
     pub duration: Duration,
     /// How long an answer may take to begin.
     pub timeout: Duration,
-    /// Threads that send.
+    /// Number of worker threads.
     pub workers: u16,
     /// Whether the result is for programs.
     pub json: bool,
@@ -146,7 +146,7 @@ impl Plan {
 
 /// `shop` is one endpoint, `shop-{1..100}` a hundred of them.
 fn spread(text: &str) -> Result<Vec<String>, String> {
-    let wrong = || format!("expected a name, or many such as shop-{{1..100}}, not {text:?}");
+    let wrong = || format!("expected a name or a range such as shop-{{1..100}}, not {text:?}");
     let Some((before, rest)) = text.split_once('{') else { return Ok(vec![text.to_owned()]) };
     let (range, after) = rest.split_once('}').ok_or_else(wrong)?;
     let (from, to) = range.split_once("..").ok_or_else(wrong)?;
@@ -166,8 +166,11 @@ fn field(text: &str) -> Result<(String, String), String> {
     let fine = http::HeaderName::from_bytes(name.as_bytes()).is_ok()
         && http::HeaderValue::from_str(value).is_ok();
     let framing = ["content-length", "transfer-encoding", "connection", "upgrade"];
-    if !fine || framing.iter().any(|word| name.eq_ignore_ascii_case(word)) {
+    if !fine {
         return Err(wrong());
+    }
+    if framing.iter().any(|word| name.eq_ignore_ascii_case(word)) {
+        return Err(format!("cannot set {name}: pico bench manages this header; remove it"));
     }
     Ok((name.to_owned(), value.to_owned()))
 }
@@ -178,31 +181,31 @@ pub(super) fn command() -> Command {
         Arg::new(name).long(name).value_name(shown).help(help)
     };
     Command::new("http")
-        .about("Send HTTP requests and measure the answers")
+        .about("Send HTTP requests and measure latency and throughput")
         .after_help(EXAMPLES)
         .arg(
             Arg::new(URL)
                 .value_name("URL")
                 .value_hint(ValueHint::Url)
                 .default_value("http://localhost:8001/")
-                .help("Where to"),
+                .help("URL to send requests to"),
         )
         .args([
-            word(ENDPOINT, "NAME", "The endpoint; repeatable, and 'shop-{1..100}' is a hundred")
+            word(ENDPOINT, "NAME", "Endpoint, or a range such as 'shop-{1..100}'; repeatable")
                 .action(ArgAction::Append),
-            word(CONNECTIONS, "NUMBER", "Connections, each with one request at a time")
-                .default_value("64"),
-            flag(tls::HTTP2, "Speak HTTP/2"),
-            word(STREAMS, "NUMBER", "Requests at once on each connection [default: 1]")
+            word(CONNECTIONS, "NUMBER", "Number of connections").default_value("64"),
+            flag(tls::HTTP2, "Use HTTP/2"),
+            word(STREAMS, "NUMBER", "Concurrent requests per HTTP/2 connection [default: 1]")
                 .requires(tls::HTTP2),
-            word(RATE, "NUMBER", "Requests a second, whatever the answers [default: as answered]"),
-            word(DURATION, "DURATION", "How long").default_value("10s"),
-            word(METHOD, "METHOD", "The method [default: GET, or POST with a body]"),
-            word(BODY, "SIZE", "Bytes of each request's body").default_value("0"),
-            word(HEADER, "FIELD", "A further field, NAME: VALUE; repeatable")
+            word(RATE, "NUMBER", "Fixed rate in requests per second [default: unlimited]"),
+            word(DURATION, "DURATION", "How long to send requests").default_value("10s"),
+            word(METHOD, "METHOD", "HTTP method [default: GET, or POST with a body]"),
+            word(BODY, "SIZE", "Size of each request body").default_value("0"),
+            word(HEADER, "HEADER", "Extra request header, as NAME: VALUE; repeatable")
                 .action(ArgAction::Append),
-            word(TIMEOUT, "DURATION", "For an answer to begin").default_value("30s"),
-            word(WORKERS, "NUMBER", "Threads that send").default_value("1"),
+            word(TIMEOUT, "DURATION", "Maximum time to wait for response headers")
+                .default_value("30s"),
+            word(WORKERS, "NUMBER", "Number of worker threads").default_value("1"),
             flag(JSON, "Print the result as JSON"),
         ])
         .args(tls::arguments())
@@ -227,26 +230,29 @@ const ENDPOINTS_MAX: u32 = 1_000_000;
 const RATE_MAX: usize = 10_000_000;
 
 pub(super) const EXAMPLES: &str = "\
-With --rate, a request's time counts from the moment at which it was due, so that one which had
-to wait for a free connection is as slow as its user would have found it (no coordinated
-omission). Without, each connection sends its next request when it has its answer. When nothing
-more is due, it waits for the answers to what was sent, no longer than --timeout.
+With --rate, latency is measured from the time a request was scheduled, so it includes any wait for
+a free connection (this avoids coordinated omission). Without --rate, each connection sends its next
+request as soon as it receives a response. After --duration, the command waits up to --timeout for
+outstanding responses.
 
-A failure is a request without an answer, one whose answer ended too soon (cut), or an answer from
-400 on, named by the code in its body if it has one; and each connection that could not be made
-(unreachable, or why there is no TLS), whether a request waited for it or not. It ends with 1 if not one request succeeded.
+The report counts these as failures:
+  - a request without a response
+  - a truncated response (cut)
+  - a response with status 400 or above, listed by the error code in its body if there is one
+  - a failed connection attempt (unreachable, or the TLS error), even if no request needed it
+The exit code is 1 if no request succeeded.
 
 Examples:
   pico bench http --endpoint my-endpoint
-      As fast as 64 connections get their answers, for 10 seconds
+      Send requests as fast as possible on 64 connections for 10 seconds
   pico bench http --endpoint my-endpoint --rate 500 --connections 200 --duration 1m
-      500 requests a second, whatever the answers
+      Send 500 requests per second, regardless of response times
   pico bench http http://pico.example.com --endpoint 'shop-{1..1000}' --body 10KiB --json
-      POST requests to a thousand endpoints in turn; the result for programs
+      Send POST requests to 1,000 endpoints in turn and print the result as JSON
   pico bench http --endpoint my-endpoint --http2 --connections 4 --streams 32
-      128 requests at once, on 4 connections by HTTP/2
+      Send 128 concurrent requests on 4 HTTP/2 connections
   pico bench http https://localhost:8001 --endpoint my-endpoint --tls.root-cas ca.pem
-      By TLS, with a certificate that the authority in this file has issued";
+      Use TLS and trust the CA in ca.pem";
 
 #[cfg(test)]
 mod tests {

@@ -47,7 +47,7 @@ fn waiting(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
     let late = late.values().copied().collect::<Option<Vec<Late>>>()?;
     let answers: usize = late.iter().map(|late| late.answers).sum();
     let patience = late.iter().map(|late| late.patience).max()?.as_secs();
-    let word = if answers == 1 { "answer" } else { "answers" };
+    let word = if answers == 1 { "response" } else { "responses" };
     (answers > 0).then(|| format!("waiting for {answers} late {word}, {patience} s at most"))
 }
 
@@ -68,9 +68,9 @@ pub(super) fn text(tally: &Tally, plan: &Plan) -> String {
 fn plain(tally: &Tally, plan: &Plan) -> String {
     let (answers, span) = (tally.in_time(), tally.span);
     let (seconds, rate) = (span.as_secs_f64(), each_second(answers, span));
-    let mut text = format!("Answers    {answers} in {seconds:.1} s, {rate:.0} a second\n");
+    let mut text = format!("Responses  {answers} in {seconds:.1} s, {rate:.0} per second\n");
     if tally.late > 0 {
-        let _ = writeln!(text, "Late       {} more came after that", tally.late);
+        let _ = writeln!(text, "Late       {} more arrived after sending stopped", tally.late);
     }
     let statuses = tally.statuses.iter().map(|(status, count)| format!("{status}: {count}"));
     let _ = writeln!(text, "Statuses   {}", listed(statuses));
@@ -78,7 +78,7 @@ fn plain(tally: &Tally, plan: &Plan) -> String {
     let _ = writeln!(text, "Failures   {}", listed(errors));
     if tally.unsent > 0 {
         let unsent = tally.unsent;
-        let _ = writeln!(text, "Unsent     {unsent} were due when no connection was free");
+        let _ = writeln!(text, "Unsent     {unsent} scheduled requests had no free connection");
     }
     let mib = |bytes| format!("{:.1}", each_second(bytes, span) / f64::from(1 << 20));
     let (sent, received) = (mib(tally.bytes_out), mib(tally.bytes_in - tally.late_bytes_in));
@@ -135,7 +135,7 @@ fn times(histogram: &Histogram<u64>) -> Value {
 }
 
 fn each_second(count: u64, span: Duration) -> f64 {
-    #[expect(clippy::cast_precision_loss, reason = "what people read has three digits")]
+    #[expect(clippy::cast_precision_loss, reason = "a displayed rate needs only a few digits")]
     let count = count as f64;
     count / span.as_secs_f64().max(0.001)
 }

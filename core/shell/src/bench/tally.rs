@@ -34,7 +34,8 @@ pub struct Tally {
 impl Default for Tally {
     /// Nothing yet.
     fn default() -> Self {
-        let histogram = || Histogram::new_with_bounds(1, LONGEST, 3).expect("it has bounds");
+        let histogram =
+            || Histogram::new_with_bounds(1, LONGEST, 3).expect("the histogram bounds are valid");
         Self {
             latency: histogram(),
             service: histogram(),

@@ -21,7 +21,7 @@ use words::{Command, HELP};
 /// What the command line says of it.
 pub(crate) fn command() -> clap::Command {
     clap::Command::new("cluster")
-        .about("Run a cluster on this machine to play with: nodes to kill and pause, a balancer")
+        .about("Run a local test cluster whose nodes you can kill, pause and restart")
         .after_help(EXAMPLES)
         .args(CLUSTER_KEYS.arguments())
 }
@@ -58,7 +58,8 @@ pub(crate) fn run<P: Platform>(settings: &Cluster) -> Result<(), Failure> {
     let [proxy_tls, upstream_tls, admin_tls] =
         field.nodes.first().map(Node::speaks_tls).unwrap_or_default();
     if admin_tls {
-        let why = "admin.tls.cert: the load balancer asks nodes without TLS whether they are ready";
+        let why = "admin.tls.cert: not supported by pico cluster, whose load balancer checks \
+            readiness over plain HTTP; remove the setting";
         return Err(Refusal(why.into()).into());
     }
     let balancer = Stand::start::<P>(proxy, upstream, backends)?;
@@ -104,7 +105,10 @@ impl Field<'_> {
                 match events.recv_timeout(PATIENCE).map_err(late)? {
                     Event::Line { node, life, text } => self.line(node, life, &text),
                     Event::Ended { node, .. } => {
-                        let why = format!("node-{} ended before it was ready", node + 1);
+                        let why = format!(
+                            "node-{} exited before it was ready; see its log above",
+                            node + 1
+                        );
                         return Err(io::Error::other(why).into());
                     }
                     // Nobody is listened to yet.
@@ -150,8 +154,8 @@ impl Field<'_> {
 
     fn start_or_say(&mut self, at: usize) {
         match self.start(at) {
-            Ok(()) => say(at, "starts"),
-            Err(error) => say(at, &format!("does not start: {error}")),
+            Ok(()) => say(at, "is starting"),
+            Err(error) => say(at, &format!("failed to start: {error}")),
         }
     }
 
@@ -213,11 +217,14 @@ fn announce(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bool
         }
     };
     let roots = |tls: bool, flag: &str| if tls { format!(" {flag} ca.pem") } else { String::new() };
-    let of =
-        if clients.1 || agents.1 { "; ca.pem holds the authority of its certificates" } else { "" };
+    let of = if clients.1 || agents.1 {
+        " (ca.pem is the CA that issued the nodes' certificates)"
+    } else {
+        ""
+    };
     let (proxy, upstream) = (url(clients), url(agents));
     log::print(&format!(
-        "\nA cluster of {nodes} nodes, and a load balancer before them:\n\n  \
+        "\nA cluster of {nodes} nodes is running behind a load balancer:\n\n  \
          clients at {proxy}\n  agents at {upstream}\n\n\
          Try it, in other terminals{of}:\n\n  \
          pico agent http my-endpoint 3000 --connect.url {upstream}{}\n  \
@@ -245,7 +252,7 @@ fn listen_to_people<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
         let _ = signalled.send(Event::Over);
     })?;
     if io::stdin().is_terminal() {
-        log::print("Ctrl-C ends it.\n");
+        log::print("Press Ctrl-C to exit.\n");
         log::flush();
     }
     Ok(())
@@ -261,20 +268,20 @@ pub(crate) fn die_with(parent: u32) -> io::Result<()> {
     }
     let is = rustix::process::getppid().map(|pid| pid.as_raw_nonzero().get());
     if is != i32::try_from(parent).ok() {
-        return Err(io::Error::other("the process that wanted this one has ended"));
+        return Err(io::Error::other("the parent process (--parent) has exited"));
     }
     Ok(())
 }
 
 const EXAMPLES: &str = "\
-Each node is a process of its own at ports of its own; clients and agents come by way of the
-balancer, which sends them to nodes that are ready. Commands are read from standard input, one
-a line: status, kill N, pause N, resume N, drain N, restart N, help, quit. Environment variables
-for pico server hold for each node, as far as their ports and names are not concerned.
+Each node is a separate process with its own ports. Clients and agents connect through a load
+balancer, which forwards them to nodes that are ready. Commands are read from standard input, one
+per line: status, kill N, pause N, resume N, drain N, restart N, help, quit. Environment variables
+for pico server apply to every node, except those that set ports and node IDs.
 
 Examples:
   pico cluster
-      Three nodes; type help and an Enter to see what can be done to them
+      Start three nodes; type help to list the commands
   pico cluster --nodes 5 --proxy.bind-addr :8080
   (echo kill 2; sleep 10; echo status) | pico cluster";
 

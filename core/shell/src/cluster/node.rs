@@ -98,7 +98,10 @@ impl Node {
         // Ctrl-C is for us, and not for each of them.
         command.process_group(0);
         let mut child = command.spawn()?;
-        let log = child.stderr.take().ok_or_else(|| io::Error::other("its log is not there"))?;
+        let log = child
+            .stderr
+            .take()
+            .ok_or_else(|| io::Error::other("cannot capture the node's standard error"))?;
         self.life += 1;
         self.process = Ok(Process { child, state: State::Running });
         Ok((self.life, log))
@@ -147,7 +150,7 @@ impl Node {
         let mut process = std::mem::replace(&mut self.process, Err(String::new())).ok()?;
         let how = match process.child.wait() {
             Ok(status) => {
-                status.code().map_or("killed".into(), |code| format!("ended with {code}"))
+                status.code().map_or("killed".into(), |code| format!("exited with {code}"))
             }
             Err(error) => error.to_string(),
         };
@@ -162,15 +165,15 @@ impl Node {
         if let State::Restarting = process.state {
             process.state = State::Draining;
         }
-        Ok("is killed")
+        Ok("was killed")
     }
 
     pub(super) fn pause(&mut self) -> Result<&'static str, String> {
         let process = self.process()?;
         match process.state {
             State::Running => process.signal(Signal::STOP, State::Paused)?,
-            State::Paused => return Err("is paused already".into()),
-            State::Draining | State::Restarting => return Err("is ending".into()),
+            State::Paused => return Err("is already paused".into()),
+            State::Draining | State::Restarting => return Err("is shutting down".into()),
         }
         Ok("is paused")
     }
@@ -179,7 +182,7 @@ impl Node {
         let process = self.process()?;
         let State::Paused = process.state else { return Err("is not paused".into()) };
         process.signal(Signal::CONT, State::Running)?;
-        Ok("goes on")
+        Ok("has resumed")
     }
 
     /// Asks it to end in good order, and to start `again` after that.
@@ -192,15 +195,15 @@ impl Node {
             // A second signal would end it at once.
             State::Draining | State::Restarting if again => {
                 process.state = then;
-                return Ok("drains, and starts again then");
+                return Ok("is draining and will then restart");
             }
-            State::Draining | State::Restarting => return Err("drains already".into()),
+            State::Draining | State::Restarting => return Err("is already draining".into()),
         }
-        Ok("drains")
+        Ok("is draining")
     }
 
     fn process(&mut self) -> Result<&mut Process, String> {
-        self.process.as_mut().map_err(|_| "does not run".into())
+        self.process.as_mut().map_err(|_| "is not running".into())
     }
 
     /// Whether it has no process.
@@ -282,7 +285,7 @@ fn ask_ready(admin: SocketAddr) -> &'static str {
     match ask() {
         Ok(true) => "ready",
         Ok(false) => "not ready",
-        Err(_) => "silent",
+        Err(_) => "no response",
     }
 }
 
@@ -291,10 +294,9 @@ const PORTS: [&str; 4] = ["proxy", "upstream", "admin", "gossip"];
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 pub(super) const COLUMNS: &[&str] =
-    &["NODE", "STATE", "SAYS", "PROCESS", "CLIENTS AT", "AGENTS AT", "OPERATORS AT", "NODES AT"];
+    &["NODE", "STATE", "READINESS", "PID", "PROXY", "UPSTREAM", "ADMIN", "GOSSIP"];
 /// Those that are left out first where a terminal is narrow.
-pub(super) const SPARE: &[&str] =
-    &["NODES AT", "PROCESS", "OPERATORS AT", "AGENTS AT", "CLIENTS AT"];
+pub(super) const SPARE: &[&str] = &["GOSSIP", "PID", "ADMIN", "UPSTREAM", "PROXY"];
 
 /// How long a node may take to say whether it is ready.
 const ANSWER: Duration = Duration::from_millis(300);

@@ -22,10 +22,10 @@ impl Command {
         let rest: Vec<&str> = words.collect();
         let plain = |command| match rest[..] {
             [] => Ok(Some(command)),
-            [..] => Err(format!("{verb} takes nothing more")),
+            [..] => Err(format!("{verb} takes no arguments")),
         };
         let order = |command: fn(usize) -> Self| {
-            let wrong = || format!("expected {verb} and a node, 1 to {nodes}");
+            let wrong = || format!("expected {verb} N, where N is a node number from 1 to {nodes}");
             let [word] = rest[..] else { return Err(wrong()) };
             let number = word.strip_prefix("node-").unwrap_or(word).parse::<usize>();
             let number = number.ok().filter(|number| (1..=nodes).contains(number));
@@ -40,7 +40,7 @@ impl Command {
             "resume" => order(Self::Resume),
             "restart" => order(Self::Restart),
             "drain" => order(Self::Drain),
-            _ => Err(format!("no such command: {verb:?}; see help")),
+            _ => Err(format!("unknown command {verb:?}; type help to list the commands")),
         }
     }
 }
@@ -48,13 +48,13 @@ impl Command {
 pub(super) const HELP: &str = "\
 Commands:
   status      show all nodes
-  kill N      end node N at once, as a crash does
-  pause N     have node N hang, but not end
-  resume N    let it go on
-  drain N     ask node N to stop in good order
+  kill N      kill node N immediately, like a crash (SIGKILL)
+  pause N     freeze node N (SIGSTOP)
+  resume N    resume a paused node (SIGCONT)
+  drain N     shut down node N gracefully (SIGTERM)
   restart N   drain node N and start it again
-  help        show this
-  quit        end everything, as the end of input does";
+  help        show this help
+  quit        stop all nodes and exit (end of input does the same)";
 
 #[cfg(test)]
 mod tests {

@@ -97,7 +97,7 @@ impl Caller {
         loop {
             let reply = self.replies.entry(exchange).or_default();
             if let Some(reason) = reply.failed {
-                return Err(format!("the response broke off: {reason}"));
+                return Err(format!("the request failed: {reason}"));
             }
             if enough(reply) {
                 return Ok(());
@@ -130,7 +130,7 @@ impl Caller {
 
     fn hear(&mut self) -> Result<(), String> {
         let next = self.client.hear(PATIENCE);
-        let (exchange, event) = next.ok_or("nothing came back in 20 s")?;
+        let (exchange, event) = next.ok_or("timed out after 20 s waiting for a response")?;
         let reply = self.replies.entry(exchange).or_default();
         match event {
             Event::Response(head) => {

@@ -20,30 +20,30 @@ pub(super) struct Check {
 /// Everything that is shown, in order. The first ones wait until the nodes know of each other;
 /// the later ones kill a node, and have an agent leave.
 pub(super) const CHECKS: [Check; 12] = [
-    Check { name: "a request crosses the tunnel, by whichever node", run: hello },
-    Check { name: "what one node alone holds is found by every other", run: far },
-    Check { name: "a megabyte comes back as it went, over a link", run: echo },
-    Check { name: "100 requests at once, each with its own answer", run: many },
+    Check { name: "a request reaches the service through any node", run: hello },
+    Check { name: "other nodes forward to the node with the tunnel", run: far },
+    Check { name: "a 1 MiB body is echoed intact across two nodes", run: echo },
+    Check { name: "100 concurrent requests get the right responses", run: many },
     Check { name: "two agents share one endpoint", run: share },
-    Check { name: "an event arrives before the next one is made", run: events },
-    Check { name: "an upgraded connection crosses a link, both ways", run: upgrade },
-    Check { name: "a gRPC call crosses a link, its status behind it", run: grpc },
-    Check { name: "an endpoint that nobody serves is refused", run: nobody },
-    Check { name: "a node is killed under load, and the others answer", run: kill },
-    Check { name: "its agent stays online, and finds another node", run: back },
-    Check { name: "an agent leaves under load, and no request is lost", run: leave },
+    Check { name: "server-sent events stream without buffering", run: events },
+    Check { name: "an upgraded connection works across two nodes", run: upgrade },
+    Check { name: "a gRPC call with trailers works across two nodes", run: grpc },
+    Check { name: "an endpoint without an agent returns an error", run: nobody },
+    Check { name: "a node is killed under load, and no request fails", run: kill },
+    Check { name: "that node's agent stays online and reconnects", run: back },
+    Check { name: "an agent drains under load, and no request fails", run: leave },
 ];
 
 fn hello(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let seen = pages(caller, setup, "demo", "", &["agent-1", "agent-2"])?;
-    Ok(format!("200 by {}", seen.join(", ")))
+    Ok(format!("200 from {}", seen.join(", ")))
 }
 
 fn far(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let holder = holder(setup, 2);
     let seen = pages(caller, setup, "far", &holder, &["agent-3"])?;
-    expect(seen.len() == 2, || format!("asked {} nodes besides {holder}", seen.len()))?;
-    Ok(format!("held by {holder}, 200 by {}", seen.join(" and ")))
+    expect(seen.len() == 2, || format!("expected 2 nodes besides {holder}, found {}", seen.len()))?;
+    Ok(format!("tunnel on {holder}, 200 from {}", seen.join(" and ")))
 }
 
 /// Asks every node but one for the page of an endpoint, which is to come by way of one of these
@@ -60,10 +60,10 @@ fn pages(
         caller.turn_to(node.backend.proxy);
         let reply = learned(|| caller.ask(endpoint, Method::GET, "/", None))?;
         let text = reply.text();
-        let agent = text.strip_prefix("hello, by way of ").and_then(|rest| rest.strip_suffix('\n'));
+        let agent = text.strip_prefix("hello via ").and_then(|rest| rest.strip_suffix('\n'));
         let known = agent.is_some_and(|agent| agents.contains(&agent));
         expect(reply.status == 200 && known, || {
-            format!("by {}: {} {text:?}", node.name, reply.status)
+            format!("from {}: {} {text:?}", node.name, reply.status)
         })?;
         seen.push(node.name.clone());
     }
@@ -96,7 +96,9 @@ fn echo(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let body = pattern(1 << 20, 7);
     let reply = caller.ask("far", Method::POST, "/echo", Some(&body))?;
     expect(reply.status == 200, || format!("status {}", reply.status))?;
-    expect(reply.body == body, || format!("{} bytes, not the same", reply.body.len()))?;
+    expect(reply.body == body, || {
+        format!("the echo ({} bytes) differs from the request", reply.body.len())
+    })?;
     Ok(format!("{} bytes each way, {way}", reply.body.len()))
 }
 
@@ -109,7 +111,7 @@ fn many(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
         .collect();
     for (exchange, body) in sent {
         let reply = caller.finish(exchange)?;
-        expect(reply.body == body, || format!("answer {exchange} is not its own"))?;
+        expect(reply.body == body, || format!("response {exchange} does not match its request"))?;
     }
     Ok("100 of 100".into())
 }
@@ -140,7 +142,7 @@ fn events(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
     expect(released.status == 200, || format!("status {}", released.status))?;
     let reply = caller.finish(stream)?;
     expect(reply.text().ends_with("data: second\n\n"), || reply.text())?;
-    Ok("first, then asked for the second, then second".into())
+    Ok("event 1 arrived before event 2 was sent".into())
 }
 
 fn upgrade(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
@@ -177,14 +179,16 @@ fn kill(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let name = holder(setup, 1);
     let others = setup.nodes.iter().filter(|node| node.name != name);
     let proxies: Vec<_> = others.map(|node| node.backend.proxy).collect();
-    expect(proxies.len() == 2, || format!("{} nodes besides {name}", proxies.len()))?;
+    expect(proxies.len() == 2, || {
+        format!("expected 2 nodes besides {name}, found {}", proxies.len())
+    })?;
     let send = |caller: &mut Caller| caller.send("demo", Method::GET, "/", None);
     let look = |exchange, reply: &Reply| {
         let told = || format!("request {exchange}: {} {}", reply.status, reply.text());
         expect(reply.status == 200, told)
     };
     under_load(caller, &proxies, send, || setup.kill(&name), look)?;
-    Ok(format!("{name} is gone, 300 of 300 requests"))
+    Ok(format!("{name} killed, 300 of 300 requests"))
 }
 
 /// Sends requests by these nodes in turn, no more than 30 at once, and has something happen
@@ -225,16 +229,16 @@ fn back(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let (name, nodes) = (agent.name, agent.nodes.clone());
     expect(waited.map_err(|error| error.to_string())?, || format!("{name} was offline"))?;
     let node = setup.nodes.iter().find(|node| Some(&node.name) == nodes.last());
-    caller.turn_to(node.ok_or_else(|| format!("{nodes:?} do not run"))?.backend.proxy);
+    caller.turn_to(node.ok_or_else(|| format!("{nodes:?} are not running"))?.backend.proxy);
     let clock = Clock::start();
     loop {
         let reply = caller.ask("demo", Method::GET, "/", None)?;
         expect(reply.status == 200, || format!("{} {}", reply.status, reply.text()))?;
         if reply.text().trim_end().ends_with(name) {
-            return Ok(format!("{name} at {} after {old}", nodes.join(" and ")));
+            return Ok(format!("{name} on {} after losing {old}", nodes.join(" and ")));
         }
         let late = clock.now() >= Instant::ZERO + PATIENCE;
-        expect(!late, || format!("no request reaches {name}"))?;
+        expect(!late, || format!("no request reached {name}"))?;
     }
 }
 

@@ -46,18 +46,22 @@ pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
     }
     drop(caller);
     let count = checks::CHECKS.len();
-    log::print(&format!("\n{} of {count} checks held.", count - wrong));
+    log::print(&format!("\n{} of {count} checks passed.", count - wrong));
     if wrong == 0 && !once && io::stdout().is_terminal() {
         log::print(&format!(
             "\nTry it:  curl -H 'x-pico-endpoint: demo' http://{}/\n\
-             Ctrl-C ends it. A cluster to play with, and to hurt, is: pico cluster",
+             Press Ctrl-C to exit. To experiment with node failures, run: pico cluster",
             setup.balancer.proxy
         ));
         log::flush();
         P::block_on(process::signal::<P>())??;
     }
     setup.stop()?;
-    if wrong == 0 { Ok(()) } else { Err(io::Error::other("a check did not hold").into()) }
+    if wrong == 0 {
+        Ok(())
+    } else {
+        Err(io::Error::other("a check failed: see the lines marked FAILED").into())
+    }
 }
 
 /// So many columns hold a check with all that it found; narrower terminals get it on two lines.

@@ -33,7 +33,7 @@ impl Service {
             (Method::GET | Method::HEAD, b"/") => {
                 // Each agent sends a host name of its own, which tells them apart.
                 let host = String::from_utf8_lossy(head.fields.get("host").unwrap_or_default());
-                let text = format!("hello, by way of {host}\n");
+                let text = format!("hello via {host}\n");
                 self.answer(id, 200, &text);
             }
             (Method::POST, b"/echo") => {

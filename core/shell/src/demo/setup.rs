@@ -82,16 +82,16 @@ impl Setup {
     pub(super) fn announce(&self) {
         let Self { nodes, agents, balancer, .. } = self;
         log::print(
-            "Three nodes, a load balancer before them, four agents, two services; one process.\n",
+            "Running three nodes, a load balancer, four agents and two services in one process.\n",
         );
         for Node { name, backend: Backend { proxy, .. }, gossip, .. } in nodes {
-            log::print(&format!("  {name}     clients at http://{proxy}, nodes at {gossip}"));
+            log::print(&format!("  {name}     proxy http://{proxy}, gossip {gossip}"));
         }
         let Stand { proxy, upstream, .. } = balancer;
-        log::print(&format!("  balancer   clients at http://{proxy}, agents at http://{upstream}"));
+        log::print(&format!("  balancer   proxy http://{proxy}, upstream http://{upstream}"));
         for Agent { name, endpoint, service, nodes, .. } in agents {
             let nodes = nodes.join(" and ");
-            log::print(&format!("  {name}    at {nodes}: {endpoint}  ->  http://{service}"));
+            log::print(&format!("  {name}    on {nodes}: {endpoint}  ->  http://{service}"));
         }
         log::print("");
     }
@@ -210,7 +210,7 @@ impl Agent {
         Ok(())
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "few notes are about tunnels")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "only tunnel events matter here")]
     fn hear(&mut self, note: Note) {
         match note {
             Note::Online { node, .. } => self.nodes = vec![node],

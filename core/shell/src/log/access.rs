@@ -40,7 +40,12 @@ impl Write for AccessFile {
             && !failed
         {
             let file = self.path.display();
-            tracing::warn!(target: super::PROCESS, %file, %why, "requests cannot be logged there");
+            let hint = "cannot write the access log, so entries are lost; make sure that \
+                access-log.file is writable and the disk has free space";
+            tracing::warn!(
+                target: super::PROCESS, %file, %why, hint,
+                "requests cannot be logged there"
+            );
         }
         // What could not be written is lost: the next requests want to be logged, too.
         Ok(text.len())

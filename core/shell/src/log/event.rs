@@ -35,7 +35,8 @@ pub(crate) fn event(note: &Note) {
             info!(target: TUNNEL, %endpoint, %service, %node, rtt_ms, "online");
         }
         Note::Moving { endpoint, service, node } => {
-            info!(target: TUNNEL, %endpoint, %service, %node, "asked to connect elsewhere");
+            let hint = "the agent is replacing this tunnel, which serves requests until then";
+            info!(target: TUNNEL, %endpoint, %service, %node, hint, "asked to connect elsewhere");
         }
         Note::Offline { endpoint, service, server, why, retry } => {
             let (why, retry_ms) = (told(*why, endpoint), millis(*retry));
@@ -50,8 +51,7 @@ pub(crate) fn event(note: &Note) {
             info!(target: TUNNEL, %endpoint, %service, urls = urls.join(" "), "public");
         }
         Note::Rejected { endpoint, service, status, code } => {
-            let why = refusal(*status, code, endpoint);
-            error!(target: TUNNEL, %endpoint, %service, status, %code, why, "refused for good");
+            rejected(endpoint, service, *status, code);
         }
         Note::ServiceUnreachable { endpoint, service, fault } => {
             warn!(target: SERVICE, %endpoint, %service, %fault, "service unreachable");
@@ -61,7 +61,9 @@ pub(crate) fn event(note: &Note) {
         }
         Note::Exceeded { quota, owner, suppressed } => {
             let suppressed = Some(*suppressed).filter(|count| *count > 0);
-            warn!(target: PROCESS, quota, %owner, suppressed, "a quota is used up");
+            let hint = "a quota or rate limit was exceeded; if this load is expected, raise the \
+                setting named in the quota field";
+            warn!(target: PROCESS, quota, %owner, suppressed, hint, "a quota is used up");
         }
         Note::Revoked { what, name } => info!(target: PROCESS, what, %name, "revoked"),
         Note::NodeFound { node, addr } => info!(target: CLUSTER, %node, %addr, "node found"),
@@ -71,24 +73,28 @@ pub(crate) fn event(note: &Note) {
             info!(target: CLUSTER, %node, "node has restarted");
         }
         Note::Alone { seed, why } => {
-            warn!(target: CLUSTER, %seed, %why, "alone: no other node was found");
+            let hint = "cannot join the cluster through this seed address; check cluster.join and \
+                that the gossip port is reachable over TCP and UDP";
+            warn!(target: CLUSTER, %seed, %why, hint, "alone: no other node was found");
         }
-        Note::Deserted => error!(target: CLUSTER, "no node of cluster.join was found in time"),
+        Note::Deserted => {
+            let hint = "exiting because the node could not join within cluster.join-timeout and \
+                cluster.abort-if-join-fails is set; check cluster.join";
+            error!(target: CLUSTER, hint, "no node of cluster.join was found in time");
+        }
         Note::LinkUp { node, again: false } => info!(target: CLUSTER, %node, "link up"),
         Note::LinkUp { node, again: true } => info!(target: CLUSTER, %node, "link is back"),
         Note::LinkDown { node, why: Some(why) } => {
             warn!(target: CLUSTER, %node, why = broken(*why), "link lost");
         }
         Note::LinkDown { node, why: None } => info!(target: CLUSTER, %node, "link closed"),
-        Note::Joined { nodes, complete: true } => info!(target: CLUSTER, nodes, "ready"),
-        Note::Joined { nodes: 1, complete: false } => {
-            warn!(target: CLUSTER, nodes = 1, "ready, alone: no other node was found in time");
-        }
-        Note::Joined { nodes, complete: false } => {
-            warn!(target: CLUSTER, nodes, "ready, but not all was learned that the other nodes serve");
-        }
+        Note::Joined { nodes, complete } => joined(*nodes, *complete),
         Note::Rebalancing { held, share } => {
-            info!(target: CLUSTER, held, share, "holds more than its share: agents are asked to move");
+            let hint = "rebalancing tunnels across the cluster";
+            info!(
+                target: CLUSTER, held, share, hint,
+                "holds more than its share: agents are asked to move"
+            );
         }
         Note::Untrusted { peer, why, suppressed } => {
             let suppressed = Some(*suppressed).filter(|count| *count > 0);
@@ -98,11 +104,38 @@ pub(crate) fn event(note: &Note) {
             tls_failed(*port, *peer, *why, Some(*suppressed).filter(|count| *count > 0));
         }
         Note::Namesake { peer } => {
-            error!(target: CLUSTER, %peer, "another node has the same cluster.node-id");
+            let hint =
+                "exiting because of a duplicate node ID; give each node a unique cluster.node-id";
+            error!(target: CLUSTER, %peer, hint, "another node has the same cluster.node-id");
         }
         Note::Draining { calls } => info!(target: PROCESS, calls, "draining"),
         Note::Drained { cut } => info!(target: PROCESS, cut, "drained"),
     }
+}
+
+/// Logs that the node is ready, with a warning if it has not fully joined the cluster.
+fn joined(nodes: usize, complete: bool) {
+    if complete {
+        info!(target: CLUSTER, nodes, "ready");
+    } else if nodes == 1 {
+        let hint = "the node could not join within cluster.join-timeout, so it serves only its own \
+            tunnels and keeps trying; check cluster.join";
+        warn!(target: CLUSTER, nodes, hint, "ready, alone: no other node was found in time");
+    } else {
+        let hint = "the routing table is still incomplete, so requests for endpoints on other \
+            nodes may fail until it is synchronized";
+        warn!(
+            target: CLUSTER, nodes, hint,
+            "ready, but not all was learned that the other nodes serve"
+        );
+    }
+}
+
+/// Logs that the server permanently rejected an agent's endpoint.
+fn rejected(endpoint: &str, service: &str, status: u16, code: &str) {
+    let why = refusal(status, code, endpoint);
+    let hint = "the server rejected the endpoint permanently, so the agent does not reconnect";
+    error!(target: TUNNEL, %endpoint, %service, status, %code, why, hint, "refused for good");
 }
 
 /// One tunnel of a listener is down, or cannot be had.
@@ -110,11 +143,14 @@ fn tunnel_down(note: &Note) {
     let Note::TunnelDown { endpoint, service, node, server, why, retry } = note else { return };
     let (why, retry_ms) = (told(*why, endpoint), millis(*retry));
     if node.is_empty() {
-        info!(target: TUNNEL, %endpoint, %service, %server, why, retry_ms, "no other tunnel");
+        let hint =
+            "cannot open an additional tunnel; the existing tunnel still serves the endpoint";
+        info!(target: TUNNEL, %endpoint, %service, %server, why, retry_ms, hint, "no other tunnel");
     } else {
+        let hint = "lost a tunnel; another tunnel still serves the endpoint";
         warn!(
-            target: TUNNEL,
-            %endpoint, %service, %node, %server, why, retry_ms, "one tunnel less"
+            target: TUNNEL, %endpoint, %service, %node, %server, why, retry_ms, hint,
+            "one tunnel less"
         );
     }
 }
@@ -209,7 +245,7 @@ fn request_event(request: &Request) {
 /// What broke between two nodes, in words.
 fn broken(why: Why) -> String {
     match why {
-        Why::Status(status) => format!("it answered {status}"),
+        Why::Status(status) => format!("the peer returned {status}"),
         Why::Reason(reason) => reason.to_string(),
         Why::Fault(_) => told(why, ""),
     }

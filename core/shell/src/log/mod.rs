@@ -58,18 +58,26 @@ pub(crate) fn listening(port: &str, address: SocketAddr, tls: bool) {
 
 /// Says that connections have to wait to be accepted.
 pub(crate) fn crowded(fault: Fault) {
-    let what = if fault == Fault::Exhausted {
-        "connections wait: more descriptors are needed (ulimit -n)"
+    let (what, hint) = if fault == Fault::Exhausted {
+        (
+            "connections wait: more descriptors are needed (ulimit -n)",
+            "cannot accept connections: out of file descriptors; raise ulimit -n",
+        )
     } else {
-        "connections wait: they cannot be accepted"
+        (
+            "connections wait: they cannot be accepted",
+            "accept() failed; new connections stay in the listen backlog until it succeeds",
+        )
     };
-    tracing::warn!(target: PROCESS, why = %fault, "{what}");
+    tracing::warn!(target: PROCESS, why = %fault, hint, "{what}");
 }
 
 /// Says that each endpoint of an agent has so many tunnels only.
 pub(crate) fn few_descriptors(descriptors: usize, tunnels: usize) {
+    let hint = "the file descriptor limit is too low for connect.tunnels, so each endpoint uses \
+        fewer tunnels; raise ulimit -n, or split the endpoints across more agents";
     tracing::warn!(
-        target: PROCESS, descriptors, tunnels,
+        target: PROCESS, descriptors, tunnels, hint,
         "fewer tunnels than connect.tunnels: they would leave too few descriptors for requests; \
          raise ulimit -n, or share the endpoints between agents"
     );
@@ -77,8 +85,10 @@ pub(crate) fn few_descriptors(descriptors: usize, tunnels: usize) {
 
 /// Says that an agent's endpoints may be too many for the ports that this system has.
 pub(crate) fn few_ports(endpoints: usize, ports: u64) {
+    let hint = "the agent may run out of ephemeral ports; widen net.ipv4.ip_local_port_range, or \
+        split the endpoints across more agents";
     tracing::warn!(
-        target: PROCESS, endpoints, ports,
+        target: PROCESS, endpoints, ports, hint,
         "its tunnels may take more than half of the ports for connections to one address: some may \
          stay offline; widen net.ipv4.ip_local_port_range, or share endpoints between agents"
     );
@@ -86,13 +96,19 @@ pub(crate) fn few_ports(endpoints: usize, ports: u64) {
 
 /// Says that a port shows new certificates from now on.
 pub(crate) fn certificates_taken(port: &str) {
-    tracing::info!(target: PROCESS, port, "its certificates have changed: the new ones are used");
+    let hint = "reloaded the TLS certificates; new connections use them";
+    tracing::info!(
+        target: PROCESS, port, hint,
+        "its certificates have changed: the new ones are used"
+    );
 }
 
 /// Says that a port shows the certificates that it had.
 pub(crate) fn certificates_unusable(port: &str, why: &str) {
     let what = "its certificates have changed and cannot be used: it keeps the old ones";
-    tracing::warn!(target: PROCESS, port, why, "{what}");
+    let hint = "cannot reload the TLS certificates, so the previous ones remain in use; fix the \
+        files, which are reloaded automatically";
+    tracing::warn!(target: PROCESS, port, why, hint, "{what}");
 }
 
 /// Says whose certificate was shown in place of the one that was expected; once, until it is another.
@@ -104,7 +120,9 @@ pub(crate) fn wrong_name(expected: &str, presented: &[String]) {
     let news = format!("{expected} {names}");
     let mut told = TOLD.lock().unwrap_or_else(PoisonError::into_inner);
     if *told != news {
-        tracing::warn!(target: PROCESS, expected, names, "a certificate is for other names");
+        let hint = "the certificate is not valid for the expected host name; connect to one of its \
+            names, or set tls.server-name";
+        tracing::warn!(target: PROCESS, expected, names, hint, "a certificate is for other names");
         *told = news;
     }
 }
@@ -113,9 +131,12 @@ pub(crate) fn wrong_name(expected: &str, presented: &[String]) {
 pub(crate) fn certificate_ends(port: &str, file: &Path, days: Option<u64>) {
     let file = file.display();
     if let Some(days) = days {
-        tracing::warn!(target: PROCESS, port, %file, days, "a certificate ends soon");
+        let hint = "the certificate expires soon; renew it and replace the file, which is reloaded \
+            automatically";
+        tracing::warn!(target: PROCESS, port, %file, days, hint, "a certificate ends soon");
     } else {
-        tracing::error!(target: PROCESS, port, %file, "a certificate has expired");
+        let hint = "renew the certificate and replace the file, which is reloaded automatically";
+        tracing::error!(target: PROCESS, port, %file, hint, "a certificate has expired");
     }
 }
 
@@ -128,47 +149,63 @@ pub(crate) fn token_refused(port: Port, why: &Refusal, suppressed: u64) {
 /// Says that the keys by which tokens are verified are not there, or are those of before.
 pub(crate) fn keys_unavailable(url: &str, why: &str) {
     let what = "keys for tokens cannot be fetched: those of before are used, if there are any";
-    tracing::warn!(target: PROCESS, url, why, "{what}");
+    let hint = "cannot fetch the issuer's JWKS, so any cached keys remain in use; check that this \
+        node can reach the URL";
+    tracing::warn!(target: PROCESS, url, why, hint, "{what}");
 }
 
 /// Says that a port takes other tokens from now on.
 pub(crate) fn tokens_changed(port: &str) {
-    tracing::info!(target: PROCESS, port, "its keys or rules for tokens have changed: they are used");
+    let hint = "reloaded the port's token keys and rules";
+    tracing::info!(
+        target: PROCESS, port, hint,
+        "its keys or rules for tokens have changed: they are used"
+    );
 }
 
 /// Says that a port takes the tokens that it took.
 pub(crate) fn tokens_unusable(port: &str, why: &str) {
     let what =
         "its keys or rules for tokens have changed and cannot be used: it keeps the old ones";
-    tracing::warn!(target: PROCESS, port, why, "{what}");
+    let hint = "cannot reload the port's token keys or rules, so the previous ones remain in \
+        effect; fix the files, which are reloaded automatically";
+    tracing::warn!(target: PROCESS, port, why, hint, "{what}");
 }
 
 /// Says that what was revoked will not be known after a restart.
 pub(crate) fn revocations_unsaved(why: &str) {
-    tracing::warn!(target: PROCESS, why, "what was revoked is not kept for the next start");
+    let hint = "cannot save revocations, so a restart may lose them; make sure that \
+        cluster.revocations-file is writable and the disk has free space";
+    tracing::warn!(target: PROCESS, why, hint, "what was revoked is not kept for the next start");
 }
 
 /// Says that other rules for endpoints hold from now on.
 pub(crate) fn endpoints_changed() {
-    tracing::info!(target: PROCESS, "proxy.endpoints-file has changed: its rules hold");
+    let hint = "reloaded the endpoint rules";
+    tracing::info!(target: PROCESS, hint, "proxy.endpoints-file has changed: its rules hold");
 }
 
 /// Says by whom clients of an agent's services may ask.
 pub(crate) fn users_changed(file: &Path) {
     let (file, what) = (file.display(), "users-file has changed: its names and passwords hold");
-    tracing::info!(target: PROCESS, %file, "{what}");
+    let hint = "reloaded the users for HTTP Basic authentication";
+    tracing::info!(target: PROCESS, %file, hint, "{what}");
 }
 
 /// Says that those of before do.
 pub(crate) fn users_unusable(why: &str) {
     let what = "users-file has changed and cannot be used: the old names and passwords hold";
-    tracing::warn!(target: PROCESS, why, "{what}");
+    let hint = "cannot reload the users for HTTP Basic authentication, so the previous users \
+        remain in effect; fix the file, which is reloaded automatically";
+    tracing::warn!(target: PROCESS, why, hint, "{what}");
 }
 
 /// Says that those of before hold.
 pub(crate) fn endpoints_unusable(why: &str) {
     let what = "proxy.endpoints-file has changed and cannot be used: the old rules hold";
-    tracing::warn!(target: PROCESS, why, "{what}");
+    let hint = "cannot reload the endpoint rules, so the previous rules remain in effect; fix the \
+        file, which is reloaded automatically";
+    tracing::warn!(target: PROCESS, why, hint, "{what}");
 }
 
 /// Says that something in the configuration can hardly be meant.
@@ -179,7 +216,9 @@ pub(crate) fn doubtful(what: &str) {
 /// Says that whoever answers in a service's place will not be noticed.
 pub(crate) fn trusts_anybody(service: &str) {
     let what = "tls.insecure-skip-verify: whoever answers in this service's place is believed";
-    tracing::warn!(target: PROCESS, service, "{what}");
+    let hint = "the service's certificate is not verified, so an attacker could impersonate the \
+        service; use tls.root-cas instead";
+    tracing::warn!(target: PROCESS, service, hint, "{what}");
 }
 
 /// Says that not all who connect to a port do so by TLS.
@@ -191,7 +230,9 @@ pub(crate) fn accepts_plain(port: &str) {
 pub(crate) fn tokens_without_keys() {
     let what = "tokens are asked for, but without cluster.keys whoever reaches the gossip port sends \
                 requests to any endpoint, and needs none";
-    tracing::warn!(target: PROCESS, "{what}");
+    let hint = "anyone who can reach the gossip port can bypass token authentication; set \
+        cluster.keys on all nodes";
+    tracing::warn!(target: PROCESS, hint, "{what}");
 }
 
 /// Says by which proxy an agent reaches its server, and who said so.
@@ -203,7 +244,9 @@ pub(crate) fn by_proxy(proxy: &str, from: &str) {
 pub(crate) fn proxy_unusable(variable: &str, why: &str) {
     let what = "this variable names no usable proxy: the agent connects without one \
                 (connect.proxy-url says otherwise, or off)";
-    tracing::warn!(target: PROCESS, variable, why, "{what}");
+    let hint = "ignoring the invalid proxy setting and connecting directly; fix the environment \
+        variable, or set connect.proxy-url to a proxy URL or to off";
+    tracing::warn!(target: PROCESS, variable, why, hint, "{what}");
 }
 
 /// Says that an agent's token ends soon, or has ended, and that there is no other.
@@ -211,9 +254,19 @@ pub(crate) fn token_ends(file: Option<&Path>, ends: &str, ended: bool) {
     let file = file.map(|file| file.display().to_string());
     let file = file.as_deref().unwrap_or("connect.token");
     if ended {
-        tracing::error!(target: PROCESS, file, ends, "the token has ended, and there is no other");
+        let hint = "the agent's token has expired; replace it (connect.token-file is reloaded \
+            automatically, connect.token requires a restart)";
+        tracing::error!(
+            target: PROCESS, file, ends, hint,
+            "the token has ended, and there is no other"
+        );
     } else {
-        tracing::warn!(target: PROCESS, file, ends, "the token ends soon, and there is no other");
+        let hint = "the agent's token expires soon; replace it (connect.token-file is reloaded \
+            automatically, connect.token requires a restart)";
+        tracing::warn!(
+            target: PROCESS, file, ends, hint,
+            "the token ends soon, and there is no other"
+        );
     }
 }
 
@@ -225,7 +278,11 @@ pub(crate) fn paused(paused: bool) {
 
 /// Says that the process ends at once, whatever is under way.
 pub(crate) fn hurried() {
-    tracing::warn!(target: PROCESS, "a second signal: ends at once, and cuts what is under way");
+    let hint = "exiting immediately and aborting the requests in flight";
+    tracing::warn!(
+        target: PROCESS, hint,
+        "a second signal: ends at once, and cuts what is under way"
+    );
 }
 
 /// Notes as events of the log.

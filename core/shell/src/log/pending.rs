@@ -121,8 +121,11 @@ impl Pending {
             text.clear();
             text.shrink_to(KEPT);
             if dropped > 0 {
+                let hint =
+                    "the output buffer is full; read the output faster, or log less (log.level)";
                 tracing::warn!(
                     lines = dropped,
+                    hint,
                     "lines were dropped, because nobody read them in time"
                 );
             }

@@ -154,9 +154,9 @@ impl Block {
         };
         let stopping = if self.stopping { "   stopping" } else { "" };
         let pause = match (self.paused, self.keys) {
-            (true, true) => "   paused, p resumes",
+            (true, true) => "   paused, press p to resume",
             (true, false) => "   paused",
-            (false, true) => "   p pauses",
+            (false, true) => "   press p to pause",
             (false, false) => "",
         };
         lines.push(format!("Requests   {}{failed}{stopping}{pause}", self.served));
@@ -314,7 +314,7 @@ fn status(status: &Status, now: Instant, shape: Shape) -> String {
             if now < *due {
                 format!("{word}  next attempt in {left} s")
             } else {
-                format!("{word}  trying again")
+                format!("{word}  reconnecting")
             }
         }
         Status::Connecting => "connecting".into(),

@@ -106,7 +106,7 @@ impl Screen {
 
     /// Shows by which proxy the server is reached, and who said so.
     pub(crate) fn by_proxy(&self, proxy: &str, from: &str) {
-        let line = format!("Proxy      {proxy}, as {from} says");
+        let line = format!("Proxy      {proxy} (from {from})");
         match self {
             Self::Live(live) => live.say(&line),
             Self::Plain(..) => log::print(&stamped(&line)),
@@ -125,7 +125,7 @@ impl Screen {
 
     /// Shows that requests are refused, or taken again.
     pub(crate) fn paused(&self, paused: bool) {
-        let words = if paused { "Paused     clients are told 503" } else { "Resumed" };
+        let words = if paused { "Paused     clients receive 503" } else { "Resumed" };
         match self {
             Self::Live(live) => live.paused(paused),
             Self::Plain(..) => log::print(&stamped(words)),
@@ -244,7 +244,7 @@ impl Shared {
 /// How a request failed, in words: what is late here is the service.
 fn failed(reason: Reason) -> String {
     if reason == Reason::BodyTimeout {
-        "the service's response stopped (service.timeout.body)".into()
+        "the response body timed out (service.timeout.body)".into()
     } else if reason == Reason::WriteTimeout {
         "the service stopped reading (service.timeout.write)".into()
     } else {

@@ -18,7 +18,7 @@ pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
         }
         Note::Moving { endpoint, service, node } => {
             let (name, node) = (shared.name(endpoint, service), clean(node));
-            format!("Status     {name} moving   node {node} asks it to connect elsewhere")
+            format!("Status     {name} moving   replacing the tunnel to node {node}")
         }
         Note::Offline { endpoint, service, server, why, retry } => {
             let name = shared.name(endpoint, service);
@@ -37,7 +37,7 @@ pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
             format!("Tunnel     {name} down     {node}{server}: {why}; next attempt in {retry} ms")
         }
         Note::PublicUrls { endpoint, service, urls } if urls.is_empty() => {
-            format!("Public     {} has no URL any more", shared.name(endpoint, service))
+            format!("Public     {} no longer has a public URL", shared.name(endpoint, service))
         }
         Note::PublicUrls { service, urls, .. } => public(urls, service),
         Note::Rejected { endpoint, service, status, code } => {
@@ -50,8 +50,8 @@ pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
         Note::BadResponse { endpoint, service, defect } => {
             format!("Service    {endpoint} -> {service}: bad response: {defect}")
         }
-        Note::Draining { calls } => format!("Stopping   {calls} requests under way"),
-        Note::Drained { cut } => format!("Stopped    {cut} requests cut off"),
+        Note::Draining { calls } => format!("Stopping   {calls} requests in flight"),
+        Note::Drained { cut } => format!("Stopped    {cut} requests aborted"),
         of_a_node!() => return None,
     })
 }

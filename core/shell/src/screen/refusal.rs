@@ -16,26 +16,26 @@ pub(crate) fn told(why: Why, endpoint: &str) -> String {
         Why::Fault(fault) => by_tls(fault, "connect"),
         // What has no tunnel yet ends so where something else than a port for agents answers.
         Why::Reason(Reason::UpstreamLost) => {
-            format!("the connection ended without an answer; {WHERE}")
+            format!("the connection closed without a response; {WHERE}")
         }
-        Why::Reason(Reason::BadResponse) => format!("what answers is not HTTP; {WHERE}"),
+        Why::Reason(Reason::BadResponse) => format!("the response is not HTTP; {WHERE}"),
         Why::Reason(Reason::Unauthenticated) => {
-            format!("the server does not take the token any more{}", of_token(401, endpoint))
+            format!("the server no longer accepts the token{}", of_token(401, endpoint))
         }
         Why::Reason(reason) => reason.to_string(),
         // A port for agents never answers that.
         Why::Status(status @ (200..=399 | 400 | 404 | 405 | 501 | 502)) => {
-            format!("the server answered {status}; {WHERE}")
+            format!("the server returned {status}; {WHERE}")
         }
         Why::Status(status @ (401 | 403)) => {
-            format!("the server answered {status}{}", of_token(status, endpoint))
+            format!("the server returned {status}{}", of_token(status, endpoint))
         }
         Why::Status(429) => {
-            "the server answered 429: this address, token or endpoint has as many tunnels there as \
-             it may have"
+            "the server returned 429: this address, token or endpoint has reached its tunnel \
+             quota; close other tunnels or raise the server's upstream.quota settings"
                 .into()
         }
-        Why::Status(status) => format!("the server answered {status}"),
+        Why::Status(status) => format!("the server returned {status}"),
     }
 }
 
@@ -95,16 +95,19 @@ fn of_token(status: u16, endpoint: &str) -> String {
     let Some(token) = shown.now() else {
         // To whoever shows none, a server says 401.
         let asks =
-            if status == 401 { ": this port asks for a token (connect.token-file)" } else { "" };
+            if status == 401 { ": this port requires a token; set connect.token-file" } else { "" };
         return asks.into();
     };
     let now = Clock::milliseconds_since_1970() / 1_000;
     let why = token::trouble(&token, endpoint, now).unwrap_or_else(|| {
-        let unknown = if status == 401 { UNKNOWN } else { "the token does not cover the endpoint" };
+        let unknown =
+            if status == 401 { UNKNOWN } else { "the token does not allow this endpoint" };
         unknown.into()
     });
     match &shown.file {
-        Some(file) => format!(": {why}; another one in {} is taken at once", file.display()),
+        Some(file) => {
+            format!(": {why}; write a valid token to {} (no restart needed)", file.display())
+        }
         None => format!(": {why}"),
     }
 }
@@ -113,8 +116,7 @@ static TOKEN: OnceLock<ShownToken> = OnceLock::new();
 
 /// The alert of who has asked for a certificate in vain (RFC 8446, section 6.2).
 const CERTIFICATE_REQUIRED: u8 = 116;
-const WHERE: &str = "is it a Pico server, and is this its upstream port?";
-const TLS_PORT: &str = ": if this port speaks TLS, connect.url has to begin with https://";
-const CLIENTS_PORT: &str = ": this port is for clients, agents connect to the upstream port";
-const UNKNOWN: &str =
-    "the server does not know who has signed the token, or has revoked it, as its log says";
+const WHERE: &str = "check that connect.url points to the upstream port of a Pico server";
+const TLS_PORT: &str = ": if this port uses TLS, connect.url must start with https://";
+const CLIENTS_PORT: &str = ": this is the proxy port; set connect.url to the upstream port";
+const UNKNOWN: &str = "the token is revoked or signed with an unknown key (see the server's log)";

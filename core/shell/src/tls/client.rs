@@ -52,7 +52,7 @@ impl Profile {
     /// The end of a connection that dials.
     pub(crate) fn dial(&self) -> Tls {
         let tls = Tls::dial(self.config.now(), self.name.clone());
-        tls.expect("what was loaded can be used")
+        tls.expect("the TLS configuration was validated when it was loaded")
     }
 }
 
@@ -150,7 +150,9 @@ impl ClientTls {
             (Some(cert), Some(file)) => {
                 Some(shown(cert, key, &provider).map_err(|why| told("cert", file, why))?)
             }
-            _ if key.is_some() => return Err("cert is missing, to which this key belongs".into()),
+            _ if key.is_some() => {
+                return Err("cert is missing: a key requires its certificate".into());
+            }
             _ => None,
         };
         let mut config = match shown {
@@ -170,10 +172,10 @@ impl ClientTls {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         if let (Some(pem), Some(file)) = (more, &self.root_cas) {
             if pem.certificates.is_empty() {
-                return Err(told(ROOT_CAS, file, "there is no certificate in it"));
+                return Err(told(ROOT_CAS, file, "the file contains no certificate"));
             }
             for certificate in pem.certificates {
-                let unusable = "a certificate in it cannot be an issuer's";
+                let unusable = "the file contains a certificate that cannot be used as a CA";
                 roots.add(certificate).map_err(|_| told(ROOT_CAS, file, unusable))?;
             }
         }
@@ -193,7 +195,7 @@ fn shown(
     let keys = cert.keys.into_iter().chain(key.into_iter().flat_map(|pem| pem.keys));
     let mut why = pair::NO_KEY;
     if cert.certificates.is_empty() {
-        return Err("there is no certificate in it");
+        return Err("the file contains no certificate");
     }
     let mut fitting = None;
     for key in keys {
@@ -207,5 +209,5 @@ fn shown(
 }
 
 const ROOT_CAS: &str = "root-cas";
-const NOBODY: &str = "root-cas is missing, and the system trusts nobody: install its package \
-     ca-certificates, or name a file of them in SSL_CERT_FILE";
+const NOBODY: &str = "root-cas is missing, and the system has no trusted CA certificates: install \
+    the ca-certificates package, or set SSL_CERT_FILE to a CA bundle";

@@ -62,16 +62,18 @@ impl Files {
         let clients = self.client_auth.is_some() || self.crl.is_some();
         if clients && self.client_ca.is_none() {
             return Err(
-                "client-ca is missing: client-auth and crl are about those whom it has issued",
+                "client-ca is missing: client-auth and crl require a CA for client certificates",
             );
         }
         if self.accept_plain && self.client_ca.is_some() && self.client_auth != OPTIONAL {
-            return Err("accept-plain: nobody would have to show a certificate: say client-auth: \
-                 optional, or leave it out");
+            return Err(
+                "accept-plain: plain HTTP would bypass the required client certificate: set \
+                 client-auth to optional, or remove accept-plain",
+            );
         }
         let any = clients || self.accept_plain || self.client_ca.is_some() || !self.key.is_empty();
         if any && self.cert.is_empty() {
-            return Err("cert is missing, without which the port speaks no TLS");
+            return Err("cert is missing: the port's other TLS settings require a certificate");
         }
         Ok(!self.cert.is_empty())
     }
@@ -128,7 +130,7 @@ impl Files {
                 }
             };
             if name == KEY && pem.keys.is_empty() {
-                take(Err("there is no key in it"));
+                take(Err("the file contains no private key"));
             }
             for key in pem.keys {
                 take(pair::key(key, &provider).map(|key| keys.push(key)));
@@ -136,15 +138,17 @@ impl Files {
             match name {
                 CERT => chains.push((file, pem.certificates)),
                 CLIENT_CA if pem.certificates.is_empty() => {
-                    take(Err("there is no certificate in it"));
+                    take(Err("the file contains no certificate"));
                 }
                 CLIENT_CA => {
                     for certificate in pem.certificates {
                         let added = roots.add(certificate);
-                        take(added.map_err(|_| "a certificate in it cannot be an issuer's"));
+                        take(added.map_err(
+                            |_| "the file contains a certificate that cannot be used as a CA",
+                        ));
                     }
                 }
-                CRL if pem.revoked.is_empty() => take(Err("there is no X509 CRL in it")),
+                CRL if pem.revoked.is_empty() => take(Err("the file contains no X509 CRL")),
                 _ => revoked.extend(pem.revoked),
             }
         }
@@ -215,7 +219,7 @@ impl Files {
         if self.client_auth == Some(ClientAuth::Optional) {
             verifier = verifier.allow_unauthenticated();
         }
-        let unusable = "client-ca: it cannot be used together with tls.crl: is that list damaged?";
+        let unusable = "client-ca: cannot be used with tls.crl: check that the file is a valid CRL";
         verifier.build().map(Some).map_err(|_| unusable.into())
     }
 }

@@ -23,7 +23,7 @@ impl Pair {
         chain: &[CertificateDer<'static>],
         keys: &[Arc<dyn SigningKey>],
     ) -> Result<Self, &'static str> {
-        let first = chain.first().ok_or("there is no certificate in it")?;
+        let first = chain.first().ok_or("the file contains no certificate")?;
         let first = EndEntityCert::try_from(first).map_err(|_| UNKNOWN)?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
         let ends = chain.iter().filter_map(end).min().ok_or(UNKNOWN)?;
@@ -63,7 +63,8 @@ pub(super) fn key(
     key: PrivateKeyDer<'static>,
     provider: &CryptoProvider,
 ) -> Result<Arc<dyn SigningKey>, &'static str> {
-    let unusable = "its key is damaged, or of a kind that TLS does not use";
+    let unusable =
+        "the private key is damaged or of an unsupported type: use RSA, ECDSA or Ed25519";
     provider.key_provider.load_private_key(key).map_err(|_| unusable)
 }
 
@@ -80,6 +81,7 @@ pub(crate) fn end(certificate: &CertificateDer<'static>) -> Option<u64> {
 
 /// Why a certificate cannot be shown that was given no key, or those of others.
 pub(super) const NO_KEY: &str =
-    "its key is missing: name the file of it, as tls.key, or put it into this one";
-pub(super) const NO_KEY_FITS: &str = "no key that was given fits its first certificate";
-const UNKNOWN: &str = "it holds a certificate that cannot be read: it is damaged, or no X.509 v3";
+    "the private key is missing: set tls.key, or add the key to this file";
+pub(super) const NO_KEY_FITS: &str = "no private key matches the first certificate in the file: \
+    check tls.key and the order of the chain";
+const UNKNOWN: &str = "the file contains a certificate that is damaged or not X.509 v3";

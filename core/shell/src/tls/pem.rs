@@ -30,7 +30,7 @@ impl Pem {
             }
         }
         if section.is_some() {
-            return Err("it breaks off in the middle: is it still being written?");
+            return Err("the file is truncated: check that it was written completely");
         }
         Ok(pem)
     }
@@ -38,12 +38,16 @@ impl Pem {
     fn add(&mut self, label: &[u8], text: &[&[u8]]) -> Result<(), &'static str> {
         // What openssl wrote before there was PKCS #8 says so in a header.
         if label == b"ENCRYPTED PRIVATE KEY" || text.iter().any(|line| line.contains(&b':')) {
-            return Err("its key is encrypted: write it without a passphrase, \
-                 by openssl pkey -in OLD -out NEW");
+            return Err(
+                "the private key is encrypted: remove the passphrase with openssl pkey -in OLD \
+                 -out NEW",
+            );
         }
         if label == b"TRUSTED CERTIFICATE" {
-            return Err("it holds a TRUSTED CERTIFICATE, which only openssl reads: \
-                 write a plain one by openssl x509 -in OLD -out NEW");
+            return Err(
+                "the TRUSTED CERTIFICATE format is specific to OpenSSL: convert the file with \
+                 openssl x509 -in OLD -out NEW",
+            );
         }
         let der = || BASE64.decode(&text.concat()).map_err(|_| DAMAGED);
         match label {
@@ -62,17 +66,19 @@ impl Pem {
 /// The lines of a file that has any of PEM, without the blanks around them.
 fn lines(bytes: &[u8]) -> Result<impl Iterator<Item = &[u8]>, &'static str> {
     let text = match bytes {
-        [] => return Err("it is empty"),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => return Err("it is UTF-16: save it as UTF-8"),
+        [] => return Err("the file is empty"),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => return Err("the file is UTF-16: save it as UTF-8"),
         [0xef, 0xbb, 0xbf, rest @ ..] => rest,
         [0x30, 0x80..=0x84, ..] => {
-            return Err("it is DER, and has to be PEM: openssl writes one as the other, \
-                 by x509 or pkey -inform der -in OLD -out NEW");
+            return Err(
+                "the file is DER, not PEM: convert it with openssl x509 -inform der -in OLD -out \
+                 NEW (for a key, use pkey instead of x509)",
+            );
         }
         [..] => bytes,
     };
     if !text.windows(BEGIN.len()).any(|part| part == BEGIN) {
-        return Err("it is not PEM: no line in it begins with -----BEGIN");
+        return Err("the file is not PEM: no line starts with -----BEGIN");
     }
     let lines = text.split(|byte| matches!(byte, b'\n' | b'\r'));
     Ok(lines.map(<[u8]>::trim_ascii).filter(|line| !line.is_empty()))
@@ -101,10 +107,10 @@ fn mark(line: &[u8]) -> Result<Option<Mark<'_>>, &'static str> {
 const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"-----END ";
 const DASHES: &[u8] = b"-----";
-const UNPAIRED: &str = "its BEGIN and END lines do not belong together: a part of it is missing";
-const DAMAGED: &str = "it is damaged: what stands between BEGIN and END is not base64";
-const JOINED: &str = "it has lost its line breaks, as happens in variables and templates: \
-     BEGIN and END need lines of their own";
+const UNPAIRED: &str = "the BEGIN and END lines do not match: part of the file is missing";
+const DAMAGED: &str = "the file is damaged: the text between BEGIN and END is not valid base64";
+const JOINED: &str = "the file has lost its line breaks, which often happens in environment \
+    variables and templates: put BEGIN and END on separate lines";
 
 #[cfg(test)]
 mod tests {
@@ -142,9 +148,9 @@ mod tests {
             ("\u{1}c2VjcmV0", "not PEM"),
             (&KEY.replace('\n', " "), "line breaks"),
             (&KEY.replace('\n', ""), "line breaks"),
-            (&KEY[..40], "breaks off"),
-            (&KEY.replace("END PRIVATE", "END PUBLIC"), "do not belong together"),
-            (&format!("{}{CERT}", &KEY[..37]), "do not belong together"),
+            (&KEY[..40], "truncated"),
+            (&KEY.replace("END PRIVATE", "END PUBLIC"), "do not match"),
+            (&format!("{}{CERT}", &KEY[..37]), "do not match"),
             (&KEY.replace("c2VjcmV0", "c2VjcmV"), "damaged"),
             (&KEY.replace("c2VjcmV0", "c2Vj?mV0"), "damaged"),
             (&KEY.replace("PRIVATE", "ENCRYPTED PRIVATE"), "encrypted"),

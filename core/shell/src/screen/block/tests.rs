@@ -144,7 +144,7 @@ fn an_endpoint_that_is_offline_counts_down_to_the_next_attempt() {
     let status = |now| block.lines(at(now), WIDE)[1].clone();
     assert_eq!(status(11), "  Status     offline  next attempt in 3 s");
     assert_eq!(status(12), "  Status     offline  next attempt in 2 s");
-    assert_eq!(status(13), "  Status     offline  trying again");
+    assert_eq!(status(13), "  Status     offline  reconnecting");
     let reason = "  Reason     192.0.2.7:8002: the connection was lost";
     assert_eq!(block.lines(at(13), WIDE)[2], reason);
 }
