@@ -1,8 +1,8 @@
-//! Learning, after the start, what the others know already.
+//! The initial sync, in which a starting node catches up with the cluster's state.
 //!
-//! Whoever has caught up itself says how far all logs go, and a node that has come so far is
-//! ready. Who has yet to catch up says that too: its answer counts only if nobody knows better,
-//! as when all nodes start at once.
+//! The node asks a ready member for the heads of all logs, and becomes ready when its replicas
+//! reach those heads. A member that is still syncing marks its response with `Joining`. Such
+//! responses are used only if no ready member is found, as when all nodes start at once.
 
 use super::consult::Consult;
 use super::hear::{PacketBuilder, Source};
@@ -13,28 +13,28 @@ use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
-/// How far a node has come.
+/// The progress of the initial sync.
 #[derive(Debug)]
 pub(super) enum Stage {
-    /// Somebody is looked for who has caught up.
+    /// The node is searching for a member that has finished its own initial sync.
     Asking(Asking),
-    /// How far the logs have to be known.
+    /// The node is waiting for each replica to reach the given head.
     CatchingUp(BTreeMap<Boot, u64>),
     Ready,
 }
 
-/// Who was asked, and what came of it.
+/// The state of the search for a ready member to sync from.
 #[derive(Default, Debug)]
 pub(super) struct Asking {
-    /// When the first was asked.
+    /// When the first join request was sent.
     since: Option<Instant>,
-    /// Consultations under way.
+    /// The number of join requests in flight.
     open: usize,
-    /// Whom there is no use in asking again before the next contact.
+    /// The members already tried, which are skipped until the next contact interval.
     tried: BTreeSet<Boot>,
-    /// Those of them who have yet to catch up themselves.
+    /// The tried members that reported that they are still joining.
     joining: BTreeSet<Boot>,
-    /// How far logs are known to those.
+    /// The highest head of each log among the responses of the joining members.
     goals: BTreeMap<Boot, u64>,
 }
 
@@ -45,7 +45,8 @@ impl Default for Stage {
 }
 
 impl Machine {
-    /// Somebody has answered who was asked who is there.
+    /// Sends a join request to a member that answered a discovery ping, unless one is in flight or
+    /// the member was already tried.
     pub(super) fn met(&mut self, from: Source) {
         let Stage::Asking(asking) = &self.join.stage else { return };
         if asking.open == 0 && !asking.tried.contains(&from.boot) {
@@ -64,7 +65,8 @@ impl Machine {
         asking.open += usize::from(asked);
     }
 
-    /// Asks somebody else, of those who live. Says whether there is anybody.
+    /// Sends a join request to a random untried live member. Returns `false` if there is none or
+    /// the limit of attempts is reached.
     fn ask_another(&mut self) -> bool {
         let Stage::Asking(asking) = &self.join.stage else { return false };
         if asking.tried.len() >= TRIED_MAX {
@@ -76,10 +78,11 @@ impl Machine {
         true
     }
 
-    /// It is time to try again, whatever became of those who were asked.
+    /// Retries the join at each contact interval, even if earlier join requests are still in
+    /// flight.
     pub(super) fn ask_again(&mut self) {
         let Stage::Asking(asking) = &self.join.stage else { return };
-        // A slow one is not waited for alone.
+        // Allow a few concurrent join requests, so that one slow member does not delay startup.
         if asking.open >= ASKED_AT_ONCE {
             return;
         }
@@ -94,14 +97,14 @@ impl Machine {
         }
     }
 
-    /// Whoever was consulted did not answer: somebody else will.
+    /// Handles a failed join request by trying another member.
     pub(super) fn join_failed(&mut self) {
         let Stage::Asking(asking) = &mut self.join.stage else { return };
         asking.open = asking.open.saturating_sub(1);
         self.ask_another();
     }
 
-    /// This is what somebody else knew.
+    /// Handles the response to a join request, whose log heads become the initial sync's targets.
     pub(super) fn told(&mut self, from: Boot, messages: Messages<'_>) {
         let Stage::Asking(asking) = &mut self.join.stage else { return };
         asking.open = asking.open.saturating_sub(1);
@@ -127,20 +130,20 @@ impl Machine {
         }
     }
 
-    /// Whoever was consulted has answered: while this node catches up, what it was asked for, or
-    /// others were, and is not in the answer may be asked for anew. Says how much is missing.
+    /// Prepares to handle a sync response during the initial sync, by allowing all missing ops to
+    /// be requested again. Returns the number of missing ops, or `None` outside the initial sync.
     pub(super) fn begin_to_catch_up(&mut self, why: Consult) -> Option<u64> {
         let joins = matches!(why, Consult::Join | Consult::More(_));
         if !joins || self.is_ready() {
             return None;
         }
         self.replicas.ask_anew();
-        // Before the first answer nobody knows how much that is.
+        // The number of missing ops is unknown before the first response.
         Some(if why == Consult::Join { u64::MAX } else { self.replicas.lag().ops })
     }
 
-    /// Asks whoever has answered for all that is still missing, which it had no room for, if
-    /// less is missing than before. Says whether that is so.
+    /// Requests all ops that are still missing from the responding member, if its response reduced
+    /// the number of missing ops below `before`. Returns `true` if it did.
     pub(super) fn want_the_rest(&mut self, before: Option<u64>, reply: &mut PacketBuilder) -> bool {
         let came = before.is_some_and(|before| self.replicas.lag().ops < before);
         if came && !self.is_ready() {
@@ -151,8 +154,8 @@ impl Machine {
         came
     }
 
-    /// Whether all who can be asked have just started too, for long enough that others would
-    /// have been found: then there is nothing to wait for but what these know.
+    /// Detects a cold start of the cluster: enough members report that they are also joining, and
+    /// no ready member was found in time. If so, syncs to those members' heads and returns `true`.
     fn look_whether_together(&mut self) -> bool {
         let now = self.now();
         let Stage::Asking(asking) = &mut self.join.stage else { return false };
@@ -168,7 +171,8 @@ impl Machine {
         true
     }
 
-    /// Whether everything has come that was to be waited for.
+    /// Marks this node as ready if the replicas of all live members have reached their target
+    /// heads.
     pub(super) fn look_whether_ready(&mut self) {
         let Stage::CatchingUp(goals) = &self.join.stage else { return };
         let behind = |(boot, goal): (&Boot, &u64)| {
@@ -179,7 +183,7 @@ impl Machine {
         }
     }
 
-    /// Catching up has taken long enough.
+    /// Marks this node as ready when the initial sync times out.
     pub(super) fn stop_waiting(&mut self) {
         if !self.is_ready() {
             self.ready(false);
@@ -193,9 +197,10 @@ impl Machine {
     }
 }
 
-/// Members that are asked between two contacts, and answers that are enough.
+/// The maximum number of members tried per contact interval. This many `Joining` responses also
+/// suffice to assume a cold start of the cluster.
 const TRIED_MAX: usize = 8;
-/// Consultations to catch up that are under way at once.
+/// The maximum number of concurrent join requests.
 const ASKED_AT_ONCE: usize = 3;
-/// How long a node looks for somebody who has caught up, where nobody seems to.
+/// How long a node searches for a ready member before it assumes a cold start of the cluster.
 const TOGETHER: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! Anti-entropy: two nodes compare what they know, so that what got lost arrives after all.
+//! Anti-entropy: nodes periodically compare their state in pairs, to recover lost updates.
 
 use super::consult::Consult;
 use super::hear::{PacketBuilder, Source};
@@ -11,7 +11,8 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 impl Machine {
-    /// Compares with one member, and will do so again, unless nobody is left.
+    /// Starts an anti-entropy comparison with a random member and schedules the next one. Stops if
+    /// no member is live.
     pub(super) fn compare(&mut self) {
         self.costly_answers = 0;
         let Some(boot) = self.members.some(&mut self.dice, 1, |_| true).pop() else { return };
@@ -26,7 +27,7 @@ impl Machine {
         self.tell(boot, addr, &[Message::Root(hash)]);
     }
 
-    /// What this node knows of the members that live, as one number.
+    /// Returns the anti-entropy digest of all live members' incarnation numbers and log heads.
     fn root(&mut self) -> u64 {
         if let Some(root) = self.root {
             return root;
@@ -38,7 +39,7 @@ impl Machine {
         root
     }
 
-    /// How far a member's log is known, if it is known at all.
+    /// Returns a member's incarnation number and log head, or `None` if its log is unknown.
     pub(super) fn head_of(&self, boot: Boot) -> Option<Head> {
         if boot == self.me.boot {
             let (incarnation, head) = (self.me.incarnation, self.own.log().head());
@@ -48,7 +49,7 @@ impl Machine {
         Some(Head { boot, incarnation, head: self.replicas.head(boot)? })
     }
 
-    /// All heads, of what changed last first.
+    /// Returns the log heads of this node and all live members, most recently changed member first.
     fn heads(&self) -> Vec<Head> {
         let mut live: Vec<_> = self.members.living().collect();
         live.sort_unstable_by_key(|known| core::cmp::Reverse(known.changed));
@@ -56,7 +57,8 @@ impl Machine {
         self.head_of(self.me.boot).into_iter().chain(others).collect()
     }
 
-    /// Another node says which hash all has that it knows.
+    /// Handles a peer's anti-entropy digest. If it differs from this node's, replies with log
+    /// heads.
     pub(super) fn compared(&mut self, from: Source, hash: u64, reply: &mut PacketBuilder) {
         if hash == self.root() {
             return self.replicas.settle(from.boot);
@@ -73,7 +75,7 @@ impl Machine {
         }
     }
 
-    /// Consults a member with all that this node knows.
+    /// Sends a member a sync request that lists all log heads known to this node.
     pub(super) fn consult_heads(&mut self, boot: Boot, why: Consult) -> Option<AskId> {
         let heads = self.heads();
         let mut packet = self.packet(boot, None);
@@ -95,7 +97,7 @@ impl Machine {
         }
         match scope {
             Scope::All => self.heard_all(heads, reply),
-            // What the other learned last is known here, so the difference is older.
+            // The recently changed heads match, so the difference is older and needs a full sync.
             Scope::Latest if !news && self.now() >= self.compared + COMPARE_ALL_EVERY => {
                 self.compared = self.now();
                 self.consult_heads(from.boot, Consult::Compare);
@@ -104,9 +106,10 @@ impl Machine {
         }
     }
 
-    /// Whether one more answer may be given that takes a walk through all members. There are few in
-    /// one packet, and few in a second whoever sends datagrams. A consultation costs its sender
-    /// more than such an answer costs this node.
+    /// Consumes budget for a response that scans all members, and returns `false` if none is left.
+    /// The budget is per packet and, for datagrams, also per comparison interval. Sync requests are
+    /// exempt from the latter, because they cost their sender more than the response costs this
+    /// node.
     fn takes_costly(&mut self, reply: &mut PacketBuilder) -> bool {
         let few = !reply.is_datagram() || self.costly_answers < COSTLY_ANSWERS;
         if !few || reply.costly == 0 {
@@ -117,7 +120,7 @@ impl Machine {
         true
     }
 
-    /// Another knows these members and no others.
+    /// Handles a peer's complete list of heads by replying with the live members that it lacks.
     fn heard_all(&mut self, heads: &[Head], reply: &mut PacketBuilder) {
         if !self.takes_costly(reply) {
             return;
@@ -135,7 +138,8 @@ impl Machine {
         }
     }
 
-    /// Says whether what is known here is other.
+    /// Reconciles one member's head from a peer with the local state. Returns `true` if they
+    /// differ.
     fn heard_head(&mut self, from: Source, head: &Head, reply: &mut PacketBuilder) -> bool {
         if head.boot == self.me.boot {
             return self.compare_heads(head, self.own.log().head(), reply);
@@ -146,7 +150,8 @@ impl Machine {
         };
         let (state, incarnation) = (known.member.state, known.member.incarnation);
         match state {
-            // Every answer to a member that is held dead says so: see `add_news`.
+            // The dead member is the sender. `add_news` adds its state to the reply, so it can
+            // refute it.
             State::Dead if head.boot == from.boot => return true,
             State::Dead => {
                 let addr = known.member.addr;
@@ -173,7 +178,8 @@ impl Machine {
         self.compare_heads(head, mine, reply) || head.incarnation != incarnation
     }
 
-    /// Asks for what another knows more of a log, or says that there is more.
+    /// Requests the missing ops if the peer's log head is ahead, or replies with the local head if
+    /// the peer is behind. Returns `true` if the heads differ.
     fn compare_heads(&mut self, theirs: &Head, mine: u64, reply: &mut PacketBuilder) -> bool {
         if theirs.head > mine {
             self.want(theirs.boot, theirs.head, reply);
@@ -185,7 +191,7 @@ impl Machine {
     }
 }
 
-/// A mix of what is known of one member.
+/// Hashes one member's instance ID, incarnation number and log head.
 fn hash(head: &Head) -> u64 {
     mix(head.boot.0 ^ mix(head.incarnation ^ mix(head.head)))
 }
@@ -198,11 +204,11 @@ const fn mix(number: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Messages of heads that answer a Root.
+/// The maximum number of `Heads` messages in response to a digest.
 const COMPARED_MESSAGES: usize = 4;
-/// Answers to datagrams that take a walk through all members, between two comparisons of a node's
-/// own. Each node begins one in that time, with a member drawn at random, so more than these at one
-/// node are no accident.
+/// The maximum number of datagram responses that scan all members, per comparison interval. Each
+/// node sends one digest per interval to a random member, so exceeding this limit indicates abuse.
 const COSTLY_ANSWERS: u32 = 32;
-/// How often a node compares everything with another, if they know the same of what changed last.
+/// The minimum interval between full syncs caused by a digest mismatch that the recently changed
+/// heads do not explain.
 const COMPARE_ALL_EVERY: core::time::Duration = core::time::Duration::from_secs(5);

@@ -1,5 +1,5 @@
-//! Questions and answers over links: what is too long for datagrams, and everything where these
-//! do not get through.
+//! Sync requests: gossip over TCP, for payloads too large for a datagram and for members that UDP
+//! does not reach.
 
 use super::hear::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine, Missed};
@@ -8,24 +8,24 @@ use crate::id::{AskId, Boot};
 use bytes::Bytes;
 use core::net::SocketAddr;
 
-/// What a consultation is for.
+/// The purpose of a sync request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Consult {
-    /// To learn whether the other lives, and what it knows.
+    /// Checks that a member is alive, or compares state with it for anti-entropy.
     Compare,
-    /// To learn what it knows, to catch up after the start.
+    /// Fetches a member's state for the initial sync.
     Join,
-    /// To follow a log.
+    /// Fetches part of a snapshot of the given member's log.
     Fetch(Boot),
-    /// To learn who is at an address.
+    /// Finds out which instance is at an address.
     Identify,
-    /// To tell that this node leaves.
+    /// Announces that this node is leaving.
     Farewell,
-    /// To answer an answer; so many more may follow.
+    /// Follows up on a sync response. Holds the number of further follow-ups allowed.
     More(u8),
 }
 
-/// A consultation under way.
+/// A sync request in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Open {
     of: Boot,
@@ -34,7 +34,8 @@ pub(super) struct Open {
 }
 
 impl Machine {
-    /// Sends a packet as a consultation, unless too many are under way.
+    /// Sends a packet to a member as a sync request. Returns `None` if the member is unknown or too
+    /// many requests are in flight.
     pub(super) fn consult(&mut self, packet: PacketBuilder, why: Consult) -> Option<AskId> {
         let of = packet.to;
         let addr = self.members.get(of)?.member.addr;
@@ -59,17 +60,17 @@ impl Machine {
         Some(ask)
     }
 
-    /// Pings by a consultation, because datagrams may be what is lost.
+    /// Pings a member over TCP, in case UDP is blocked.
     pub(super) fn consult_ping(&mut self, boot: Boot, addr: SocketAddr) -> Option<AskId> {
         let mut packet = self.packet(boot, None);
-        // The number does not matter: whoever answers at all lives.
+        // The sequence number is unused, because any response proves that the member is alive.
         self.say(&mut packet, &Message::Ping { seq: 0, target: boot });
         self.add_news(&mut packet);
         self.consult_at(packet, addr, Consult::Compare)
     }
 
-    /// Asks who is at an address by a consultation: datagrams may not get through, and where it
-    /// is the keys that do not fit, a connection shows it.
+    /// Sends a discovery ping to an address over TCP. This works when UDP is blocked, and a failed
+    /// handshake reveals mismatched cluster keys.
     pub(super) fn consult_anyone(&mut self, addr: SocketAddr) {
         let mut packet = self.packet(Boot(0), None);
         self.say(&mut packet, &Message::Member(self.me.clone()));
@@ -77,9 +78,9 @@ impl Machine {
         self.consult_at(packet, addr, Consult::Identify);
     }
 
-    /// Another node consults us: answers in any case, so that it need not wait.
+    /// Handles an incoming sync request. Always responds, so that the requester need not time out.
     pub(super) fn consulted(&mut self, ask: AskId, bytes: &[u8]) {
-        // Whoever looks for another cluster here learns which one this is.
+        // A requester from another cluster gets only the header, which has this cluster's name.
         let mut reply = self.packet(Boot(0), None);
         if let Some((boot, messages)) = self.open(bytes) {
             reply = self.packet(boot, None);
@@ -89,7 +90,7 @@ impl Machine {
         self.act(Action::Answer { ask, bytes: reply.into_bytes() });
     }
 
-    /// A consultation was answered, or was not.
+    /// Handles the response to a sync request, or its failure if `answer` is `None`.
     pub(super) fn answered(&mut self, ask: AskId, answer: Option<&Bytes>) {
         let Some(Open { of, addr, why }) = self.consults.remove(&ask) else { return };
         self.agenda.forget(Key::Consult(ask));
@@ -97,7 +98,7 @@ impl Machine {
             self.look_who_answers(addr, bytes);
         }
         let meant = |boot: Boot| boot == of || why == Consult::Identify;
-        // An empty answer is no node's of this cluster.
+        // Treat an empty response as a failure: a node of this cluster always sends a header.
         let said = answer.filter(|bytes| !bytes.is_empty());
         let answer = said.and_then(|bytes| self.open(bytes)).filter(|(boot, _)| meant(*boot));
         if let Consult::Fetch(boot) = why {
@@ -129,7 +130,7 @@ impl Machine {
         self.go_on(reply, why, came);
     }
 
-    /// Says so if whoever answers at an address is no other node of this cluster.
+    /// Reports [`Action::Missed`] if a sync response came from another cluster or from this node.
     fn look_who_answers(&mut self, addr: SocketAddr, bytes: &[u8]) {
         let Ok((envelope, _)) = wire::open(bytes) else { return };
         let why = if envelope.cluster != self.settings.cluster {
@@ -142,8 +143,8 @@ impl Machine {
         self.act(Action::Missed { addr, why });
     }
 
-    /// Answers an answer, if there is anything to say, a few times at most. One does not count that
-    /// brought something of the logs with which this node has to catch up: then `came` is true.
+    /// Sends a nonempty `reply` as a follow-up sync request, up to a limited number of times. A
+    /// response that advanced the initial sync does not count toward the limit.
     fn go_on(&mut self, reply: PacketBuilder, why: Consult, came: bool) {
         let times = match why {
             Consult::More(times) if came => times.saturating_add(1),
@@ -159,7 +160,7 @@ impl Machine {
     }
 }
 
-/// Consultations under way at once.
+/// The maximum number of sync requests in flight.
 pub(super) const CONSULTS: usize = 64;
-/// How often an answer may be answered.
+/// The maximum number of follow-ups to one sync request.
 const FOLLOW_UPS: u8 = 4;

@@ -1,4 +1,4 @@
-//! The fields of which messages are made, as bytes.
+//! Encoding and decoding of the fields of gossip messages.
 
 use super::directory::Op;
 use super::member::{Member, NOTE_BYTES_MAX, NOTES_MAX, NodeId, State};
@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use bytes::{BufMut, BytesMut};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Appends fields, one after the other.
+/// Chainable methods that append message fields to a buffer.
 pub(super) trait Put: BufMut + Sized {
     fn byte(&mut self, byte: u8) -> &mut Self {
         self.put_u8(byte);
@@ -70,7 +70,7 @@ pub(super) fn boot(from: &mut Cursor<'_>) -> Result<Boot, Malformed> {
     if boot == Boot(0) { Err(Malformed) } else { Ok(boot) }
 }
 
-/// A number that its owner counts up, and that must never come to where numbers end.
+/// Reads a monotonic counter, and rejects values so large that incrementing could overflow.
 pub(super) fn rising(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
     let number = from.number()?;
     if number < RISING_MAX { Ok(number) } else { Err(Malformed) }
@@ -141,7 +141,7 @@ pub(super) fn ops(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
     Ok(ops)
 }
 
-/// An endpoint's name as it is written on the wire: in lower case already.
+/// Parses an endpoint name, which must already be lowercase on the wire.
 pub(super) fn endpoint(name: &[u8]) -> Result<EndpointId, Malformed> {
     if name.iter().any(u8::is_ascii_uppercase) {
         return Err(Malformed);

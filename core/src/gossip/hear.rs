@@ -1,4 +1,4 @@
-//! What others say, and what is answered.
+//! Decoding and dispatch of incoming packets, and assembly of outgoing packets.
 
 use super::machine::{Action, Machine};
 use super::member::State;
@@ -11,38 +11,39 @@ use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// Who says something.
+/// The sender of a packet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source {
     pub(super) boot: Boot,
-    /// Where its datagram came from; `None` in a consultation.
+    /// The datagram's source address, or `None` for a sync request or response.
     pub(super) addr: Option<SocketAddr>,
-    /// Whether it was said to this boot. What was sealed for whoever is at an address may have
-    /// been said to an earlier one, long ago.
+    /// `false` if the datagram was encrypted for any node at this address. Such a datagram may be a
+    /// replay of one that was sent to a previous instance.
     pub(super) ours: bool,
 }
 
-/// Puts messages for one node together: into datagrams, which are sent as they fill, or into one
-/// consultation.
+/// Batches messages for one node, either into datagrams that are sent as they fill up or into a
+/// single sync request or response.
 #[derive(Debug)]
 pub(super) struct PacketBuilder {
     pub(super) to: Boot,
-    /// For whom datagrams are sealed: `to`, or `Boot(0)` for whoever is at the address.
+    /// The instance for which datagrams are encrypted: `to`, or `Boot(0)` for any node at the
+    /// address.
     pub(super) recipient: Boot,
     addr: Option<SocketAddr>,
     bytes: BytesMut,
-    /// How long the bytes may get.
+    /// The maximum size of one packet, in bytes.
     max: usize,
-    /// Bytes of what comes before the messages.
+    /// The size of the packet header, in bytes.
     start: usize,
-    /// Datagrams that it may still fill.
+    /// The number of additional datagrams that this builder may send.
     pub(super) left: usize,
-    /// Answers that take a walk through all members and may still be put into it.
+    /// The remaining number of responses in this packet that may scan all members.
     pub(super) costly: u8,
 }
 
 impl PacketBuilder {
-    /// How many bytes of messages still fit into what was begun.
+    /// Returns the number of free bytes in the current packet.
     pub(super) fn room(&self) -> usize {
         self.max.saturating_sub(self.bytes.len())
     }
@@ -55,7 +56,7 @@ impl PacketBuilder {
         self.addr.is_some()
     }
 
-    /// How many bytes of messages it would take in all.
+    /// Returns the number of free bytes in the current packet and all additional datagrams.
     pub(super) fn budget(&self) -> usize {
         let more = if self.is_datagram() { self.left.saturating_mul(self.max) } else { 0 };
         self.room().saturating_add(more)
@@ -79,14 +80,16 @@ impl Machine {
         if self.members.get(boot).is_some_and(|known| known.member.addr == from) {
             self.probes.heard(boot);
         } else {
-            // Perhaps this only says that it comes from there.
+            // The source address may be spoofed, so reply with at most one datagram to limit
+            // amplification.
             reply.left = 0;
         }
         self.hear(source, messages, &mut reply);
         self.send(reply);
     }
 
-    /// What is in the seal of a datagram, if this cluster seals them, and whether it is for us.
+    /// Decrypts a datagram if the cluster has keys. Returns the plaintext and whether the datagram
+    /// was addressed to this instance.
     fn unseal(&mut self, from: SocketAddr, bytes: Bytes) -> Option<(Bytes, bool)> {
         let Some(seal) = &mut self.seal else { return Some((bytes, true)) };
         match seal.open(&bytes) {
@@ -105,7 +108,7 @@ impl Machine {
         }
     }
 
-    /// What was sealed.
+    /// Parses a decrypted datagram into its sender and messages. Drops this node's own datagrams.
     fn inside<'b>(&mut self, bytes: &'b [u8]) -> Option<(Boot, Messages<'b>)> {
         let Ok((from, messages)) = wire::inside(bytes) else {
             self.counts.malformed += 1;
@@ -114,14 +117,14 @@ impl Machine {
         (from != self.me.boot).then_some((from, messages))
     }
 
-    /// What is in a datagram or a consultation of this cluster.
+    /// Parses an unencrypted packet into its sender and messages. Drops packets of other clusters.
     pub(super) fn open<'b>(&mut self, bytes: &'b [u8]) -> Option<(Boot, Messages<'b>)> {
         match wire::open(bytes) {
             Ok((envelope, _)) if envelope.cluster != self.settings.cluster => {
                 self.counts.strange += 1;
                 None
             }
-            // Our own datagram, which somebody sends back as it is.
+            // Ignore this node's own packet if it is reflected back.
             Ok((envelope, _)) if envelope.from == self.me.boot => None,
             Ok((envelope, messages)) => Some((envelope.from, messages)),
             Err(_) => {
@@ -131,10 +134,11 @@ impl Machine {
         }
     }
 
-    /// Takes in messages one by one; what is to be answered is put into `reply`.
+    /// Handles each message of a packet, and appends any responses to `reply`.
     pub(super) fn hear(&mut self, from: Source, messages: Messages<'_>, reply: &mut PacketBuilder) {
         for message in messages {
-            // One of them may have been the last that a leaving node waited for.
+            // The previous message may have acknowledged the leave announcement and stopped this
+            // node.
             if self.is_over() {
                 return;
             }
@@ -146,16 +150,17 @@ impl Machine {
     }
 
     fn heard(&mut self, from: Source, message: Message, reply: &mut PacketBuilder) {
-        // What was sealed for whoever is at the address, and not for this run of the node, may be a
-        // copy of what an earlier run was sent. An old Ping does no harm, and neither does what is
-        // said of this node itself, which it refutes.
+        // A datagram that is not addressed to this instance may be a replay of one sent to a
+        // previous instance. Accept only messages that are safe to replay: a `Ping`, or a claim
+        // about this node, which it can refute.
         let harmless = matches!(message, Message::Ping { .. })
             || matches!(&message, Message::Standing(said) if said.boot == self.me.boot);
         if !from.ours && !harmless {
             return;
         }
         match message {
-            // Anybody may send a datagram, and these have long answers.
+            // These messages have large responses. Ignore them in datagrams from non-members, to
+            // prevent amplification attacks.
             Message::Root(_) | Message::Heads { .. } | Message::Want { .. }
                 if from.addr.is_some() && self.members.get(from.boot).is_none() => {}
             Message::Ping { seq, target } => self.pinged(from, seq, target, reply),
@@ -174,14 +179,15 @@ impl Machine {
             Message::Want { boot, after } => self.wanted(boot, after, reply),
             Message::Behind { boot, head } => self.fetch(from.boot, boot, head),
             Message::PageWant { boot, after } => self.page_wanted(boot, after.as_ref(), reply),
-            // Only ever in the answer to a consultation of ours, where they are looked for.
+            // These messages are valid only in a sync response, whose handler processes them
+            // separately.
             Message::Page { .. } | Message::Joining => {}
         }
     }
 
-    /// The highest generation that is believed. It rises as time passes: a node that finds a higher
-    /// generation under its own name takes the next one, and whoever believed the other must
-    /// believe that too.
+    /// Returns the highest generation that this node accepts. The limit grows with uptime: a node
+    /// that finds a higher generation under its own ID adopts that generation plus one, and every
+    /// node that accepted the former must also accept the latter.
     pub(super) fn horizon(&self) -> u64 {
         let up = self.now().since(self.booted).as_millis();
         let up = u64::try_from(up).unwrap_or(u64::MAX);
@@ -212,7 +218,8 @@ impl Machine {
         }
     }
 
-    /// Begins a packet for `to`: datagrams if there is an address, else a consultation.
+    /// Starts a packet for `to`: datagrams if `addr` is given, otherwise a sync request or
+    /// response.
     pub(super) fn packet(&mut self, to: Boot, addr: Option<SocketAddr>) -> PacketBuilder {
         let mut bytes = BytesMut::with_capacity(PACKET_BYTES);
         let sealed = self.seal.is_some() && addr.is_some();
@@ -230,7 +237,7 @@ impl Machine {
         PacketBuilder { to, recipient, addr, bytes, max, start, left, costly }
     }
 
-    /// Sends these messages to one node, by datagrams.
+    /// Sends `messages` to one node over UDP.
     pub(super) fn tell(&mut self, to: Boot, addr: SocketAddr, messages: &[Message]) {
         let mut packet = self.packet(to, Some(addr));
         for message in messages {
@@ -239,8 +246,8 @@ impl Machine {
         self.send(packet);
     }
 
-    /// Appends a message. What does not fit goes into another datagram; what does not fit into
-    /// a consultation is left out, as if it were lost.
+    /// Appends a message to a packet. If a datagram is full, sends it and starts another. A message
+    /// that still does not fit is dropped, which the protocol treats as packet loss.
     pub(super) fn say(&mut self, packet: &mut PacketBuilder, message: &Message) {
         let before = packet.bytes.len();
         message.put(&mut packet.bytes);
@@ -262,14 +269,14 @@ impl Machine {
         }
     }
 
-    /// Sends a packet of datagrams, unless nothing is in it. News fill what room is left.
+    /// Sends the packet's last datagram, with piggybacked membership updates, unless it is empty.
     pub(super) fn send(&mut self, packet: PacketBuilder) {
         if !packet.is_empty() {
             self.send_news(packet);
         }
     }
 
-    /// The same, also if what is new about others is all that there is to say.
+    /// Piggybacks membership updates on a datagram and sends it, even if it has no other messages.
     pub(super) fn send_news(&mut self, mut packet: PacketBuilder) {
         let Some(addr) = packet.addr else { return };
         self.add_news(&mut packet);
@@ -278,8 +285,9 @@ impl Machine {
         }
     }
 
-    /// Adds that its receiver is held suspect, dead or gone, so that it can refute that; and, if it
-    /// lives, what is new about others.
+    /// Piggybacks membership updates on a packet. A recipient that is recorded as suspect, dead or
+    /// departed gets that claim first, so that it can refute it (Lifeguard's buddy system). Only
+    /// live recipients get the queued rumors.
     pub(super) fn add_news(&mut self, packet: &mut PacketBuilder) {
         let held = self.members.last_of_boot(packet.to);
         if let Some(held) = held.filter(|held| held.state >= State::Suspect) {
@@ -307,27 +315,27 @@ impl Machine {
         self.act(Action::Datagram { to, bytes });
     }
 
-    /// How often each piece of news is sent: in proportion to the logarithm of the number of
-    /// members (SWIM, section 4.1), and at least eight times. With four, among nine nodes, one
-    /// piece in a hundred would miss somebody.
+    /// Returns how many times each update is transmitted. The count grows with the logarithm of the
+    /// cluster size (SWIM, section 4.1) and is at least eight. With four transmissions among nine
+    /// nodes, one update in a hundred would miss a node.
     pub(super) fn times(&self) -> u64 {
         4 * super::scale::decades(self.size()).max(2)
     }
 }
 
-/// The beginning of 2026, in milliseconds since 1970: a clock that is behind this is wrong.
+/// The start of 2026, in milliseconds since the Unix epoch. A clock that reads earlier is wrong.
 const PRESENT: u64 = 1_767_225_600_000;
-/// Thirty years in milliseconds: so far may another's clock be ahead.
+/// How far another node's clock may be ahead: thirty years, in milliseconds.
 const LEAD: u64 = 946_728_000_000;
-/// The highest generation with which a node boots, whatever its clock says: it is believed by all.
+/// The highest generation with which a node starts, regardless of its clock. Every node accepts it.
 pub const GENERATION_MAX: u64 = PRESENT + LEAD;
-/// Once [`Action::Unopened`] has told of a datagram, for how long it tells of no other.
+/// The minimum interval between two [`Action::Unopened`] reports of undecryptable datagrams.
 pub const QUIET: Duration = Duration::from_mins(1);
-/// Bytes for which a packet has room at first: those of a ping or its answer, and a little more.
+/// The initial capacity of a packet buffer, in bytes: slightly more than a ping or an ack needs.
 const PACKET_BYTES: usize = 96;
-/// Datagrams that answer one, beside the first.
+/// The maximum number of datagrams in a reply, not counting the first.
 const REPLY_DATAGRAMS: usize = 16;
-/// Answers in one packet that take a walk through all members.
+/// The maximum number of responses per packet that may scan all members.
 const COSTLY: u8 = 2;
-/// Bytes of news that fill up a packet: the longest Member message fits.
+/// The maximum bytes of rumors piggybacked on a packet. The largest `Member` message fits.
 const RUMOURS_BYTES: usize = 660;

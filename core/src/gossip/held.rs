@@ -1,32 +1,32 @@
-//! How much a node holds, and how much it holds at most.
+//! The sizes of the gossip state's collections, and their upper bounds.
 
 use super::machine::Machine;
 use super::seal::SENDERS_MAX;
 use super::{consult, join, members, probe, rumours, snapshots};
 
-/// Writes [`Held`] from a table: what a kind is, its name, how many there are at most, and where
-/// those lie that `$machine` holds.
+/// Generates [`Held`] from a table. Each row gives a field's docs, its name, its upper bound, and
+/// an expression that reads the current size from `$machine`.
 macro_rules! held {
     ($machine:ident: $($(#[$doc:meta])* $kind:ident <= $most:expr, $count:expr;)*) => {
-        /// Things that gossip holds, by kind. Whatever comes in, none is above
-        /// [`MOST`](Self::MOST).
+        /// The size of each collection in the gossip state. No input can push a size above its
+        /// bound in [`MOST`](Self::MOST).
         #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
         pub struct Held {
             $($(#[$doc])* pub $kind: usize,)*
         }
 
         impl Held {
-            /// The bounds.
+            /// The upper bound of each collection.
             pub const MOST: Self = Self { $($kind: $most,)* };
 
-            /// Each kind, by its name in `spec/gossip.md`, and how many there are.
+            /// Returns each collection's name, as used in `spec/gossip.md`, and its size.
             pub fn parts(&self) -> [(&'static str, usize); 17] {
                 [$((stringify!($kind), self.$kind),)*]
             }
         }
 
         impl Machine {
-            /// How much it holds, so that tests can see that this is bounded.
+            /// Returns the size of each collection, so that tests can check that memory is bounded.
             pub fn held(&self) -> Held {
                 let $machine = self;
                 Held { $($kind: $count,)* }
@@ -36,46 +36,46 @@ macro_rules! held {
 }
 
 held! { node:
-    /// Members, dead ones too.
+    /// Member records, including those of dead members.
     members <= members::MEMBERS_MAX, node.members.known.len();
-    /// Members that are dead or gone.
+    /// Members in the `Dead` or `Left` state.
     gone <= members::GONE_MAX, node.members.gone.len();
-    /// Names that are forgotten but for the last that was heard of them: tombstones.
+    /// Tombstones: the last records of node IDs that were removed from the member table.
     floors <= members::FLOORS_MAX, node.members.floors.len();
-    /// What is to be told about members.
+    /// Membership updates queued for dissemination.
     rumours <= rumours::RUMOURS_MAX, node.rumours.all.len();
-    /// Logs of others.
+    /// Replicas of other members' logs.
     replicas <= members::MEMBERS_MAX, node.replicas.all.len();
-    /// Snapshots of logs that are being fetched.
+    /// Snapshot fetches in progress.
     fetches <= snapshots::FETCHES, node.replicas.fetches.len();
-    /// Snapshots for which there is no room yet.
+    /// Snapshot fetches waiting for a free slot.
     waiting <= members::MEMBERS_MAX, node.replicas.waiting.len();
-    /// Consultations under way.
+    /// Sync requests in flight.
     consults <= consult::CONSULTS, node.consults.len();
-    /// Probes under way.
+    /// Probes in progress.
     probes <= probe::PROBES_MAX, node.probes.open.len();
-    /// Places in the order of probes.
+    /// Entries in the round-robin probe order.
     order <= probe::ORDER_MAX, node.probes.order.len();
-    /// Pings and relays that may still be answered.
+    /// Pings and ping-reqs that may still be acknowledged.
     questions <= probe::ASKED_MAX, node.probes.asked.len();
-    /// Of these, pings for others that wait for the answer.
+    /// Unacknowledged pings sent on behalf of other members. These also count in `questions`.
     relays <= probe::RELAYS_MAX, node.probes.relays.len();
-    /// Members that are remembered because they were heard from last.
+    /// Entries in the list of members that most recently sent this node a datagram.
     heard <= probe::HEARD_MAX, node.probes.heard.len();
-    /// Members whose death is in doubt.
+    /// Dead members queued for a ping because another node reports them alive.
     doubtful <= join::DOUBTFUL_MAX, node.join.doubtful.len();
-    /// Heads, and logs with ops, that are to be passed on.
+    /// Log heads and logs with new ops that are queued for dissemination.
     news <= 2 * (members::MEMBERS_MAX + 1), node.spread.fresh.len() + node.spread.heads.len();
-    /// Senders of whom it is remembered what was opened already.
+    /// Senders that have an anti-replay window.
     senders <= SENDERS_MAX, node.seal.as_ref().map_or(0, |seal| seal.senders.all.len());
-    /// Timers: nine of the whole node, and one for each probe, relay, consultation and member.
+    /// Timers: nine for the whole node, and one per probe, ping-req, sync request and member.
     timers
         <= 9 + probe::PROBES_MAX + probe::RELAYS_MAX + consult::CONSULTS + members::MEMBERS_MAX,
         node.agenda.len();
 }
 
 impl Held {
-    /// What there is more of than in `most`, by name, and how many there are.
+    /// Returns the name and size of the first collection that exceeds its bound in `most`.
     pub fn beyond(&self, most: &Self) -> Option<(&'static str, usize)> {
         let mut all = self.parts().into_iter().zip(most.parts());
         all.find(|((_, held), (_, most))| held > most).map(|(held, _)| held)

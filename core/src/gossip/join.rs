@@ -1,4 +1,4 @@
-//! Finding the others, and leaving.
+//! Seed discovery, partition healing, duplicate node ID detection, and graceful leave.
 
 use super::catch_up::Stage;
 use super::consult::Consult;
@@ -14,16 +14,17 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// How far a node has come.
+/// The state of joining and leaving the cluster.
 #[derive(Default, Debug)]
 pub(super) struct Join {
     seeds: Vec<SocketAddr>,
     pub(super) stage: Stage,
-    /// Another process that has this node's name, with a higher generation, and may be alive.
+    /// The liveness check of another instance that has this node's ID and outranks this instance.
     doubt: Option<Doubt>,
-    /// Whether such a one has been found: this node has to end, and asks for no other.
+    /// Whether a live duplicate was confirmed. This node must then exit, and starts no more checks.
     outdone: bool,
-    /// Those that this node holds dead and another does not.
+    /// The members to ping because this node considers them dead but another node reports them
+    /// alive.
     pub(super) doubtful: VecDeque<(Boot, SocketAddr)>,
     farewell: Option<Farewell>,
 }
@@ -33,33 +34,34 @@ struct Doubt {
     boot: Boot,
     generation: u64,
     addr: SocketAddr,
-    /// How often it is still asked.
+    /// The number of remaining attempts to contact the duplicate.
     left: u8,
 }
 
-/// The last word is being said.
+/// The progress of this node's leave announcement.
 #[derive(Debug)]
 struct Farewell {
     until: crate::time::Instant,
-    /// Who has yet to confirm it.
+    /// The members that have not yet acknowledged the announcement.
     to: Vec<Boot>,
-    /// How often it was said.
+    /// The number of times that the announcement was sent.
     said: u8,
     over: bool,
 }
 
 impl Machine {
-    /// Whether it has caught up, or stopped waiting for that.
+    /// Returns `true` once the initial sync with the cluster has finished or timed out.
     pub fn is_ready(&self) -> bool {
         matches!(self.join.stage, Stage::Ready)
     }
 
-    /// Whether it has said its last word.
+    /// Returns `true` once this node has finished leaving the cluster.
     pub(super) const fn is_over(&self) -> bool {
         matches!(self.join.farewell, Some(Farewell { over: true, .. }))
     }
 
-    /// Hears where others may be. A node that is told of nobody is the first.
+    /// Replaces the seed addresses and pings the new ones. A node without seeds starts a new
+    /// cluster and is ready immediately.
     pub(super) fn set_seeds(&mut self, mut seeds: Vec<SocketAddr>) {
         seeds.truncate(SEEDS_MAX);
         let old = core::mem::replace(&mut self.join.seeds, seeds);
@@ -72,18 +74,19 @@ impl Machine {
         }
     }
 
-    /// Tries a seed and one of the dead, so that a cluster which was cut in two becomes one again.
+    /// Contacts a seed and a dead member, so that a partitioned cluster merges again.
     pub(super) fn contact(&mut self) {
         self.members.reap(self.clock.now(), self.settings.pace.gone);
         let alone = self.members.live.is_empty();
-        // One that is not ready has seeds, also if their names have yet to be looked up.
+        // A node that is not ready has seeds, even if their DNS lookups have not finished.
         let soon = !self.is_ready() || alone && !self.join.seeds.is_empty();
         let span = self.settings.pace.contact;
-        // Those who start together must not all try at one moment, and then all wait.
+        // Add jitter, so that nodes that start together do not retry in lockstep.
         let next = if soon { span.min(SOON) } else { span / 2 + self.part_of(span) };
         self.after(Key::Contact, next);
         let seeds = self.seeds_out_there();
-        // While nobody is found, each may be the one who answers.
+        // While no peer is known, ping several seeds at once, as any of them may be the only one
+        // up.
         let count = if alone { SEEDS_AT_ONCE.min(seeds.len()) } else { 1 };
         let at = draw(&mut self.dice, seeds.len());
         for seed in seeds.iter().cycle().skip(at).take(count) {
@@ -100,7 +103,7 @@ impl Machine {
         self.ask_again();
     }
 
-    /// Seeds that are neither this node nor a member that lives.
+    /// Returns the seed addresses that belong neither to this node nor to a live member.
     fn seeds_out_there(&self) -> Vec<SocketAddr> {
         let live = |addr: &SocketAddr| {
             *addr == self.me.addr || self.members.living().any(|known| known.member.addr == *addr)
@@ -108,7 +111,8 @@ impl Machine {
         self.join.seeds.iter().filter(|seed| !live(seed)).copied().collect()
     }
 
-    /// Somebody holds a member alive that this node holds dead. If it lives, it will say so.
+    /// Queues a ping to a dead member that another node reports alive. If the member is alive, it
+    /// will refute its death.
     pub(super) fn doubt_death(&mut self, boot: Boot, addr: SocketAddr) {
         let known = self.join.doubtful.iter().any(|(doubted, _)| *doubted == boot);
         if !known && self.join.doubtful.len() < DOUBTFUL_MAX {
@@ -117,7 +121,8 @@ impl Machine {
         }
     }
 
-    /// Asks a few of those whose death is doubted. Says whether there are more.
+    /// Pings a batch of the dead members that other nodes report alive. Returns `true` if more
+    /// remain.
     pub(super) fn ask_the_dead(&mut self) -> bool {
         for _ in 0..DOUBTFUL_AT_ONCE {
             let Some((boot, addr)) = self.join.doubtful.pop_front() else { break };
@@ -128,7 +133,8 @@ impl Machine {
         !self.join.doubtful.is_empty()
     }
 
-    /// Somebody has answered who was not known to live.
+    /// Handles a response to a discovery ping. If the responder is the suspected duplicate of this
+    /// node, reports the node ID conflict.
     pub(super) fn found(&mut self, from: Source) {
         let namesake = |doubt: &mut Doubt| doubt.boot == from.boot;
         if let Some(doubt) = self.join.doubt.take_if(namesake) {
@@ -139,7 +145,7 @@ impl Machine {
         self.met(from);
     }
 
-    /// Another boot has this node's name.
+    /// Handles the record of another instance that has this node's ID.
     pub(super) fn heard_of_namesake(
         &mut self,
         from: Source,
@@ -153,7 +159,7 @@ impl Machine {
                 self.ask_namesake();
             }
         } else if from.boot == boot {
-            // It lives, and has to hear of us.
+            // The outranked duplicate is alive. Send it this node's record, so that it exits.
             self.say(reply, &Message::Member(self.me.clone()));
         }
     }
@@ -167,23 +173,25 @@ impl Machine {
         self.after(Key::Namesake, DOUBT_EVERY);
     }
 
-    /// The namesake has not answered for a while.
+    /// Contacts a silent duplicate of this node again. After the last attempt, takes over the node
+    /// ID with a higher generation.
     pub(super) fn end_of_doubt(&mut self) {
         let Some(doubt) = &self.join.doubt else { return };
         if doubt.left > 0 {
             return self.ask_namesake();
         }
-        // It was this node before it restarted, and its clock has gone back since.
+        // The duplicate never responded, so it was a previous instance of this node, and the clock
+        // has moved backward since.
         let generation = doubt.generation;
         self.join.doubt = None;
         if generation >= self.me.generation {
-            // Whoever believed that generation believes the next one by now: see `horizon`.
+            // Every node that accepted that generation accepts the next one by now. See `horizon`.
             self.me.generation = generation.saturating_add(1);
             self.tell_of_myself();
         }
     }
 
-    /// Tells the others that this node drains.
+    /// Announces to the cluster that this node is draining.
     pub(super) fn drain(&mut self) {
         if self.me.state == State::Alive {
             self.me.state = State::Leaving;
@@ -192,7 +200,7 @@ impl Machine {
         }
     }
 
-    /// Begins to tell the others that this node leaves: its last word.
+    /// Starts a graceful leave: announces the `Left` state and waits for a few acknowledgments.
     pub(super) fn leave(&mut self) {
         if self.join.farewell.is_some() {
             return;
@@ -221,7 +229,7 @@ impl Machine {
             if !deaf {
                 self.ping(boot, addr, Why::Leave);
             }
-            // Datagrams may be what does not get through.
+            // Also send the announcement over TCP, in case UDP is blocked.
             if said == if deaf { 1 } else { FAREWELL_CONSULTED } {
                 let mut packet = self.packet(boot, None);
                 self.say(&mut packet, &Message::Member(self.me.clone()));
@@ -231,7 +239,7 @@ impl Machine {
         self.after(Key::Leave, FAREWELL_EVERY);
     }
 
-    /// A member has heard our last word.
+    /// Records that a member acknowledged this node's leave announcement.
     pub(super) fn heard_farewell(&mut self, boot: Boot) {
         let Some(farewell) = &mut self.join.farewell else { return };
         farewell.to.retain(|to| *to != boot);
@@ -241,19 +249,20 @@ impl Machine {
     }
 }
 
-/// How soon a node that is not ready tries again.
+/// The interval between contact attempts while a node is not ready or has found no peer.
 pub(super) const SOON: Duration = Duration::from_secs(1);
-/// Addresses of seeds, and of how many it is asked at once who is there.
+/// The maximum number of seed addresses, and the number pinged at once while no peer is known.
 const SEEDS_MAX: usize = 256;
 const SEEDS_AT_ONCE: usize = 16;
-/// Members whose death is in doubt at once, and how many of them are asked in a round.
+/// The maximum number of dead members queued for a ping, and the number pinged per gossip round.
 pub(super) const DOUBTFUL_MAX: usize = 1_024;
 const DOUBTFUL_AT_ONCE: usize = 16;
-/// Between two questions to a namesake, and how many there are.
+/// The interval between attempts to contact an instance with a duplicate node ID, and the number of
+/// attempts.
 const DOUBT_EVERY: Duration = Duration::from_secs(1);
 const DOUBTS: u8 = 3;
-/// Members that have to confirm the last word, and the time between two attempts to tell them.
+/// The number of members that must acknowledge the leave announcement, and its retry interval.
 const FAREWELLS: usize = 3;
 const FAREWELL_EVERY: Duration = Duration::from_millis(200);
-/// At which attempt a consultation tells them too.
+/// The attempt at which the leave announcement is also sent over TCP.
 const FAREWELL_CONSULTED: u8 = 3;

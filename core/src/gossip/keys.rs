@@ -1,26 +1,27 @@
-//! The keys of a cluster.
+//! The cluster's shared encryption keys.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 
-/// A secret that all nodes of a cluster share: 32 random bytes.
+/// A 32-byte random secret shared by all nodes of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Key([u8; 32]);
 
-/// What is no key. It does not say what was read: that may be a secret all the same.
+/// The error returned when a string is not a valid cluster key. It omits the input, which may be a
+/// secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("expected 32 bytes in base64 (44 characters) or in hexadecimal (64 digits)")]
 pub struct NoKey;
 
 impl Key {
-    /// A key of these bytes.
+    /// Creates a key from raw bytes.
     pub const fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// Reads 32 bytes in base64 (RFC 4648, section 4, padded) or in hexadecimal.
+    /// Parses a 32-byte key from padded base64 (RFC 4648, section 4) or hexadecimal.
     pub fn parse(text: &str) -> Result<Self, NoKey> {
         let bytes: Vec<u8> = match text.len() {
             44 => BASE64.decode(text.as_bytes()).map_err(|_| NoKey)?,
@@ -30,46 +31,46 @@ impl Key {
         bytes.try_into().map(Self).map_err(|_| NoKey)
     }
 
-    /// The secret itself.
+    /// Returns the raw secret bytes.
     pub const fn bytes(&self) -> &[u8; 32] {
         &self.0
     }
 
-    /// The secret in base64, to be handed to those who may know it.
+    /// Returns the secret in base64. Keep the result out of logs and error messages.
     pub fn reveal(&self) -> alloc::string::String {
         BASE64.encode(&self.0)
     }
 }
 
-/// Says nothing: a key is a secret.
+/// Redacts the secret key bytes.
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Key(..)")
     }
 }
 
-/// The keys of a cluster, in order: the first one seals, and all of them open. Without any,
-/// nodes speak in the clear.
+/// The cluster's keyring. The first key encrypts, and every key is tried for decryption. With an
+/// empty keyring, nodes communicate in plaintext.
 #[derive(Clone, Default, Debug)]
 pub struct Ring(Arc<[Key]>);
 
 impl Ring {
-    /// Whether there are no keys.
+    /// Returns `true` if the keyring has no keys.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The key that seals.
+    /// Returns the primary key, which is used for encryption.
     pub fn first(&self) -> Option<&Key> {
         self.0.first()
     }
 
-    /// All of them.
+    /// Returns an iterator over all keys, starting with the primary key.
     pub fn iter(&self) -> impl Iterator<Item = &Key> {
         self.0.iter()
     }
 
-    /// How many there are.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -81,7 +82,7 @@ impl FromIterator<Key> for Ring {
     }
 }
 
-/// Keys of one ring: what opens with none of them has cost so many attempts.
+/// The maximum number of keys in a keyring. This bounds the decryption attempts per datagram.
 pub const KEYS_MAX: usize = 8;
 
 #[cfg(test)]

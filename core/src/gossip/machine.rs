@@ -1,4 +1,4 @@
-//! The gossip of one node.
+//! The gossip state machine of one node.
 
 use super::directory::{Op, Own, Replica, RingLimits};
 use super::hear::GENERATION_MAX;
@@ -26,185 +26,192 @@ use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// What gossip is told.
+/// An input to the gossip state machine.
 #[derive(Debug)]
 pub enum Input {
-    /// A datagram arrived.
+    /// A UDP datagram arrived on the gossip port.
     Datagram {
-        /// Who sent it, or says so.
+        /// The source address, which may be spoofed.
         from: SocketAddr,
-        /// All of it.
+        /// The complete datagram.
         bytes: BytesMut,
     },
-    /// Another node asks, over a link. Answered at once, by [`Action::Answer`].
+    /// A sync request arrived from another node. The machine responds immediately with
+    /// [`Action::Answer`].
     Asked {
-        /// The question.
+        /// The request ID.
         ask: AskId,
-        /// At most [`CONSULT_MAX`] bytes.
+        /// The request body, at most [`CONSULT_MAX`] bytes.
         bytes: Bytes,
     },
-    /// What came of an [`Action::Consult`]; `None` if nothing did.
+    /// A sync request made by [`Action::Consult`] completed or failed.
     Answered {
-        /// The question.
+        /// The request ID.
         ask: AskId,
-        /// At most [`CONSULT_MAX`] bytes.
+        /// The response body, at most [`CONSULT_MAX`] bytes, or `None` if the request failed.
         answer: Option<Bytes>,
     },
-    /// Where other nodes may be found, anew.
+    /// Replaces the list of seed addresses, which are used to find the cluster.
     Seeds(Vec<SocketAddr>),
-    /// This node serves the endpoint by so many upstreams from now on.
+    /// Sets the number of upstreams that serve an endpoint on this node.
     Serve {
-        /// The endpoint.
+        /// The endpoint whose upstreams changed.
         endpoint: EndpointId,
-        /// How many; 0 if none are left.
+        /// The number of upstreams, or 0 if this node no longer serves the endpoint.
         upstreams: u32,
     },
-    /// A link to this node broke, or could not be dialled.
+    /// A link to the given member broke or failed to connect. Triggers an immediate probe.
     LinkLost(Boot),
-    /// Say that this node drains.
+    /// Announces to the cluster that this node is draining.
     Drain,
-    /// Say that it is gone. Answered by [`Action::Left`] once others know, or it takes too long.
+    /// Announces that this node is leaving the cluster. [`Action::Left`] follows when the
+    /// announcement is acknowledged or times out.
     Leave,
 }
 
-/// What gossip asks for.
+/// An output of the gossip state machine.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Send a datagram.
+    /// Send a UDP datagram from the gossip port.
     Datagram {
-        /// To whom.
+        /// The destination address.
         to: SocketAddr,
-        /// At most [`DATAGRAM_MAX`](crate::host::DATAGRAM_MAX) bytes.
+        /// The datagram, at most [`DATAGRAM_MAX`](crate::host::DATAGRAM_MAX) bytes.
         bytes: Bytes,
     },
-    /// Ask another node over a link, dialled if need be.
+    /// Send a sync request to another node over TCP, and report the result with
+    /// [`Input::Answered`].
     Consult {
-        /// The question.
+        /// The request ID.
         ask: AskId,
-        /// Whom: who else answers at this address is not meant.
+        /// The instance that is expected to respond, or `Boot(0)` for any. A response from another
+        /// instance is ignored.
         to: Boot,
-        /// Its gossip port.
+        /// The address of the node's gossip port.
         addr: SocketAddr,
-        /// At most [`CONSULT_MAX`] bytes.
+        /// The request body, at most [`CONSULT_MAX`] bytes.
         bytes: Bytes,
     },
-    /// The answer to an [`Input::Asked`].
+    /// Send the response to a sync request received as [`Input::Asked`].
     Answer {
-        /// The question.
+        /// The request ID.
         ask: AskId,
-        /// At most [`CONSULT_MAX`] bytes.
+        /// The response body, at most [`CONSULT_MAX`] bytes.
         bytes: Bytes,
     },
-    /// A member is another than it was, or in another state. Whoever is Dead or Left is told once
-    /// more and then not again.
+    /// A member joined or its record changed. A change to `Dead` or `Left` is reported once;
+    /// changes between those two states are not reported.
     Member {
-        /// What it is now.
+        /// The member's current record.
         member: Member,
-        /// What it was, unless it is new.
+        /// The member's previous state, or `None` for a new member.
         before: Option<State>,
     },
-    /// What a member serves has changed.
+    /// The set of endpoints that a member serves, or their weights, changed.
     Serves {
-        /// The member.
+        /// The member's instance ID.
         boot: Boot,
-        /// The changes.
+        /// The changed endpoints, with their new weights.
         changes: Vec<Op>,
     },
-    /// All that this node was told at first has arrived; or the time for that has passed.
+    /// The initial sync with the cluster finished or timed out.
     Ready {
-        /// Whether it all arrived.
+        /// `false` if the initial sync timed out.
         complete: bool,
     },
-    /// Whoever answers at this address is no other node of this cluster.
+    /// The node that responded at a seed address is not a peer in this cluster.
     Missed {
-        /// The address.
+        /// The address that was contacted.
         addr: SocketAddr,
-        /// Who it is.
+        /// Which node responded instead.
         why: Missed,
     },
-    /// Another process with this node's name is alive, and this one has to end.
+    /// Duplicate node ID: a live process at this address has this node's ID and takes precedence,
+    /// so this node must exit.
     Namesake(SocketAddr),
-    /// What comes from this address is not sealed as it is here. Said of whatever comes first, and
-    /// then not for [a while](super::QUIET).
+    /// A datagram from this address could not be decrypted with this node's keys. Reported at most
+    /// once per [`QUIET`](super::QUIET) interval, across all addresses.
     Unopened(SocketAddr),
-    /// This node has left.
+    /// This node has left the cluster. This is the last action.
     Left,
 }
 
-/// Who answers where another node of the cluster was looked for.
+/// The unexpected responder at an address where a cluster peer was expected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Missed {
-    /// This node.
+    /// The address belongs to this node.
     Oneself,
-    /// A node of the cluster of this name.
+    /// The address belongs to a node of another cluster, whose name is given.
     Stranger(String),
 }
 
-/// What gossip did so far, as counts.
+/// Cumulative gossip counters.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Counts {
-    /// Datagrams that were sent, and their bytes without any headers.
+    /// The number of datagrams sent.
     pub sent: u64,
-    /// Bytes of these.
+    /// The bytes sent in datagrams, excluding UDP and IP headers.
     pub sent_bytes: u64,
-    /// Datagrams that came, and were listened to.
+    /// The number of datagrams received and accepted.
     pub received: u64,
-    /// Bytes of these.
+    /// The bytes received in accepted datagrams.
     pub received_bytes: u64,
-    /// What came from another cluster.
+    /// The number of packets received from another cluster.
     pub strange: u64,
-    /// What could not be read, or not to its end, and members with a generation that no clock says.
+    /// The number of malformed packets, plus member records with an implausibly high generation.
     pub malformed: u64,
-    /// Datagrams that did not open: of another cluster or key, changed, or for an earlier boot.
+    /// The number of datagrams that failed decryption: wrong cluster or key, modified in transit,
+    /// or meant for a previous instance.
     pub unopened: u64,
-    /// Datagrams that had been opened before, or were too old to tell.
+    /// The number of datagrams dropped as replays or as older than the anti-replay window.
     pub replayed: u64,
-    /// Members that this node itself found dead.
+    /// The number of members that this node declared dead after a suspicion timeout.
     pub deaths: u64,
-    /// Suspicions that this node itself raised.
+    /// The number of suspicions that this node raised.
     pub suspicions: u64,
-    /// Suspicions of this node that it refuted.
+    /// The number of times that this node refuted a claim that it is suspect or dead.
     pub refuted: u64,
 }
 
-/// What is due when.
+/// Identifies a gossip timer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Key {
-    /// The next probe begins.
+    /// Starts the next periodic probe.
     Period,
-    /// The next step of a probe.
+    /// Advances the probe of a member: another ping, indirect probing, or failure.
     Probe(Boot),
-    /// The target of a Relay has had its time to answer.
+    /// Times out a ping that was sent on behalf of another member.
     Relay(u64),
-    /// A suspicion ends.
+    /// Expires the suspicion of a member.
     Suspicion(Boot),
-    /// A round of spreading.
+    /// Runs a gossip round.
     Round,
-    /// Ops are pushed.
+    /// Pushes batched ops to other members.
     Push,
-    /// Own changes become ops.
+    /// Commits debounced endpoint changes to this node's log.
     Commit,
-    /// A comparison.
+    /// Starts an anti-entropy comparison.
     Compare,
-    /// A seed and one of the dead are tried.
+    /// Contacts a seed and a dead member.
     Contact,
-    /// Catching up has taken long enough.
+    /// Times out the initial sync.
     Ready,
-    /// A consultation has taken too long.
+    /// Times out a sync request.
     Consult(AskId),
-    /// Another process with this node's name has had its time to answer.
+    /// Retries or ends the liveness check of another instance that has this node's ID.
     Namesake,
-    /// The last word is said again, or has been said for long enough.
+    /// Retransmits the leave announcement, or times it out.
     Leave,
 }
 
-/// The gossip of one node: who lives, and who serves what.
+/// The gossip state machine of one node. It tracks cluster membership and the endpoints that each
+/// member serves.
 #[derive(Debug)]
 pub struct Machine {
     pub(super) settings: Settings,
-    /// Unless the cluster has no keys.
+    /// Datagram encryption, or `None` if the cluster has no keys.
     pub(super) seal: Option<Seal>,
-    /// How often it is said that something does not open.
+    /// Rate-limits the reports of datagrams that failed decryption.
     pub(super) unopened: Throttle,
     pub(super) me: Member,
     pub(super) dice: Dice,
@@ -213,8 +220,8 @@ pub struct Machine {
     pub(super) actions: VecDeque<Action>,
     pub(super) counts: Counts,
     pub(super) members: Members,
-    /// From 0, well, to [`HEALTH_MAX`]: how far this node itself may be what is slow (Lifeguard's
-    /// local health multiplier).
+    /// Lifeguard's local health multiplier, from 0 (healthy) to [`HEALTH_MAX`]. A higher value
+    /// means that this node may itself be slow, and lengthens its probe timeouts.
     pub(super) health: u32,
     pub(super) probes: Probes,
     pub(super) rumours: Rumours,
@@ -224,20 +231,21 @@ pub struct Machine {
     pub(super) consults: BTreeMap<AskId, super::consult::Open>,
     pub(super) asked: u64,
     pub(super) join: Join,
-    /// What this node knows, as one number, unless it has changed.
+    /// The cached anti-entropy digest, or `None` if the state changed since it was computed.
     pub(super) root: Option<u64>,
-    /// When it compared everything with another last.
+    /// When a digest mismatch last made this node start a full sync.
     pub(super) compared: Instant,
-    /// Answers to datagrams that took a walk through all members, since it compared last.
+    /// The number of datagram responses that scanned all members since this node's last
+    /// anti-entropy comparison.
     pub(super) costly_answers: u32,
-    /// Since when it runs.
+    /// When this state machine was created.
     pub(super) booted: Instant,
 }
 
 impl Machine {
-    /// A node that knows nobody yet.
+    /// Creates the state machine of a node that has no known peers yet.
     pub fn new(now: Instant, mut settings: Settings, seed: &Seed) -> Self {
-        // A clock that is so far ahead is wrong, and nobody would believe it.
+        // Cap the generation: other nodes would reject a start time so far in the future.
         settings.generation = settings.generation.min(GENERATION_MAX);
         assert!(settings.boot != Boot(0), "a boot is never 0");
         let fits = (1..=CLUSTER_MAX).contains(&settings.cluster.len());
@@ -287,14 +295,14 @@ impl Machine {
             settings,
         };
         let Pace { contact, catch_up, .. } = machine.settings.pace;
-        // Out of step with other nodes.
+        // Add jitter, so that nodes that start together do not contact seeds in lockstep.
         let part = machine.part_of(contact.min(SOON));
         machine.after(Key::Contact, part);
         machine.after(Key::Ready, catch_up);
         machine
     }
 
-    /// A part of a span, by chance, more than nothing.
+    /// Returns a random nonzero duration of at most `span`, for jitter.
     pub(super) fn part_of(&mut self, span: Duration) -> Duration {
         let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         Duration::from_nanos(self.dice.below(nanos).saturating_add(1))
@@ -304,56 +312,57 @@ impl Machine {
         self.clock.now()
     }
 
-    /// Does `key` so much later.
+    /// Sets the timer `key` to fire after `span`.
     pub(super) fn after(&mut self, key: Key, span: Duration) {
         self.at(key, self.now() + span);
     }
 
-    /// Does `key` at this time, or at once if it has passed: a timer in the past would look as if
-    /// the node had slept since then.
+    /// Sets the timer `key` to fire at `at`, or now if `at` has passed. A deadline in the past
+    /// would be mistaken for a stall of this node.
     pub(super) fn at(&mut self, key: Key, at: Instant) {
         self.agenda.want(key, Some(at.max(self.now())));
     }
 
-    /// Asks for something, unless that it left was its last word.
+    /// Queues an action, unless this node has already left the cluster.
     pub(super) fn act(&mut self, action: Action) {
         if !self.is_over() {
             self.actions.push_back(action);
         }
     }
 
-    /// Members that live, oneself included.
+    /// Returns the number of live members, including this node.
     pub(super) fn size(&self) -> usize {
         self.members.live.len() + 1
     }
 
-    /// Who this node is.
+    /// Returns this node's own member record.
     pub fn me(&self) -> &Member {
         &self.me
     }
 
-    /// Every other member that is known, dead ones too.
+    /// Returns the records of all other known members, including dead ones.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.known.values().map(|known| &known.member)
     }
 
-    /// The highest that was said of a node's name, whether or not it is a member: whatever is not
-    /// above it is ignored.
+    /// Returns the highest-ranked record of a node ID, which may be a tombstone. Incoming records
+    /// that do not outrank it are ignored.
     pub fn last_of(&self, id: &super::NodeId) -> Option<&Member> {
         self.members.last_of(id)
     }
 
-    /// What a member serves, as far as this node knows; what it serves itself, for its own boot.
+    /// Returns this node's replica of the endpoints that `boot` serves. For this node's own
+    /// instance ID, returns its own log.
     pub fn directory(&self, boot: Boot) -> Option<&Replica> {
         if boot == self.me.boot { Some(self.own.log()) } else { self.replicas.get(boot) }
     }
 
-    /// What it did so far.
+    /// Returns the cumulative gossip counters.
     pub fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// From 0, well, to [`HEALTH_MAX`].
+    /// Returns Lifeguard's local health multiplier, from 0 (healthy) to [`HEALTH_MAX`].
     pub fn health(&self) -> u32 {
         self.health
     }
@@ -376,8 +385,8 @@ impl Machine {
         }
     }
 
-    /// Fires what is due. If it wakes late, what others did not answer meanwhile is not held
-    /// against them.
+    /// Fires all expired timers. If this node woke up late, first cancels its probes, so that its
+    /// own stall does not make other members suspect.
     fn wake(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         if self.is_over() {
@@ -427,9 +436,9 @@ impl crate::Machine for Machine {
     }
 }
 
-/// Bytes of one consultation, and of its answer.
+/// The maximum size in bytes of a sync request or response.
 pub const CONSULT_MAX: usize = 1 << 20;
-/// The worst health (Lifeguard's S).
+/// The maximum (least healthy) value of the local health multiplier (Lifeguard's S).
 pub const HEALTH_MAX: u32 = 8;
-/// A node that wakes so much later than it wanted to was suspended, or has too little processor.
+/// The timer delay from which this node assumes that it was suspended or starved of CPU time.
 const LATE: Duration = Duration::from_millis(200);

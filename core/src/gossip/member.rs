@@ -1,4 +1,4 @@
-//! What nodes say of a member, and which of two such messages counts.
+//! Member records, and the precedence between conflicting records.
 
 use super::Malformed;
 use crate::id::Boot;
@@ -6,12 +6,12 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-/// A node's name: 1 to 64 unreserved characters (RFC 3986, section 2.3), chosen by its operator.
+/// A node's name, chosen by the operator: 1 to 64 unreserved characters (RFC 3986, section 2.3).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct NodeId(Arc<str>);
 
 impl NodeId {
-    /// The name in `bytes`.
+    /// Parses and validates a node ID.
     pub fn parse(bytes: &[u8]) -> Result<Self, Malformed> {
         let unreserved = |b: &u8| b.is_ascii_alphanumeric() || b"-._~".contains(b);
         if bytes.is_empty() || bytes.len() > ID_MAX || !bytes.iter().all(unreserved) {
@@ -21,7 +21,7 @@ impl NodeId {
         Ok(Self(text.into()))
     }
 
-    /// The name.
+    /// Returns the node ID as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -33,26 +33,26 @@ impl core::fmt::Display for NodeId {
     }
 }
 
-/// How a member is, in rising severity.
+/// The state of a member, in order of increasing severity.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum State {
-    /// It lives, as it says.
+    /// The member has announced that it is alive.
     Alive,
-    /// It drains, as it says.
+    /// The member has announced that it is draining.
     Leaving,
-    /// Somebody could not reach it.
+    /// The member failed a probe and is suspected of having failed.
     Suspect,
-    /// Nobody could for long enough.
+    /// The member did not refute a suspicion before the timeout.
     Dead,
-    /// It is gone, as it said.
+    /// The member has announced that it left the cluster.
     Left,
 }
 
 impl State {
-    /// Every state, by its number on the wire.
+    /// All states, indexed by their wire encoding.
     pub const ALL: [Self; 5] = [Self::Alive, Self::Leaving, Self::Suspect, Self::Dead, Self::Left];
 
-    /// Its number on the wire.
+    /// Returns the state's wire encoding.
     pub const fn byte(self) -> u8 {
         match self {
             Self::Alive => 0,
@@ -63,7 +63,7 @@ impl State {
         }
     }
 
-    /// Whether it takes part: what it serves counts, and it is probed.
+    /// Returns `true` if a member in this state is probed and its endpoints are in the directory.
     pub const fn is_live(self) -> bool {
         match self {
             Self::Alive | Self::Leaving | Self::Suspect => true,
@@ -72,42 +72,43 @@ impl State {
     }
 }
 
-/// What is said of one member.
+/// The gossiped record of one member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
-    /// Which run of the node.
+    /// The node's instance ID.
     pub boot: Boot,
-    /// When it booted, in milliseconds since 1970 by its own clock.
+    /// The node's start time by its own clock, in milliseconds since the Unix epoch.
     pub generation: u64,
-    /// Raised by the member alone, to contradict what others say.
+    /// The SWIM incarnation number. Only the member increments it, to override older records such
+    /// as a suspicion.
     pub incarnation: u64,
-    /// How it is.
+    /// The member's state.
     pub state: State,
-    /// Its gossip port, as others reach it.
+    /// The advertised address of the member's gossip port.
     pub addr: SocketAddr,
-    /// The lowest and the highest version of the protocol that it speaks.
+    /// The lowest and highest protocol versions that the member supports.
     pub versions: (u8, u8),
-    /// The node's name.
+    /// The member's node ID.
     pub id: NodeId,
-    /// Small things that it says of itself, by key.
+    /// Key-value metadata that the member advertises.
     pub notes: Vec<(u8, Arc<str>)>,
 }
 
-/// Which of two messages about nodes of one name counts: the one of higher rank.
+/// The precedence of a member record. Of two records with the same node ID, the higher rank wins.
 pub type Rank = (u64, Boot, u64, State);
 
 impl Member {
-    /// How this ranks among messages about nodes of the same name.
+    /// Returns this record's precedence among records with the same node ID.
     pub fn rank(&self) -> Rank {
         (self.generation, self.boot, self.incarnation, self.state)
     }
 }
 
-/// Bytes of a node's name.
+/// The maximum length of a node ID, in bytes.
 pub(super) const ID_MAX: usize = 64;
-/// Notes of one member.
+/// The maximum number of metadata entries per member.
 pub(super) const NOTES_MAX: usize = 8;
-/// Bytes of one note.
+/// The maximum length of a metadata value, in bytes.
 pub(super) const NOTE_BYTES_MAX: usize = 64;
-/// The note that holds the version of the program.
+/// The metadata key for the node's software version.
 pub const NOTE_PROGRAM: u8 = 1;

@@ -1,4 +1,4 @@
-//! The table of members: who there is, as far as one node knows.
+//! The membership table of one node.
 
 use super::member::{Member, NodeId, State};
 use super::suspicion::Suspicion;
@@ -12,62 +12,62 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// The members that a node knows beside itself.
+/// The membership table, which holds every known member except this node.
 ///
-/// Of a name that is forgotten the last Member is kept, as its *floor* (a tombstone): whatever does
-/// not rank above it is ignored, so that nobody comes back to life by an old message.
+/// When a member is removed, its last record is kept as a tombstone. Records that do not outrank
+/// the tombstone are ignored, so that a stale message cannot resurrect the member.
 #[derive(Default, Debug)]
 pub(super) struct Members {
     pub(super) known: Table<Known>,
-    /// The boot that each name stands for.
+    /// The current instance ID of each node ID.
     names: BTreeMap<NodeId, Boot>,
-    /// Those that live, in no order that means anything.
+    /// The live members, in arbitrary order.
     pub(super) live: Vec<Boot>,
-    /// Those that do not, the oldest first.
+    /// The dead and departed members, oldest first.
     pub(super) gone: VecDeque<Boot>,
-    /// The floor of each name that has one.
+    /// The tombstones, by node ID.
     pub(super) floors: BTreeMap<NodeId, Member>,
-    /// Whose floor each boot is.
+    /// An index from a tombstone's instance ID to its node ID.
     barred: BTreeMap<Boot, NodeId>,
-    /// The names with a floor, the oldest first.
+    /// The node IDs that have a tombstone, oldest first, for eviction.
     floored: VecDeque<NodeId>,
-    /// How many of those that live are suspected.
+    /// The number of live members in the `Suspect` state.
     suspects: usize,
-    /// Counts changes, so that what changed last can be told first.
+    /// A change counter, used to list the most recently changed members first.
     serial: u64,
 }
 
-/// What a node knows of another.
+/// An entry in the membership table: a member's record and this node's local data about it.
 #[derive(Debug)]
 pub(super) struct Known {
     pub(super) member: Member,
-    /// While it is Suspect.
+    /// The suspicion timer, while the member is `Suspect`.
     pub(super) suspicion: Option<Box<Suspicion>>,
-    /// The round trip, smoothed.
+    /// The smoothed round-trip time.
     pub(super) rtt: Option<Duration>,
-    /// Probes in a row that only a consultation has answered.
+    /// The number of consecutive probes that succeeded over TCP but not over UDP.
     pub(super) missed: u32,
-    /// Since when it is in its state.
+    /// When the member entered its current state.
     pub(super) since: Instant,
-    /// When it changed last, as a count.
+    /// The value of the table's change counter when this member last changed.
     pub(super) changed: u64,
-    /// Where it stands in the list of those that live.
+    /// The member's index in the list of live members.
     at: Option<usize>,
 }
 
 impl Known {
-    /// Whether datagrams do not get there and back, as far as one can tell: consultations do.
+    /// Returns `true` if the member appears to be reachable only over TCP, not over UDP.
     pub(super) const fn is_deaf(&self) -> bool {
         self.missed >= DEAF
     }
 }
 
 impl Members {
-    /// Takes in what is said of a member, which is not that it is suspected. Says whether that is
-    /// news, and which boot of the same name has lived until now.
+    /// Merges a member record that is not in the `Suspect` state. Returns whether the record was
+    /// accepted as new, and the live instance with the same node ID that it replaced, if any.
     pub(super) fn hear(&mut self, now: Instant, member: &Member) -> (bool, Option<Member>) {
         let boot = member.boot;
-        // One boot has one name.
+        // An instance never changes its node ID, so reject a record that claims otherwise.
         let renamed = self.known.get(boot).is_some_and(|known| known.member.id != member.id);
         if renamed || self.held_of(member).is_some_and(|held| held.rank() >= member.rank()) {
             return (false, None);
@@ -80,7 +80,7 @@ impl Members {
         let replaced = old.filter(|old| old.state.is_live());
         if !self.known.contains(boot) {
             if !member.state.is_live() {
-                // One that was never known is not added to be dead.
+                // Store only a tombstone for an unknown member that is already dead or has left.
                 self.bar(member.clone());
                 return (false, replaced);
             }
@@ -104,8 +104,8 @@ impl Members {
         (true, replaced)
     }
 
-    /// Puts a member into a state at its own incarnation, or a higher one. Says which it was in,
-    /// unless this is no news.
+    /// Sets a member's incarnation number and state if they outrank the current ones. Returns the
+    /// previous state, or `None` if nothing changed.
     pub(super) fn set(
         &mut self,
         now: Instant,
@@ -122,7 +122,7 @@ impl Members {
         Some(before)
     }
 
-    /// This is what a member is from now on that is known.
+    /// Replaces the record of a known member, and updates the lists of live and dead members.
     fn change(&mut self, now: Instant, member: Member) {
         let (boot, state) = (member.boot, member.state);
         let Some(known) = self.known.get_mut(boot) else { return };
@@ -152,7 +152,7 @@ impl Members {
         }
     }
 
-    /// Takes a member off the list of those that live.
+    /// Removes a member from the list of live members.
     fn unlist(&mut self, boot: Boot) {
         let Some(at) = self.known.get_mut(boot).and_then(|known| known.at.take()) else { return };
         self.live.swap_remove(at);
@@ -163,7 +163,7 @@ impl Members {
         }
     }
 
-    /// Forgets a member, and leaves a floor.
+    /// Removes a member from the table and leaves a tombstone.
     fn drop_record(&mut self, boot: Boot) {
         self.unlist(boot);
         self.gone.retain(|gone| *gone != boot);
@@ -173,7 +173,7 @@ impl Members {
         self.bar(known.member);
     }
 
-    /// Makes this the floor of its name.
+    /// Stores `member` as the tombstone of its node ID, evicting the oldest tombstone if necessary.
     fn bar(&mut self, member: Member) {
         let (id, boot) = (member.id.clone(), member.boot);
         match self.floors.insert(id.clone(), member) {
@@ -189,27 +189,28 @@ impl Members {
         }
     }
 
-    /// The highest that was heard of a name.
+    /// Returns the highest-ranked record of a node ID, which may be a tombstone.
     pub(super) fn last_of(&self, id: &NodeId) -> Option<&Member> {
-        // Whoever is known ranks above the floor of its name.
+        // A record in the table always outranks the tombstone of its node ID.
         let known = self.names.get(id).and_then(|boot| self.known.get(*boot));
         known.map(|known| &known.member).or_else(|| self.floors.get(id))
     }
 
-    /// The highest that was heard of the name of which something is said.
+    /// Returns the highest-ranked stored record that has the same node ID as the given record.
     pub(super) fn held_of(&self, said: &Member) -> Option<&Member> {
-        // Most messages are about a boot that is known: it is found faster than its name.
+        // Fast path: most messages are about a known instance, and a lookup by instance ID is
+        // cheaper than one by node ID.
         let known = self.known.get(said.boot).filter(|known| known.member.id == said.id);
         known.map(|known| &known.member).or_else(|| self.last_of(&said.id))
     }
 
-    /// What was heard last of a boot, be it the floor that it has left behind.
+    /// Returns the latest record of an instance, which may be a tombstone.
     pub(super) fn last_of_boot(&self, boot: Boot) -> Option<&Member> {
         let known = self.known.get(boot).map(|known| &known.member);
         known.or_else(|| self.floors.get(self.barred.get(&boot)?))
     }
 
-    /// Forgets those that are gone for so long, floors aside.
+    /// Replaces members that have been dead or departed for at least `kept` with tombstones.
     pub(super) fn reap(&mut self, now: Instant, kept: Duration) {
         while let Some(oldest) = self.gone.front().copied()
             && self.known.get(oldest).is_none_or(|known| known.since + kept <= now)
@@ -222,7 +223,7 @@ impl Members {
         self.known.get(boot)
     }
 
-    /// Whether a boot is a member that lives.
+    /// Returns `true` if `boot` is a live member.
     pub(super) fn lives(&self, boot: Boot) -> bool {
         self.known.get(boot).is_some_and(|known| known.member.state.is_live())
     }
@@ -231,29 +232,29 @@ impl Members {
         self.known.get_mut(boot)
     }
 
-    /// All that are known, in the order of their names.
+    /// Returns an iterator over all members, sorted by node ID.
     pub(super) fn by_name(&self) -> impl Iterator<Item = &Known> {
         self.names.values().filter_map(|boot| self.known.get(*boot))
     }
 
-    /// Those that live, with what is known of them.
+    /// Returns an iterator over the live members.
     pub(super) fn living(&self) -> impl Iterator<Item = &Known> {
         self.live.iter().filter_map(|boot| self.known.get(*boot))
     }
 
-    /// How many of those that live nobody suspects.
+    /// Returns the number of live members that are not suspected.
     pub(super) fn trusted(&self) -> usize {
         self.live.len().saturating_sub(self.suspects)
     }
 
-    /// One that is dead and has not left, by chance.
+    /// Returns a random member in the `Dead` state. Members that left gracefully are excluded.
     pub(super) fn some_dead(&self, dice: &mut Dice) -> Option<&Known> {
         let gone = self.gone.iter().filter_map(|boot| self.known.get(*boot));
         let dead: Vec<&Known> = gone.filter(|k| k.member.state == State::Dead).collect();
         dead.get(draw(dice, dead.len())).copied()
     }
 
-    /// Up to `count` different members that live, by chance, of those that `fit`.
+    /// Returns up to `count` distinct random live members that satisfy `fit`.
     pub(super) fn some(
         &self,
         dice: &mut Dice,
@@ -262,7 +263,7 @@ impl Members {
     ) -> Vec<Boot> {
         let mut some = Vec::new();
         let bound = self.live.len();
-        // A few draws find them unless few fit; then all are looked at, from a place drawn.
+        // Try random sampling first. If too few members match, scan the list from a random offset.
         for _ in 0..count * 3 {
             if some.len() == count || bound == 0 {
                 return some;
@@ -289,16 +290,17 @@ impl Members {
     }
 }
 
-/// One of so many places, by chance; 0 if there are none.
+/// Returns a random index below `places`, or 0 if `places` is 0.
 pub(super) fn draw(dice: &mut Dice, places: usize) -> usize {
     narrow(dice.below(wide(places)))
 }
 
-/// Members that a node knows at once.
+/// The maximum size of the membership table.
 pub(super) const MEMBERS_MAX: usize = 8_192;
-/// Of these, those that are dead or gone.
+/// The maximum number of dead or departed members in the membership table.
 pub(super) const GONE_MAX: usize = 1_024;
-/// Names that have a floor.
+/// The maximum number of tombstones.
 pub(super) const FLOORS_MAX: usize = 8_192;
-/// Probes in a row that only a consultation answered, after which a member is sent no datagrams.
+/// The number of consecutive probes that succeed only over TCP before a member is treated as
+/// unreachable over UDP.
 const DEAF: u32 = 2;

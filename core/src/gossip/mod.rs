@@ -1,12 +1,19 @@
-//! How nodes find each other, and know who serves which endpoint.
+//! Cluster membership and replication of the endpoint directory.
 //!
-//! Two planes: *membership* says which nodes there are and whether they live (SWIM, Das et al.,
-//! 2002, with Lifeguard, Dadgar et al., 2018); the *directory* says which endpoints each of them
-//! serves, as one log per node. `spec/gossip.md` has what they say on the wire.
+//! Gossip has two layers. *Membership* tracks which nodes exist and detects failures, using SWIM
+//! (Das et al., 2002) with the Lifeguard extensions (Dadgar et al., 2018). The *directory* records
+//! which endpoints each node serves, as one replicated log per node. `spec/gossip.md` defines the
+//! wire format.
 //!
-//! [`Machine`] is the gossip of one node. Its files are what a node does: `hear` what others say,
-//! `probe` them, `states` (suspect and refute), `spread` what is new, `compare` what is known,
-//! `replicas` and `snapshots` (catch up with a log), `join` and leave.
+//! Most messages travel in UDP datagrams. A *sync request* ([`Action::Consult`]) carries the same
+//! messages over TCP when they are too large for a datagram or when UDP is blocked. A member is
+//! identified by its *instance ID* ([`Boot`](crate::id::Boot)), which changes at every restart. The
+//! *head* of a log is the sequence number of its last op.
+//!
+//! [`Machine`] is the gossip state machine of one node. Its implementation is split by task: `hear`
+//! (message dispatch), `probe` (failure detection), `states` (suspicion and refutation), `spread`
+//! (dissemination), `compare` (anti-entropy), `replicas` and `snapshots` (log replication), and
+//! `join` (joining and leaving).
 
 mod catch_up;
 mod compare;

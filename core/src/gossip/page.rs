@@ -1,8 +1,8 @@
-//! How the entries of a page are written: each without what it shares with the one before.
+//! Prefix compression (front coding) for the entries of a snapshot page.
 //!
-//! A node that joins a cluster of a million endpoints reads as many entries, so each byte of one
-//! is a megabyte. What is common takes none: a weight of 1 is not written, and the end of a name
-//! is a bit of its last byte, which is ASCII.
+//! A node that joins a cluster with a million endpoints downloads a million entries, so each byte
+//! per entry costs a megabyte. The common cases therefore take no space: a weight of 1 is omitted,
+//! and the end of a name is marked by the high bit of its last byte, as names are ASCII.
 
 use super::directory::Op;
 use super::fields;
@@ -11,13 +11,14 @@ use crate::varint::Cursor;
 use alloc::vec::Vec;
 use bytes::{BufMut as _, BytesMut};
 
-/// Appends endpoints, which are in rising order.
+/// Encodes `entries`, which must be sorted by endpoint name, and appends them to `out`.
 pub(super) fn put(out: &mut BytesMut, entries: &[Op]) {
     let mut before: &[u8] = &[];
     for entry in entries {
         let name = entry.endpoint.as_str().as_bytes();
         let same = before.iter().zip(name).take_while(|(one, other)| one == other).count();
-        // Names are longer than what they share with a lower one, and have 128 bytes at most.
+        // A name has at most 128 bytes and is longer than the prefix it shares with its
+        // predecessor, so the prefix length fits in seven bits.
         let shared = u8::try_from(same).unwrap_or(MARK - 1).min(MARK - 1);
         if entry.weight == USUAL {
             out.put_u8(shared);
@@ -33,7 +34,8 @@ pub(super) fn put(out: &mut BytesMut, entries: &[Op]) {
     }
 }
 
-/// Reads endpoints up to the end of the payload. They rise, and share as much as they can.
+/// Decodes entries up to the end of the payload. Names must be strictly increasing, and each must
+/// use the longest possible shared prefix.
 pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
     let mut entries: Vec<Op> = Vec::new();
     let mut name = Vec::new();
@@ -47,7 +49,7 @@ pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
         }
         rest.clear();
         while rest.last().is_none_or(|byte| byte & MARK == 0) {
-            // Longer ones are no names, and are not gathered first.
+            // Reject a suffix that is too long for an endpoint name before buffering all of it.
             if rest.len() > usize::from(MARK) {
                 return Err(Malformed);
             }
@@ -57,8 +59,8 @@ pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
             *last &= !MARK;
         }
         let (next, before) = (rest.first(), name.get(shared));
-        // What comes next is above what was there, or there was nothing: so the name is above
-        // the one before, and they share no more.
+        // The first byte after the shared prefix must be greater than the previous name's byte at
+        // that position, if any. This ensures that names increase and the prefix is maximal.
         if shared > name.len() || next <= before {
             return Err(Malformed);
         }
@@ -69,7 +71,8 @@ pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
     Ok(entries)
 }
 
-/// The highest bit of a byte: of what is shared, that a weight follows; of a name, that it ends.
+/// The high bit. In a prefix-length byte it means that a weight follows; in a name it marks the
+/// last byte.
 const MARK: u8 = 0x80;
-/// The weight that is not written.
+/// The default weight, which is omitted from the encoding.
 const USUAL: u8 = 1;

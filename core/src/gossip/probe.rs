@@ -1,4 +1,4 @@
-//! Who is asked whether it lives, and how (SWIM, section 4.1; Lifeguard, section IV-A).
+//! Failure detection by direct and indirect probes (SWIM, section 4.1; Lifeguard, section IV-A).
 
 use super::hear::Source;
 use super::machine::{Key, Machine};
@@ -12,28 +12,28 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// Probes under way, and whose turn is next.
+/// The failure detector's state: the probes in progress and the order of the next targets.
 #[derive(Default, Debug)]
 pub(super) struct Probes {
-    /// This round's order; those before `next` had their turn.
+    /// The shuffled round-robin probe order. Members before index `next` were probed in this pass.
     pub(super) order: Vec<Boot>,
     next: usize,
     pub(super) open: BTreeMap<Boot, Probe>,
-    /// Questions that are out, by their numbers.
+    /// The unacknowledged pings and ping-reqs, by sequence number.
     pub(super) asked: BTreeMap<u64, Asked>,
-    /// Those of them that were asked for another member.
+    /// The sequence numbers of the pings sent on behalf of other members.
     pub(super) relays: BTreeSet<u64>,
-    /// Of whom datagrams came last, the newest first.
+    /// The members that most recently sent this node a datagram, newest first.
     pub(super) heard: VecDeque<Boot>,
     serial: u64,
 }
 
-/// One probe.
+/// A probe in progress.
 #[derive(Debug)]
 pub(super) struct Probe {
     since: Instant,
     pings: u32,
-    /// When helpers are asked; none when they were.
+    /// When to start indirect probing, or `None` once it has started.
     help: Option<Instant>,
     helpers: usize,
     nacks: u32,
@@ -41,10 +41,10 @@ pub(super) struct Probe {
     consult: Option<AskId>,
 }
 
-/// A question that is out.
+/// A ping or ping-req that awaits its `Ack`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asked {
-    /// Who is to answer; `Boot(0)` is whoever does.
+    /// The instance that must send the `Ack`. `Boot(0)` accepts any sender.
     of: Boot,
     at: Instant,
     why: Why,
@@ -52,29 +52,30 @@ pub(super) struct Asked {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Why {
-    /// To learn whether it lives.
+    /// A direct probe of a member.
     Probe,
-    /// To have it ping another for us (SWIM's ping-req).
+    /// An indirect probe of the given member through a helper (SWIM's ping-req).
     Via(Boot),
-    /// The same, and it has said that the other does not answer.
+    /// An indirect probe of the given member for which the helper has already sent a `Nack`.
     Refused(Boot),
-    /// To learn whether it lives, for another that asked us.
+    /// A ping sent on behalf of another member, in response to its ping-req.
     For { asker: Boot, addr: SocketAddr, seq: u64 },
-    /// To find out who is there.
+    /// A discovery ping, which finds out which instance is at an address.
     Contact,
-    /// To learn that our last word was heard.
+    /// A ping that carries this node's leave announcement, so that the `Ack` confirms delivery.
     Leave,
 }
 
 impl Probe {
-    /// When the next ping is due, unless enough are out.
+    /// Returns when the probe's next ping is due, or `None` if all of its pings have been sent.
     fn next_ping(&self) -> Option<Instant> {
         (self.pings < PINGS).then(|| self.since + PING_EVERY * self.pings)
     }
 }
 
 impl Probes {
-    /// A datagram came from a member.
+    /// Records that a member sent a datagram, which makes it a preferred helper for indirect
+    /// probes.
     pub(super) fn heard(&mut self, boot: Boot) {
         self.heard.retain(|other| *other != boot);
         self.heard.truncate(HEARD_MAX - 1);
@@ -86,9 +87,10 @@ impl Probes {
         self.heard.retain(|other| *other != boot);
     }
 
-    /// Notes a question, and gives it a number.
+    /// Records an outgoing ping or ping-req and returns its sequence number.
     fn ask(&mut self, at: Instant, of: Boot, why: Why) -> u64 {
-        // Their numbers rise with time, so the oldest come first.
+        // Evict expired and excess entries. Sequence numbers increase, so the oldest entry is
+        // first.
         while let Some((_, oldest)) = self.asked.first_key_value()
             && (oldest.at + ASKED_KEPT <= at || self.asked.len() >= ASKED_MAX)
         {
@@ -101,13 +103,13 @@ impl Probes {
 }
 
 impl Machine {
-    /// Probes the next member, and sees to it that another follows, unless nobody is left.
+    /// Probes the next live member and schedules the following probe. Stops if no member is live.
     pub(super) fn next_probe(&mut self) {
         if self.members.live.is_empty() {
             return;
         }
         self.after(Key::Period, self.settings.pace.period * (self.health + 1));
-        // If the rest of this round is dead, the next one holds everybody who lives.
+        // If no live member remains in the current pass, reshuffle and try once more.
         for _ in 0..2 {
             while let Some(boot) = self.probes.order.get(self.probes.next).copied() {
                 self.probes.next += 1;
@@ -119,7 +121,8 @@ impl Machine {
         }
     }
 
-    /// A member takes part from now on, at a place in the round drawn by chance.
+    /// Inserts a member at a random position in the rest of the probe order. Starts the probe and
+    /// anti-entropy timers for the first live member.
     pub(super) fn add_to_round(&mut self, boot: Boot) {
         if self.members.live.len() == 1 {
             let Pace { period, compare, .. } = self.settings.pace;
@@ -127,7 +130,7 @@ impl Machine {
             self.after(Key::Compare, compare);
         }
         let Probes { order, next, .. } = &mut self.probes;
-        // It has grown long by members that came and went.
+        // Membership churn has filled the probe order with stale entries, so rebuild it.
         if order.len() >= ORDER_MAX {
             return self.shuffle();
         }
@@ -138,7 +141,7 @@ impl Machine {
         }
     }
 
-    /// What was not answered so far is not held against anybody.
+    /// Cancels all probes in progress without suspecting their targets.
     pub(super) fn void_probes(&mut self) {
         for boot in core::mem::take(&mut self.probes.open).into_keys() {
             self.agenda.forget(Key::Probe(boot));
@@ -153,7 +156,7 @@ impl Machine {
         (self.probes.order, self.probes.next) = (order, 0);
     }
 
-    /// Begins a probe, unless one is under way.
+    /// Starts a probe of a live member, unless one is in progress or the probe limit is reached.
     pub(super) fn probe_at_once(&mut self, boot: Boot) {
         let Some(known) = self.members.get(boot) else { return };
         let full = self.probes.open.len() >= PROBES_MAX;
@@ -177,7 +180,8 @@ impl Machine {
         self.step_probe(boot);
     }
 
-    /// Does what is due of a probe.
+    /// Advances a probe: sends the next ping, starts indirect probing, or fails the probe on
+    /// timeout.
     pub(super) fn step_probe(&mut self, boot: Boot) {
         let now = self.now();
         let Some(probe) = self.probes.open.get_mut(&boot) else { return };
@@ -198,7 +202,7 @@ impl Machine {
         }
     }
 
-    /// Pings whoever is at an address. Says the number of the ping.
+    /// Sends a ping to `target` at `addr` and returns its sequence number.
     pub(super) fn ping(&mut self, target: Boot, addr: SocketAddr, why: Why) -> u64 {
         let seq = self.probes.ask(self.clock.now(), target, why);
         let mut packet = self.packet(target, Some(addr));
@@ -206,7 +210,8 @@ impl Machine {
         if contact {
             packet.recipient = Boot(0);
         }
-        // Whoever is there does not believe a Member that was sealed for anybody.
+        // With encryption, a discovery ping omits this node's record: receivers ignore records in
+        // datagrams that are not addressed to their instance.
         if matches!(why, Why::Leave) || (contact && self.seal.is_none()) {
             self.say(&mut packet, &Message::Member(self.me.clone()));
         }
@@ -215,7 +220,7 @@ impl Machine {
         seq
     }
 
-    /// Asks others to ping a member, and asks itself by a consultation.
+    /// Starts indirect probing: sends ping-reqs to helpers, and also pings the target over TCP.
     fn ask_for_help(&mut self, target: Boot) {
         let Some(known) = self.members.get(target) else { return };
         let addr = known.member.addr;
@@ -232,9 +237,9 @@ impl Machine {
         }
     }
 
-    /// Members to be asked for help: first those that this node has heard from last. Where most
-    /// have died and nobody knows it yet, others would not answer, and this node would blame
-    /// itself.
+    /// Selects the helpers for an indirect probe, preferring members that recently sent a datagram.
+    /// After an undetected mass failure, random helpers would not respond, and this node would
+    /// wrongly conclude that it is unhealthy itself.
     fn helpers(&mut self, target: Boot) -> Vec<Boot> {
         let fit = |known: &Known| {
             known.member.boot != target
@@ -254,11 +259,11 @@ impl Machine {
         helpers
     }
 
-    /// Another asks us to ping a member.
+    /// Handles a ping-req by pinging `target` on the sender's behalf.
     pub(super) fn relay(&mut self, from: Source, seq: u64, target: Boot, addr: SocketAddr) {
         let Some(back) = from.addr else { return };
-        // Only members are helped, and a few at a time, so that nobody makes us ping whom it likes
-        // as often as it likes.
+        // Accept ping-reqs only from members, and only a limited number at a time, so that this
+        // node cannot be used to flood an arbitrary address.
         let full = self.probes.relays.len() >= RELAYS_MAX;
         if full || self.members.get(from.boot).is_none() {
             return;
@@ -282,7 +287,7 @@ impl Machine {
         if of == from.boot
             && let Some(probe) = self.probes.open.get_mut(&target)
         {
-            // Each counts once.
+            // Count at most one `Nack` per ping-req.
             asked.why = Why::Refused(target);
             probe.nacks += 1;
         }
@@ -294,7 +299,8 @@ impl Machine {
             return;
         }
         self.probes.asked.remove(&seq);
-        // All others took a round trip of another in between, or are of no member.
+        // Sample the RTT only from this node's own direct pings. An indirect probe includes a
+        // second round trip, and a relayed ping may target a non-member.
         let direct = matches!(asked.why, Why::Probe | Why::Contact | Why::Leave);
         if direct
             && from.addr.is_some()
@@ -317,7 +323,7 @@ impl Machine {
         }
     }
 
-    /// A member that is probed lives.
+    /// Completes the probe of a member successfully, which improves this node's local health.
     fn reached(&mut self, boot: Boot) {
         if self.probes.open.remove(&boot).is_some() {
             self.agenda.forget(Key::Probe(boot));
@@ -325,7 +331,8 @@ impl Machine {
         }
     }
 
-    /// A consultation has reached a member. If datagrams do not, they are not used any more.
+    /// Completes a probe that succeeded only over TCP. Repeated occurrences mark the member as
+    /// unreachable over UDP.
     pub(super) fn reached_by_consultation(&mut self, boot: Boot, ask: AskId) {
         if self.probes.open.get(&boot).is_some_and(|probe| probe.consult == Some(ask)) {
             if let Some(known) = self.members.get_mut(boot) {
@@ -337,14 +344,15 @@ impl Machine {
 
     fn probe_failed(&mut self, boot: Boot) {
         let Some(probe) = self.probes.open.remove(&boot) else { return };
-        // A Nack shows that answers reach this node (Lifeguard): the target is what is silent. The
-        // other helpers may be dead too.
+        // A `Nack` proves that responses reach this node, so the fault lies with the target
+        // (Lifeguard). One is enough, because the other helpers may be dead too.
         if probe.nacks > 0 {
             self.raise_health();
         } else if probe.helpers > 0 {
             self.lower_health();
         }
-        // The node may have restarted: its new run cannot open what is sealed for the old one.
+        // The target may have restarted, and a new instance cannot decrypt pings addressed to the
+        // old one. Send a discovery ping that any instance can decrypt.
         if let Some(addr) = self.members.get(boot).map(|known| known.member.addr)
             && self.seal.is_some()
         {
@@ -354,23 +362,24 @@ impl Machine {
     }
 }
 
-/// Pings of one probe, and the time between two.
+/// The number of direct pings per probe, and the interval between them.
 const PINGS: u32 = 4;
 const PING_EVERY: Duration = Duration::from_millis(100);
-/// How long a probe waits before it asks for help.
+/// The bounds of the direct ping timeout, after which indirect probing starts.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_millis(300);
-/// Members that are asked to help, and how many are remembered for it.
+/// The number of helpers per indirect probe (SWIM's k), and the number of recent senders that are
+/// kept as candidates.
 const HELPERS: usize = 3;
 pub(super) const HEARD_MAX: usize = 16;
-/// How long a helper waits before it says that there is no answer.
+/// How long a helper waits for the target's `Ack` before it sends a `Nack`.
 const RELAY_WAIT: Duration = Duration::from_millis(100);
-/// Probes at once.
+/// The maximum number of concurrent probes.
 pub(super) const PROBES_MAX: usize = 32;
-/// Places in a round, of those who live and those who did.
+/// The maximum length of the probe order, including stale entries of members that are gone.
 pub(super) const ORDER_MAX: usize = 2 * super::members::MEMBERS_MAX;
-/// Members that are pinged for others at once.
+/// The maximum number of concurrent pings on behalf of other members.
 pub(super) const RELAYS_MAX: usize = 64;
-/// Questions that are out at once, and for how long they may be.
+/// The maximum number of unacknowledged pings and ping-reqs, and how long each is kept.
 pub(super) const ASKED_MAX: usize = 4_096;
 const ASKED_KEPT: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Following the logs of others.
+//! Log replication: applies, requests and serves ops, and commits this node's own changes.
 
 use super::directory::{FetchLimits, Op, Replica, RingLimits};
 use super::hear::{PacketBuilder, Source};
@@ -14,33 +14,33 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// The logs of the members that live, as far as this node knows them.
+/// This node's replicas of the logs of all live members.
 #[derive(Debug)]
 pub(super) struct Replicas {
-    /// Endpoints of one member: of more it is not heard.
+    /// The maximum number of endpoints per replica. Ops that could exceed it are ignored.
     entries_max: usize,
     pub(super) all: Table<Entry>,
-    /// Those whose goal is ahead, and that are asked for.
+    /// The replicas that are behind their target head and whose missing ops are being requested.
     behind: BTreeSet<Boot>,
-    /// Those whose goal is ahead, and that were asked for in vain: not again before somebody says
-    /// anew that there is more.
+    /// The replicas that are behind but have exhausted their retries. Requests resume when a peer
+    /// advertises a newer head again.
     vain: BTreeSet<Boot>,
-    /// Snapshots that are being fetched: whose, and how far.
+    /// The snapshot fetches in progress, by log owner.
     pub(super) fetches: BTreeMap<Boot, Fetching>,
-    /// Those for which there is no room yet: who has them, and how far.
+    /// The queued snapshot fetches, by log owner, each with the member to fetch from and its head.
     pub(super) waiting: BTreeMap<Boot, (Boot, u64)>,
 }
 
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) replica: Replica,
-    /// While ops were asked for and may still come: until when.
+    /// The deadline of the outstanding request for ops, if any.
     pub(super) wanted: Option<Instant>,
-    /// How far others are said to know it.
+    /// The target head: the highest head that a peer has advertised for this log.
     goal: u64,
-    /// How often ops were asked for in vain.
+    /// The number of retries since the replica last advanced.
     vain: u32,
-    /// How often they were asked for since the goal was reached last.
+    /// The number of retries since the replica last reached its target head.
     asked: u32,
 }
 
@@ -62,7 +62,7 @@ impl Replicas {
         }
     }
 
-    /// Forgets a member's log. Says what has to be undone.
+    /// Removes a member's replica. Returns ops that withdraw all of its endpoints.
     pub(super) fn remove(&mut self, boot: Boot) -> Vec<Op> {
         self.fetches.remove(&boot);
         self.waiting.remove(&boot);
@@ -76,14 +76,14 @@ impl Replicas {
         self.all.get(boot).map(|entry| &entry.replica)
     }
 
-    /// Nothing of a log is missing.
+    /// Marks a replica as no longer behind.
     fn reached(&mut self, boot: Boot) {
         self.behind.remove(&boot);
         self.vain.remove(&boot);
     }
 
-    /// Its writer itself says that a log has not come further: whoever said otherwise, and could
-    /// not show it, was wrong.
+    /// Resets the target head of a replica that has exhausted its retries. Called when the log's
+    /// owner confirms the local head, which proves that the advertised higher head was wrong.
     pub(super) fn settle(&mut self, boot: Boot) {
         if self.vain.remove(&boot)
             && let Some(entry) = self.all.get_mut(boot)
@@ -92,7 +92,7 @@ impl Replicas {
         }
     }
 
-    /// How far this node knows to be behind.
+    /// Returns the known replication lag over all replicas.
     pub(super) fn lag(&self) -> Lag {
         let behind = self.behind.iter().chain(&self.vain);
         let behind = behind.filter_map(|boot| self.all.get(*boot));
@@ -103,7 +103,8 @@ impl Replicas {
         })
     }
 
-    /// Allows for questions that were asked just now to be asked anew.
+    /// Clears the deadlines of outstanding requests for ops, so that they can be retried
+    /// immediately.
     pub(super) fn ask_anew(&mut self) {
         for boot in &self.behind {
             if let Some(entry) = self.all.get_mut(*boot) {
@@ -112,7 +113,7 @@ impl Replicas {
         }
     }
 
-    /// Questions for all that is missing, and neither asked for nor fetched as a snapshot.
+    /// Returns a `Want` for each lagging replica that has no outstanding request or snapshot fetch.
     pub(super) fn missing(&mut self, now: Instant, within: Duration) -> Vec<Message> {
         let (fetches, waiting, all) = (&self.fetches, &self.waiting, &mut self.all);
         let ops = |boot: &&Boot| !fetches.contains_key(*boot) && !waiting.contains_key(*boot);
@@ -120,15 +121,15 @@ impl Replicas {
         self.behind.iter().filter(ops).filter_map(ask).collect()
     }
 
-    /// How far a log is known.
+    /// Returns the sequence number of the last op in a member's replica.
     pub(super) fn head(&self, boot: Boot) -> Option<u64> {
         self.get(boot).map(Replica::head)
     }
 }
 
 impl Entry {
-    /// The question for what is missing, unless it was asked just now: an answer should be here
-    /// `within` that time.
+    /// Returns a `Want` for the missing ops and sets its timeout to `within`. Returns `None` while
+    /// an earlier request is outstanding.
     fn ask(&mut self, now: Instant, boot: Boot, within: Duration) -> Option<Message> {
         if self.wanted.is_some_and(|until| now < until) {
             return None;
@@ -157,10 +158,11 @@ impl Machine {
             return self.want(boot, first, reply);
         }
         if entry.replica.head() > before {
-            // What was asked for has come; more may be asked for at once.
+            // The replica advanced, so the next request for ops may be sent immediately.
             (entry.wanted, entry.vain) = (None, 0);
             self.grown(boot, before, changes);
-            // A snapshot that is on its way is no longer needed if this went on from before it.
+            // Ops applied without a gap make a snapshot unnecessary. Cancel the fetch, unless the
+            // ops came from the member that serves the snapshot.
             let fresh = self.replicas.fetches.get(&boot).is_some_and(|f| f.from == from.boot);
             if !fresh && self.replicas.fetches.remove(&boot).is_some() {
                 self.fetch_next();
@@ -168,7 +170,8 @@ impl Machine {
         }
     }
 
-    /// A replica has grown from `before` on.
+    /// Handles a replica that advanced past sequence number `before`: disseminates the new ops and
+    /// reports the changed endpoints.
     pub(super) fn grown(&mut self, boot: Boot, before: u64, changes: Vec<Op>) {
         if let Some(entry) = self.replicas.all.get_mut(boot)
             && entry.replica.head() >= entry.goal
@@ -184,7 +187,8 @@ impl Machine {
         self.look_whether_ready();
     }
 
-    /// Asks for the ops up to `goal`, which others know, unless somebody was asked just now.
+    /// Raises a replica's target head to `goal` and requests the missing ops, unless a request is
+    /// already outstanding.
     pub(super) fn want(&mut self, boot: Boot, goal: u64, reply: &mut PacketBuilder) {
         let now = self.clock.now();
         let within = self.wait_for_ops(reply.to);
@@ -198,17 +202,18 @@ impl Machine {
         self.want_round();
     }
 
-    /// How long ops may take that a member is asked for.
+    /// Returns the timeout for a request for ops that is sent to `from`.
     pub(super) fn wait_for_ops(&self, from: Boot) -> Duration {
         let rtt = self.members.get(from).and_then(|known| known.rtt);
         rtt.map_or(WANT_MAX, |rtt| rtt * 4).clamp(WANT_MIN, WANT_MAX)
     }
 
-    /// Asks others for ops that did not come. Says whether any are missing.
+    /// Retries timed-out requests for ops with a random member. Returns `true` if any replica still
+    /// needs ops.
     pub(super) fn want_again(&mut self) -> bool {
         let now = self.now();
         let Some(to) = self.members.some(&mut self.dice, 1, |known| !known.is_deaf()).pop() else {
-            // Where no datagram gets through, comparing asks.
+            // No member is reachable over UDP, so anti-entropy over TCP requests the ops.
             return !self.replicas.behind.is_empty();
         };
         let within = self.wait_for_ops(to);
@@ -220,8 +225,8 @@ impl Machine {
             entry.vain += u32::from(want.is_some());
             entry.asked += u32::from(want.is_some());
             if entry.vain > VAIN_MAX || entry.asked > ASKED_MAX {
-                // Whoever said so may have been wrong, and will say it again if not. That the log
-                // grows meanwhile does not make it right.
+                // Stop retrying, even if the log has grown meanwhile. The advertised head may have
+                // been wrong, and a correct one will be advertised again.
                 (entry.vain, entry.asked) = (0, 0);
                 self.replicas.behind.remove(&boot);
                 self.replicas.vain.insert(boot);
@@ -243,8 +248,8 @@ impl Machine {
         }
     }
 
-    /// A log behind number `after`, in messages that fit into a datagram each, of at most so
-    /// many bytes together.
+    /// Returns up to `bytes` of the ops after sequence number `after`, split into messages that
+    /// each fit in a datagram. Returns a `Behind` message if those ops are no longer retained.
     pub(super) fn ops_after(&self, boot: Boot, after: u64, bytes: usize) -> Vec<Message> {
         let Some(replica) = self.directory(boot) else { return Vec::new() };
         let Ok(ops) = replica.after(after) else {
@@ -278,7 +283,7 @@ impl Machine {
         }
     }
 
-    /// Makes ops of what has changed here.
+    /// Commits pending local endpoint changes to this node's log and disseminates the new ops.
     pub(super) fn commit(&mut self) {
         self.spread.committed = self.now();
         let ops = self.own.commit();
@@ -289,16 +294,17 @@ impl Machine {
     }
 }
 
-/// How soon ops of one log are asked for again: after four round trips, within these bounds.
+/// The bounds of the timeout for a request for ops, which is otherwise four round trips.
 const WANT_MIN: Duration = Duration::from_millis(50);
 const WANT_MAX: Duration = Duration::from_millis(200);
-/// How often ops are asked for in vain.
+/// The maximum number of retries of a request for ops while the replica does not advance.
 const VAIN_MAX: u32 = 16;
-/// How often they are asked for before the goal is given up: more than a ring of ops takes.
+/// The maximum total number of retries to reach a target head. This is more than a transfer of all
+/// retained ops needs.
 const ASKED_MAX: u32 = 64;
-/// Logs of which ops are asked for again in one round.
+/// The maximum number of logs whose ops are requested again in one gossip round.
 const WANTS: usize = 64;
-/// Bytes of the ops in one message.
+/// The maximum bytes of ops in one message.
 const OPS_BYTES: usize = 1_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What is new about members, to be passed on a few times.
+//! The queue of membership updates (rumors), each of which is gossiped a limited number of times.
 
 use super::member::State;
 use super::wire::Message;
@@ -9,14 +9,14 @@ use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 
-/// About whom, and of accusations by whom.
+/// Identifies a rumor: the member that it is about and, for a suspicion, the accuser.
 type Key = (Boot, Option<Boot>);
 
-/// What is new about members: one rumour for each, and one for each accuser of a suspect.
+/// Membership updates waiting to be gossiped: one per member, or one per accuser of a suspect.
 #[derive(Default, Debug)]
 pub(super) struct Rumours {
     pub(super) all: BTreeMap<Key, Rumour>,
-    /// What was sent least comes first, then what is newest.
+    /// The send order: fewest transmissions first, then newest first.
     order: BTreeSet<(u64, u64, Key)>,
     serial: u64,
 }
@@ -25,9 +25,9 @@ pub(super) struct Rumours {
 pub(super) struct Rumour {
     bytes: Vec<u8>,
     sent: u64,
-    /// Counts down, so that the newest comes first.
+    /// Decreases with each new rumor, so that the newest rumor sorts first.
     serial: u64,
-    /// When it is no longer worth telling.
+    /// When the rumor expires, if it has a time limit.
     until: Option<Instant>,
 }
 
@@ -36,8 +36,8 @@ impl Rumours {
         self.all.is_empty()
     }
 
-    /// Something is new about a member: a Member takes the place of all that was said of it; a
-    /// Standing is one more accusation.
+    /// Queues an update about a member. A `Member` message replaces all queued updates about that
+    /// member, whereas `Standing` messages from different accusers accumulate.
     pub(super) fn put(&mut self, now: Instant, about: Boot, message: &Message) {
         let accuser = if let Message::Standing(said) = message { Some(said.by) } else { None };
         let dead = matches!(message, Message::Member(said) if said.state == State::Dead);
@@ -63,7 +63,7 @@ impl Rumours {
         }
     }
 
-    /// Nothing is to be said of this member any more.
+    /// Removes all queued updates about a member.
     pub(super) fn forget(&mut self, about: Boot) {
         let keys = self.all.range((about, None)..).map(|(key, _)| *key);
         for key in keys.take_while(|key| key.0 == about).collect::<Vec<_>>() {
@@ -77,7 +77,8 @@ impl Rumours {
         }
     }
 
-    /// Appends what fits into so many bytes; what was sent `times` times is forgotten.
+    /// Appends up to `room` bytes of rumors to `out`. Removes rumors that have expired or have been
+    /// sent `times` times.
     pub(super) fn tell(&mut self, now: Instant, out: &mut BytesMut, room: usize, times: u64) {
         let end = out.len().saturating_add(room);
         let mut told = Vec::new();
@@ -113,12 +114,13 @@ impl Rumours {
     }
 }
 
-/// How long a death is told. Later it is news only to nodes that were cut off, and they would
-/// believe it of members that are well again.
+/// How long a member's death is gossiped. After that, only partitioned nodes would not have the
+/// update, and they would apply it to members that have since recovered.
 const DEATH_TOLD: Duration = Duration::from_secs(5);
-/// Rumours at once.
+/// The maximum number of queued rumors.
 pub(super) const RUMOURS_MAX: usize = 16_384;
-/// After so many that do not fit, no more are tried: a datagram must not cost a walk through all.
+/// The number of rumors that may fail to fit before a datagram counts as full. This avoids scanning
+/// the whole queue for each datagram.
 const MISSES_MAX: u32 = 8;
-/// Bytes of the shortest rumour: a Standing with small numbers.
+/// The size in bytes of the smallest rumor, a `Standing` with a small incarnation number.
 const SHORTEST: usize = 20;

@@ -1,6 +1,6 @@
-//! Logarithms of small numbers, from a table, so that every machine has the same.
+//! Integer logarithms from a lookup table, so that results are identical on every platform.
 
-/// 1,000 · log10(n), rounded down; 0 for 0.
+/// Returns approximately 1,000 · log10(n), rounded down, or 0 if `n` is 0.
 pub(super) fn log10_milli(n: usize) -> u32 {
     let (mut rest, mut whole) = (n, 0);
     while rest >= 10_000 {
@@ -8,19 +8,19 @@ pub(super) fn log10_milli(n: usize) -> u32 {
         whole += 1_000;
     }
     let rest = u32::try_from(rest).expect("it is below 10,000");
-    // The table has steps of a tenth of a decade; linear in between is near enough for waits.
+    // Interpolate linearly between table entries, which is accurate enough for timeouts.
     let at = STEPS.partition_point(|(from, _)| *from <= rest);
     let Some((low, value)) = at.checked_sub(1).and_then(|at| STEPS.get(at)) else { return 0 };
     let next = STEPS.get(at).unwrap_or(&(10_000, 4_000));
     whole + value + (rest - low) * (next.1 - value) / (next.0 - low).max(1)
 }
 
-/// So many decades, rounded up: ceil(log10(n + 1)).
+/// Returns the number of decimal digits in `n`: ceil(log10(n + 1)), and at least 1.
 pub(super) fn decades(n: usize) -> u64 {
     n.checked_ilog10().map_or(1, |below| u64::from(below) + 1)
 }
 
-/// n, and 1,000 · log10(n).
+/// Lookup table of (n, 1,000 · log10(n)) pairs.
 const STEPS: [(u32, u32); 29] = [
     (1, 0),
     (2, 301),

@@ -1,7 +1,7 @@
-//! Sealed datagrams: what nodes say to each other under the keys of their cluster.
+//! Authenticated encryption (sealing) of gossip datagrams with the cluster's keys.
 //!
-//! `spec/gossip.md` has the bytes. Nothing is random here but the sixteen bytes that a boot draws
-//! from its seed: together with a counter they make nonces that never come twice.
+//! `spec/gossip.md` defines the format. The only randomness is a 16-byte nonce prefix that each
+//! node instance derives from its seed. A counter after the prefix makes every nonce unique.
 
 use super::fields::Put as _;
 use super::keys::Ring;
@@ -14,47 +14,50 @@ use bytes::{Bytes, BytesMut};
 use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
 
-/// Bytes of a sealed datagram beside what is sealed.
+/// The number of bytes that encryption adds to a datagram.
 pub const OVERHEAD: usize = 2 + PREFIX + COUNTER + TAG;
 
-/// The first byte of a sealed datagram.
+/// The first byte of an encrypted datagram.
 pub const SEALED: u8 = 2;
 
-/// Seals the datagrams of one boot, and opens those that are meant for it.
+/// Encrypts and decrypts the datagrams of one node instance, with replay protection.
 #[derive(Debug)]
 pub struct Seal {
     ring: Ring,
     cluster: String,
     me: Boot,
-    /// Of the last datagram: what is this boot's alone, and then a counter.
+    /// The nonce of the last datagram sent: this instance's random prefix, followed by a counter.
     nonce: Nonce,
     pub(super) senders: Senders,
 }
 
-/// What was in a sealed datagram.
+/// A decrypted datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Opened {
-    /// What its sender put in.
+    /// The plaintext.
     pub bytes: Bytes,
-    /// Whether it was sealed for this boot, and not for whoever is at the address.
+    /// Whether the datagram was encrypted for this instance, rather than for any node at the
+    /// address.
     pub ours: bool,
 }
 
-/// Why a datagram was not opened.
+/// A decryption error: the reason why a datagram was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unopened {
-    /// It is not sealed, or with no key of the ring, or for another boot or cluster, or changed on
-    /// its way.
+    /// The datagram failed authentication. It is unencrypted, uses an unknown key, is meant for
+    /// another instance or cluster, or was modified in transit.
     Strange {
-        /// Whether it is not for an earlier boot at this address, which would be no wonder.
+        /// `false` if the datagram is addressed to a specific instance. Such failures are expected
+        /// after a restart, while peers still address the previous instance.
         anyone: bool,
     },
-    /// It has been opened before, or is older than what is remembered of its sender.
+    /// The datagram is a replay, or is older than its sender's anti-replay window.
     Replayed,
 }
 
 impl Seal {
-    /// Seals for `me`, which is a boot of the cluster of this name; unless the ring is empty.
+    /// Creates the encryption state for instance `me` of `cluster`. Returns `None` if the keyring
+    /// is empty.
     pub fn new(ring: &Ring, cluster: &str, me: Boot, seed: &Seed) -> Option<Self> {
         if ring.is_empty() {
             return None;
@@ -68,9 +71,10 @@ impl Seal {
         Some(Self { ring, cluster, me, nonce, senders: Senders::default() })
     }
 
-    /// Seals `inside` with the first key, for a boot; `Boot(0)` is whoever is at the address.
+    /// Encrypts `inside` with the primary key for instance `to`. If `to` is `Boot(0)`, any node of
+    /// the cluster can decrypt the datagram.
     pub fn seal(&mut self, to: Boot, inside: &[u8]) -> Bytes {
-        // Counting one a nanosecond, it comes to its end after 500 years.
+        // At one datagram per nanosecond, the counter lasts for more than 500 years.
         let count = counter(&self.nonce).saturating_add(1);
         *self.nonce.last_chunk_mut().expect("a nonce ends with a counter") = count.to_be_bytes();
         let key = self.ring.first().expect("a seal has a key");
@@ -85,7 +89,7 @@ impl Seal {
         out.freeze()
     }
 
-    /// Opens a datagram, with whichever key of the ring fits.
+    /// Decrypts a datagram, trying each key in the keyring, and rejects replays.
     pub fn open(&mut self, datagram: &[u8]) -> Result<Opened, Unopened> {
         let strange = Unopened::Strange { anyone: !datagram.starts_with(&[SEALED, 1]) };
         let (target, nonce, sealed) = parts(datagram).ok_or(strange)?;
@@ -129,22 +133,22 @@ fn counter(nonce: &Nonce) -> u64 {
     u64::from_be_bytes(nonce.last_chunk().copied().unwrap_or_default())
 }
 
-/// What was opened already, sender by sender.
+/// The anti-replay windows of all senders, keyed by nonce prefix.
 #[derive(Default, Debug)]
 pub(super) struct Senders {
     pub(super) all: BTreeMap<u128, Window>,
-    /// How many datagrams were opened.
+    /// The number of datagrams decrypted so far, used as a logical clock for LRU eviction.
     opened: u64,
 }
 
-/// What was opened already of one sender.
+/// The sliding anti-replay window of one sender.
 #[derive(Default, Debug)]
 pub(super) struct Window {
-    /// The highest counter.
+    /// The highest nonce counter received.
     top: u64,
-    /// Of the counters in front of it, one bit each, at its remainder.
+    /// A bitmap of the counters received within the window, indexed by counter modulo `WINDOW`.
     seen: [u64; WORDS],
-    /// When something was last heard, as a count of what was opened.
+    /// The logical time of the sender's last datagram, for LRU eviction.
     heard: u64,
 }
 
@@ -153,8 +157,8 @@ impl Senders {
         self.all.get(&sender).is_none_or(|window| window.is_new(count))
     }
 
-    /// Remembers what was opened. Whoever was silent for longest makes room for a new sender:
-    /// what is replayed of it then costs work, and changes nothing all the same.
+    /// Records a decrypted datagram. If the table is full, evicts the least recently active sender.
+    /// Replays from an evicted sender cost CPU time but are harmless, as messages are idempotent.
     fn note(&mut self, sender: u128, count: u64) {
         self.opened = self.opened.saturating_add(1);
         if self.all.len() >= SENDERS_MAX && !self.all.contains_key(&sender) {
@@ -178,7 +182,7 @@ impl Window {
 
     fn note(&mut self, count: u64) {
         if let Some(ahead) = count.checked_sub(self.top) {
-            // What was there is a window older.
+            // Clear the bits of the counters that slide out of the window.
             for skipped in 1..=ahead.min(WINDOW) {
                 self.set(self.top.saturating_add(skipped), false);
             }
@@ -195,22 +199,22 @@ impl Window {
     }
 }
 
-/// Where the bit of a counter lies.
+/// Returns the word index and bit mask of a counter in the anti-replay bitmap.
 fn place(count: u64) -> (usize, u64) {
     let at = count % WINDOW;
     (usize::try_from(at / 64).unwrap_or(0), 1 << (at % 64))
 }
 
-/// Bytes of a nonce that are the same for one boot.
+/// The length in bytes of the nonce's random per-instance prefix.
 const PREFIX: usize = 16;
-/// Bytes of a nonce that count.
+/// The length in bytes of the nonce's counter.
 const COUNTER: usize = 8;
-/// Bytes by which a box is longer than what is in it.
+/// The length in bytes of the authentication tag.
 const TAG: usize = 16;
-/// Counters of one sender that are remembered. It counts what it sends to others too.
+/// The size of the anti-replay window. A sender uses one counter for all of its recipients.
 const WINDOW: u64 = 1_024;
 const WORDS: usize = 16;
-/// Senders that are remembered.
+/// The maximum number of senders that have an anti-replay window.
 pub(super) const SENDERS_MAX: usize = super::members::MEMBERS_MAX;
 
 #[cfg(test)]

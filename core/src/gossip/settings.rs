@@ -1,4 +1,4 @@
-//! What an operator, or a test, decides about gossip.
+//! Gossip configuration.
 
 use super::keys::Ring;
 use super::member::NodeId;
@@ -8,54 +8,56 @@ use alloc::sync::Arc;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// How one node takes part.
+/// The gossip configuration of one node.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The cluster's name: 1 to 64 bytes. Whoever says another is not listened to.
+    /// The cluster name, 1 to 64 bytes. Messages from other clusters are ignored.
     pub cluster: String,
-    /// The cluster's keys. Without any, datagrams are not sealed.
+    /// The cluster's keyring. If it is empty, datagrams are not encrypted.
     pub keys: Ring,
-    /// This run of the node.
+    /// This node's instance ID.
     pub boot: Boot,
-    /// When it booted, in milliseconds since 1970; more than
-    /// [`GENERATION_MAX`](super::GENERATION_MAX) is taken for that.
+    /// The node's start time, in milliseconds since the Unix epoch. It is capped at
+    /// [`GENERATION_MAX`](super::GENERATION_MAX).
     pub generation: u64,
-    /// The node's name.
+    /// This node's ID.
     pub id: NodeId,
-    /// The gossip port, as others reach it.
+    /// The advertised address of the gossip port.
     pub addr: SocketAddr,
-    /// Small things to say of itself, by key.
+    /// Key-value metadata that this node advertises to the cluster.
     pub notes: alloc::vec::Vec<(u8, Arc<str>)>,
-    /// How fast it all goes.
+    /// Protocol intervals and timeouts.
     pub pace: Pace,
 }
 
-/// Spans of time. All nodes of a cluster should have the same.
+/// Gossip timing: intervals and timeouts. All nodes of a cluster should use the same values.
 #[derive(Clone, Debug)]
 pub struct Pace {
-    /// From one probe to the next. Probes take longer than this, and overlap.
+    /// The interval between probes. A probe can last longer than this, so probes overlap.
     pub period: Duration,
-    /// How long a probe takes at least, and the unit of suspicions.
+    /// The minimum time before a probe fails. Suspicion timeouts are multiples of this.
     pub probe: Duration,
-    /// From one round of spreading to the next, while there is anything to spread.
+    /// The interval between gossip rounds while there are updates to disseminate.
     pub round: Duration,
-    /// How long new ops are gathered before they are pushed.
+    /// How long new ops are batched before they are pushed to other members.
     pub push: Duration,
-    /// How long own changes are gathered, so that those that cancel out are none.
+    /// How long local endpoint changes are debounced, so that changes that cancel out produce no
+    /// op.
     pub debounce: Duration,
-    /// From one comparison to the next.
+    /// The interval between anti-entropy comparisons.
     pub compare: Duration,
-    /// From one attempt to reach a seed, and one member that is dead, to the next, on average.
+    /// The average interval between attempts to contact a seed and a dead member.
     pub contact: Duration,
-    /// How long a node may take to catch up before it is ready all the same.
+    /// The timeout of the initial sync. After it, the node becomes ready even if it is still
+    /// behind.
     pub catch_up: Duration,
-    /// How long a consultation may take.
+    /// The timeout of a sync request.
     pub consult: Duration,
-    /// How long a leaving node waits for its last word to be heard.
+    /// How long a leaving node waits for its leave announcement to be acknowledged.
     pub leave: Duration,
-    /// How long the dead are remembered.
+    /// How long the records of dead and departed members are kept.
     pub gone: Duration,
-    /// Bytes that may be pushed in a second.
+    /// The rate limit for pushing ops, in bytes per second.
     pub push_bytes: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Logs that are too far behind for single ops: the pages of others, asked for and told.
+//! Snapshot transfer, for replicas that are too far behind to catch up from retained ops.
 
 use super::consult::Consult;
 use super::directory::{Fetch, FetchLimits, Page, Step};
@@ -9,13 +9,13 @@ use crate::id::{AskId, Boot};
 use crate::routing::EndpointId;
 use alloc::vec::Vec;
 
-/// A snapshot of a log on its way.
+/// A snapshot fetch in progress.
 #[derive(Debug)]
 pub(super) struct Fetching {
     fetch: Fetch,
-    /// Who sends it.
+    /// The member that serves the snapshot.
     pub(super) from: Boot,
-    /// The question that is open: an answer to any other belongs to a snapshot that was dropped.
+    /// The sync request in flight. A response with another ID belongs to an abandoned fetch.
     ask: Option<AskId>,
 }
 
@@ -35,7 +35,8 @@ impl Machine {
         self.say(reply, &Message::Page { boot, head, last, entries: page.entries });
     }
 
-    /// Fetches a snapshot of a log from whoever said that ops are not enough.
+    /// Starts or queues a snapshot fetch of `boot`'s log from `from`, which no longer has the ops
+    /// that this node requested.
     pub(super) fn fetch(&mut self, from: Boot, boot: Boot, head: u64) {
         let known = self.replicas.head(boot).is_some_and(|held| held < head);
         if !known || self.replicas.fetches.contains_key(&boot) {
@@ -50,7 +51,7 @@ impl Machine {
         self.fetch_on(boot);
     }
 
-    /// Fetches those that had to wait, if there is room.
+    /// Starts queued snapshot fetches while there are free slots.
     pub(super) fn fetch_next(&mut self) {
         while self.replicas.fetches.len() < FETCHES {
             let Some((boot, (from, head))) = self.replicas.waiting.pop_first() else { return };
@@ -58,7 +59,7 @@ impl Machine {
         }
     }
 
-    /// Asks for the next piece of a snapshot, or puts it in place.
+    /// Requests the next part of a snapshot, or installs the snapshot if it is complete.
     fn fetch_on(&mut self, boot: Boot) {
         let Some(Fetching { fetch, from, .. }) = self.replicas.fetches.get(&boot) else { return };
         let from = *from;
@@ -83,7 +84,7 @@ impl Machine {
         }
     }
 
-    /// A piece of a snapshot has come, or nothing has.
+    /// Handles the response to a snapshot request. A response without usable data aborts the fetch.
     pub(super) fn fetch_heard(
         &mut self,
         ask: AskId,
@@ -108,7 +109,7 @@ impl Machine {
             };
             let Some(result) = result else { continue };
             came = result.is_ok();
-            // What is newer than the snapshot comes as everything new does.
+            // Stop once the snapshot is complete. Newer ops arrive through normal dissemination.
             if !came || fetching.fetch.next() == Ok(Step::Done) {
                 break;
             }
@@ -129,13 +130,13 @@ impl Machine {
         if fetch.finish(&mut entry.replica, &mut changes).is_ok() {
             entry.wanted = None;
             let head = entry.replica.head();
-            // Others have to fetch it too if they lack it: only the head is news.
+            // Announce only the new head. Members that are behind fetch their own snapshot.
             self.grown(boot, before.max(head), changes);
         }
     }
 }
 
-/// Bytes of one page.
+/// The maximum size of a snapshot page, in bytes.
 const PAGE_BYTES: usize = 64 * 1024;
-/// Snapshots that are fetched at once.
+/// The maximum number of concurrent snapshot fetches.
 pub(super) const FETCHES: usize = 2;

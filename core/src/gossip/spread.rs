@@ -1,4 +1,4 @@
-//! Dissemination: passing on what is new.
+//! Dissemination: periodic gossip rounds, and eager pushes of new log ops.
 
 use super::directory::Op;
 use super::hear::PacketBuilder;
@@ -9,20 +9,20 @@ use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// What is to be passed on, beside rumours.
+/// The dissemination state of log updates. Membership updates are queued in `Rumours`.
 #[derive(Debug)]
 pub(super) struct Spread {
-    /// Logs with ops that nobody was sent yet, and behind which number these are.
+    /// The logs with ops not yet pushed, each with the sequence number that precedes those ops.
     pub(super) fresh: BTreeMap<Boot, u64>,
-    /// Heads that are news.
+    /// The logs whose new heads are announced in gossip rounds.
     pub(super) heads: BTreeMap<Boot, News>,
-    /// The same, the newest last.
+    /// The logs in `heads`, ordered from the oldest announcement to the newest.
     order: BTreeMap<u64, Boot>,
     serial: u64,
     pushed: Instant,
-    /// When own changes were made ops last.
+    /// When local endpoint changes were last committed to this node's log.
     pub(super) committed: Instant,
-    /// When the last round was, and when the next one will be if there is one.
+    /// The time of the last gossip round, and of the next round if one is scheduled.
     rounded: Instant,
     round: Option<Instant>,
 }
@@ -30,9 +30,9 @@ pub(super) struct Spread {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct News {
     at: u64,
-    /// In how many rounds it is still to be sent.
+    /// The number of remaining rounds in which the head is announced.
     left: u64,
-    /// Behind which number the ops are that made it news.
+    /// The log's head before the ops that caused this announcement.
     before: u64,
 }
 
@@ -68,7 +68,7 @@ impl Spread {
         self.order.insert(self.serial, boot);
     }
 
-    /// Whose heads are told in a round.
+    /// Returns the logs whose heads are announced in a round, most recently changed first.
     fn newest(&self) -> Vec<Boot> {
         let most = HEADS_OF_MESSAGE * NEWS_MESSAGES;
         self.order.values().rev().take(most).copied().collect()
@@ -76,7 +76,8 @@ impl Spread {
 }
 
 impl Machine {
-    /// A log has grown from `before` on: that is to be passed on.
+    /// Schedules the dissemination of a log's new head and of its ops after sequence number
+    /// `before`.
     pub(super) fn spread_ops(&mut self, boot: Boot, before: u64) {
         self.spread.announce(boot, self.times(), before);
         self.want_round();
@@ -86,7 +87,7 @@ impl Machine {
         }
     }
 
-    /// Sees to it that there is a round.
+    /// Schedules a gossip round after a random delay, unless one is already scheduled.
     pub(super) fn want_round(&mut self) {
         if self.spread.round.is_none() {
             let at = self.now() + self.part_of(self.settings.pace.round);
@@ -94,9 +95,8 @@ impl Machine {
         }
     }
 
-    /// Brings the next round forward, because something is new about a member: else it would wait
-    /// for most of a round at each node that passes it on. Two rounds are never closer for it than
-    /// ever.
+    /// Moves the next gossip round earlier after a membership change, which would otherwise wait
+    /// for most of an interval at every hop. The minimum interval between rounds still applies.
     pub(super) fn hasten_round(&mut self) {
         let due = self.spread.rounded + self.settings.pace.round;
         let at = due.max(self.now() + self.part_of(self.settings.pace.push));
@@ -110,7 +110,7 @@ impl Machine {
         self.at(Key::Round, at);
     }
 
-    /// Sends what is new to a few.
+    /// Runs a gossip round: sends pending updates to a few random members.
     pub(super) fn round(&mut self) {
         (self.spread.rounded, self.spread.round) = (self.now(), None);
         let some = self.members.some(&mut self.dice, FANOUT, |known| !known.is_deaf());
@@ -129,21 +129,23 @@ impl Machine {
             }
         }
         let more = self.ask_the_dead() | self.want_again();
-        // Rumours that nobody can be told wait for somebody.
+        // Rumors alone do not schedule another round while no member can receive them.
         let news = !some.is_empty() && !self.rumours.is_empty();
         if more || news || !self.spread.heads.is_empty() {
             self.set_round(self.now() + self.settings.pace.round);
         }
     }
 
-    /// The heads that are news, the newest first, and as many of the ops behind them as are few.
+    /// Appends the recently changed log heads, newest first, and their latest ops if those are
+    /// small.
     fn say_news(&mut self, packet: &mut PacketBuilder) {
         let newest = self.spread.newest();
         let news: Vec<Head> = newest.into_iter().filter_map(|boot| self.head_of(boot)).collect();
         for heads in news.chunks(HEADS_OF_MESSAGE) {
             self.say(packet, &Message::Heads { scope: Scope::Some, heads: heads.to_vec() });
         }
-        // Whoever lacks them need not ask, which is two more packets that may be lost.
+        // Including the ops saves the receiver a request and a response, either of which may be
+        // lost.
         let mut left = ROUND_OPS_BYTES.min(packet.room());
         for head in news {
             let Some(news) = self.spread.heads.get(&head.boot) else { continue };
@@ -157,7 +159,8 @@ impl Machine {
         }
     }
 
-    /// Sends new ops to a few, as many as the budget allows. Whoever gets none hears of the head.
+    /// Pushes new ops to a few random members, within the byte budget. Other members learn the new
+    /// head from gossip rounds and request the ops.
     pub(super) fn push(&mut self) {
         let now = self.now();
         let since = now.since(self.spread.pushed).min(PUSH_SAVED);
@@ -196,17 +199,18 @@ impl Machine {
     }
 }
 
-/// Members that are sent something at once.
+/// The number of members that receive each gossip round or push.
 const FANOUT: usize = 3;
-/// Heads in one message, so that it fits into a datagram: each takes at most 24 bytes.
+/// The maximum number of heads per message. At up to 24 bytes each, they fit in one datagram.
 pub(super) const HEADS_OF_MESSAGE: usize = 46;
-/// Messages of heads in one round, for each member.
+/// The maximum number of `Heads` messages per recipient in one round.
 const NEWS_MESSAGES: usize = 6;
-/// How much of a budget that was not used may be used later, as a span of time.
+/// The burst size of the push rate limit: unused budget accumulates for at most this long.
 const PUSH_SAVED: core::time::Duration = core::time::Duration::from_millis(100);
-/// Bytes of a message of ops beside the ops: type, length, boot and number.
+/// The overhead of an `Ops` message in bytes: type, length, instance ID and sequence number.
 const OPS_HEADER: usize = 20;
-/// Bytes of ops in one round, for each member: they fill up a datagram that is sent anyway.
+/// The maximum bytes of ops per recipient in one round. They ride in a datagram that is sent
+/// anyway.
 const ROUND_OPS_BYTES: usize = 400;
-/// Datagrams of one push to one member.
+/// The maximum number of additional datagrams per recipient in one push.
 const PUSH_DATAGRAMS: usize = 64;

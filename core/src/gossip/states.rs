@@ -1,5 +1,4 @@
-//! Which state each member is in: how it is suspected, refutes that, and is found dead (SWIM,
-//! section 4.2).
+//! Member state transitions: suspicion, refutation and declaring a member dead (SWIM, section 4.2).
 
 use super::hear::{PacketBuilder, Source};
 use super::machine::{Action, HEALTH_MAX, Key, Machine};
@@ -29,20 +28,22 @@ impl Machine {
             self.confirm_gone(member.boot, member.incarnation, reply);
             let alive = Member { state: State::Alive, ..member.clone() };
             self.learn(&alive);
-            // A Member message does not say who suspects it. So all who pass it on count as one
-            // accuser, under the suspect's own boot.
+            // A `Member` message does not name the accuser. Use the suspect's own instance ID, so
+            // that all forwarded copies count as a single accusation.
             return self.accuse(member.boot, member.incarnation, member.boot);
         }
         self.learn(member);
     }
 
-    /// Answers whoever says that a member lives which this node cannot take for alive.
+    /// Handles a claim that a member is alive when a stored record or tombstone outranks that
+    /// claim.
     fn contradict(&mut self, from: Source, member: &Member, reply: &mut PacketBuilder) {
         let Some(held) = self.members.held_of(member) else { return };
         let refused = member.state.is_live() && held.rank() > member.rank();
         let (own, same) = (from.boot == member.boot, held.boot == member.boot);
         if refused && own && !same {
-            // Its clock has gone back, or it has a namesake: it will find out.
+            // The sender's clock moved backward, or its node ID is a duplicate. Send it the
+            // higher-ranked record, so that it can determine which.
             let held = held.clone();
             self.say(reply, &Message::Member(held));
         } else if refused && !own && same && self.members.get(member.boot).is_none() {
@@ -50,7 +51,7 @@ impl Machine {
         }
     }
 
-    /// Takes in what is said of another node.
+    /// Merges another node's record into the membership table, and announces any resulting change.
     pub(super) fn learn(&mut self, member: &Member) {
         let before = self.members.get(member.boot).map(|known| known.member.state);
         let (news, replaced) = self.members.hear(self.clock.now(), member);
@@ -86,12 +87,12 @@ impl Machine {
         }
         match said.state {
             State::Suspect => self.accuse(said.boot, said.incarnation, said.by),
-            // Whom one other node holds dead is a suspect here, who can still refute it. One that
-            // is dead here stays so.
+            // Treat a peer's claim that a live member is dead as a suspicion, which the member can
+            // still refute. A member that is already dead here stays dead.
             State::Dead if self.members.lives(said.boot) => {
                 self.accuse(said.boot, said.incarnation, said.by);
             }
-            // Only the member itself can say these.
+            // Only the member itself may announce `Alive`, `Leaving` or `Left`.
             State::Alive | State::Leaving | State::Left if said.by == said.boot => {
                 self.put(said.boot, said.incarnation, said.state);
             }
@@ -99,8 +100,8 @@ impl Machine {
         }
     }
 
-    /// Answers a suspicion of a member that is known to be gone: the sender has missed that, and
-    /// need not wait until its own suspicion ends.
+    /// Replies with a member's `Dead` or `Left` state if the sender merely suspects that member.
+    /// The sender missed the update, and need not wait for its full suspicion timeout.
     fn confirm_gone(&mut self, boot: Boot, incarnation: u64, reply: &mut PacketBuilder) {
         let Some(held) = self.members.last_of_boot(boot) else { return };
         let (held, state) = (held.incarnation, held.state);
@@ -116,7 +117,7 @@ impl Machine {
         }
     }
 
-    /// What is known of a member has changed: tells the other nodes, and the parent.
+    /// Propagates a change of a member's record to the other nodes and to the parent state machine.
     fn announce_change(&mut self, boot: Boot, before: Option<State>) {
         let Some(known) = self.members.get(boot) else { return };
         let member = known.member.clone();
@@ -129,13 +130,14 @@ impl Machine {
             self.drop_served(boot);
         }
         self.tell_all(boot, &Message::Member(member.clone()));
-        // Once a member is gone, it makes no difference whether it is Dead or Left.
+        // Do not report a change between `Dead` and `Left`, as the parent treats both as gone.
         if member.state.is_live() || before.is_none_or(State::is_live) {
             self.act(Action::Member { member, before });
         }
     }
 
-    /// A member is gone, and with it all that it served.
+    /// Discards the timers, probe and log replica of a member that is gone, and withdraws its
+    /// endpoints.
     fn drop_served(&mut self, boot: Boot) {
         self.root = None;
         self.probes.forget(boot);
@@ -147,12 +149,12 @@ impl Machine {
         if !changes.is_empty() {
             self.act(Action::Serves { boot, changes });
         }
-        // A node that catches up no longer waits for its log.
+        // The initial sync no longer needs to wait for this member's log.
         self.look_whether_ready();
     }
 
-    /// Others say something of this node: refutes it by a higher incarnation, unless it is what
-    /// this node says itself.
+    /// Handles a claim about this node's own state. If the claim contradicts the actual state,
+    /// refutes it with a higher incarnation number.
     fn refute(&mut self, from: Source, incarnation: u64, state: State, reply: &mut PacketBuilder) {
         if incarnation <= self.me.incarnation && state <= self.me.state {
             return;
@@ -165,36 +167,36 @@ impl Machine {
             self.rise_above(incarnation);
             self.tell_of_myself();
         } else {
-            // It was refuted already, and the sender has missed that.
+            // The sender missed an earlier refutation, so gossip this node's record again.
             self.rumours.put(self.clock.now(), self.me.boot, &Message::Member(self.me.clone()));
             self.want_round();
         }
-        // Others hear of it as news, which are not sent to a node that is held dead.
+        // Rumors are sent only to live members, so reply directly to any other sender.
         if !self.members.lives(from.boot) {
             self.say(reply, &Message::Member(self.me.clone()));
         }
     }
 
-    /// Takes the incarnation above this one. The highest of all has none above it: whoever makes
-    /// others believe in that has silenced this run of the node, until it restarts with a higher
+    /// Sets this node's incarnation number to `incarnation + 1`, capped at the protocol maximum. A
+    /// forged claim at the maximum cannot be refuted until the node restarts with a higher
     /// generation.
     pub(super) fn rise_above(&mut self, incarnation: u64) {
         self.me.incarnation = incarnation.saturating_add(1).min(RISING_MAX - 1);
     }
 
-    /// What this node says of itself has changed: tells everybody.
+    /// Gossips this node's own record after it has changed.
     pub(super) fn tell_of_myself(&mut self) {
         self.tell_all(self.me.boot, &Message::Member(self.me.clone()));
     }
 
-    /// Something is new about a node: everybody is to hear of it soon.
+    /// Queues a membership update for dissemination and moves the next gossip round earlier.
     fn tell_all(&mut self, about: Boot, message: &Message) {
         self.root = None;
         self.rumours.put(self.clock.now(), about, message);
         self.hasten_round();
     }
 
-    /// This node could not reach another.
+    /// Suspects a member after this node's probe of it failed.
     pub(super) fn suspect(&mut self, boot: Boot) {
         let Some(known) = self.members.get(boot) else { return };
         if known.suspicion.is_none() {
@@ -203,11 +205,11 @@ impl Machine {
         self.accuse(boot, known.member.incarnation, self.me.boot);
     }
 
-    /// Somebody could not reach a member.
+    /// Records that `by` suspects a member, which starts or confirms the suspicion.
     fn accuse(&mut self, boot: Boot, incarnation: u64, by: Boot) {
         let (now, size, unit) = (self.now(), self.size(), self.settings.pace.probe);
         if !self.members.lives(boot) {
-            // Only the member raises its incarnation: by a higher one it has refuted its death.
+            // Only the member raises its incarnation number, so a higher one refutes its death.
             self.put(boot, incarnation, State::Alive);
         }
         let Some(known) = self.members.get_mut(boot) else { return };
@@ -235,9 +237,9 @@ impl Machine {
             let member = known.member.clone();
             self.act(Action::Member { member, before });
         }
-        // Some of those who hear of a suspicion look for themselves, so that it is confirmed or
-        // refuted soon, and not by everybody at once. Suspects are not counted: where many have
-        // died, too few of the others would look.
+        // A random subset of the nodes that receive a suspicion probe the suspect, so that it is
+        // confirmed or refuted quickly without a flood of probes. The probability excludes suspects
+        // from the member count; otherwise too few nodes would probe after a mass failure.
         let trusted = self.members.trusted() + 1;
         if by != self.me.boot && draw(&mut self.dice, trusted) < 4 * CONFIRMATIONS {
             self.probe_at_once(boot);
@@ -256,8 +258,8 @@ impl Machine {
         self.put(boot, known.member.incarnation, State::Dead);
     }
 
-    /// This node did not run for a while, and heard neither answers nor refutations: what is
-    /// missing is not held against anybody.
+    /// Compensates for a stall of this node, during which it could not receive acks or refutations.
+    /// Cancels all probes and extends all suspicion timeouts by `late`.
     pub(super) fn woke_late(&mut self, late: Duration) {
         self.lower_health();
         self.void_probes();
@@ -269,8 +271,8 @@ impl Machine {
         }
     }
 
-    /// Perhaps it is this node that is slow: it waits longer before it suspects others (Lifeguard,
-    /// section IV-A).
+    /// Increments the local health multiplier, so that a node that may itself be slow waits longer
+    /// before it suspects others (Lifeguard, section IV-A).
     pub(super) fn lower_health(&mut self) {
         self.health = (self.health + 1).min(HEALTH_MAX);
     }

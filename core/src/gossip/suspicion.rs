@@ -1,4 +1,5 @@
-//! How long a suspicion lasts (Lifeguard, section IV-B): the shorter, the more agree.
+//! Lifeguard's dynamic suspicion timeout (section IV-B), which shrinks as independent members
+//! confirm the suspicion.
 
 use super::scale::log10_milli;
 use crate::id::Boot;
@@ -6,31 +7,31 @@ use crate::time::Instant;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// A suspicion of one member.
+/// The suspicion timer of one suspected member.
 #[derive(Clone, Debug)]
 pub(super) struct Suspicion {
     since: Instant,
-    /// How long it lasts at least and at most.
+    /// The bounds of the suspicion timeout.
     min: Duration,
     max: Duration,
-    /// Accusers that make it as short as it gets, beside the first.
+    /// The number of confirmations, beyond the first accuser, that reduces the timeout to `min`.
     enough: usize,
     accusers: Vec<Boot>,
 }
 
 impl Suspicion {
-    /// A suspicion that `by` has just raised, among so many members; `unit` is how long a
-    /// probe takes.
+    /// Starts a suspicion raised by `by` in a cluster of `members` nodes. `unit` is the duration of
+    /// one probe.
     pub(super) fn new(now: Instant, by: Boot, members: usize, unit: Duration) -> Self {
         let milli = log10_milli(members).max(1_000);
         let min = unit.saturating_mul(MIN_PROBES).saturating_mul(milli) / 1_000;
-        // Oneself, the suspect and the first accuser cannot confirm.
+        // The suspect and the first accuser cannot confirm the suspicion.
         let enough = CONFIRMATIONS.min(members.saturating_sub(2));
         let accusers = alloc::vec![by];
         Self { since: now, min, max: min.saturating_mul(MAX_TIMES), enough, accusers }
     }
 
-    /// Another accuses. Whether that is news worth passing on.
+    /// Records a confirmation from `by`. Returns `true` if it counted and should be gossiped.
     pub(super) fn confirm(&mut self, by: Boot) -> bool {
         let new = self.accusers.len() <= self.enough && !self.accusers.contains(&by);
         if new {
@@ -39,12 +40,12 @@ impl Suspicion {
         new
     }
 
-    /// It ends so much later, because nobody could hear of a refutation for so long.
+    /// Extends the timeout by `by`, the time during which this node could not receive a refutation.
     pub(super) fn put_off(&mut self, by: Duration) {
         self.since = self.since + by;
     }
 
-    /// When it ends.
+    /// Returns the time at which the suspicion expires.
     pub(super) fn until(&self) -> Instant {
         let span = self.max.saturating_sub(self.min);
         let full = log10_milli(self.enough + 1);
@@ -54,11 +55,11 @@ impl Suspicion {
     }
 }
 
-/// Accusers beside the first that end a suspicion soonest (Lifeguard's K).
+/// The number of independent confirmations that gives the shortest timeout (Lifeguard's K).
 pub(super) const CONFIRMATIONS: usize = 3;
-/// How many probes the shortest suspicion lasts among ten members (Lifeguard's alpha).
+/// The minimum suspicion timeout for up to ten members, in probe durations (Lifeguard's alpha).
 const MIN_PROBES: u32 = 4;
-/// How many times longer one lasts that nobody confirms (Lifeguard's beta).
+/// The ratio of the maximum to the minimum suspicion timeout (Lifeguard's beta).
 const MAX_TIMES: u32 = 12;
 
 #[cfg(test)]

@@ -1,21 +1,21 @@
-//! A map from boots for thousands of them: who sent a packet, and whom one is for, is looked up
-//! several times for each.
+//! A map keyed by instance ID, tuned for thousands of entries. Each packet needs several lookups of
+//! its sender or recipient.
 
 use crate::id::Boot;
 use alloc::vec::Vec;
 
-/// Values by boot, in the order of the boots.
+/// A map from instance ID to `V`, sorted by instance ID.
 ///
-/// Boots are random numbers, so where one stands in a sorted list can be guessed to within a few
-/// places. A look-up touches two or three cache lines, where a tree touches as many on each of
-/// its levels. Boots that are not random cost no more than they would in any sorted list. The
-/// values lie side by side, and stay where they are when others come and go.
+/// Instance IDs are uniformly random, so interpolation search predicts a key's position in a sorted
+/// vector to within a few slots. A lookup touches two or three cache lines, whereas a B-tree
+/// touches that many per level. Keys that are not random still take logarithmic time. Values are
+/// stored in a slab and keep their slots when other entries are inserted or removed.
 #[derive(Debug)]
 pub(super) struct Table<V> {
-    /// Where each value lies.
+    /// The sorted keys, each with the index of its slot in `values`.
     places: Vec<(Boot, usize)>,
     values: Vec<Option<V>>,
-    /// Where none lies.
+    /// The indexes of the vacant slots in `values`.
     free: Vec<usize>,
 }
 
@@ -26,7 +26,7 @@ impl<V> Default for Table<V> {
 }
 
 impl<V> Table<V> {
-    /// Puts in the value of a boot, in place of any earlier one, which it says.
+    /// Inserts a value for `boot` and returns the previous value, if any.
     pub(super) fn insert(&mut self, boot: Boot, value: V) -> Option<V> {
         match self.find(boot) {
             Ok(at) => self.value_mut(at)?.replace(value),
@@ -67,7 +67,7 @@ impl<V> Table<V> {
         self.places.len()
     }
 
-    /// All values, in the order of their boots.
+    /// Returns an iterator over the values, sorted by instance ID.
     pub(super) fn values(&self) -> impl Iterator<Item = &V> {
         self.places.iter().filter_map(|(_, place)| self.values.get(*place)?.as_ref())
     }
@@ -77,7 +77,8 @@ impl<V> Table<V> {
         self.values.get_mut(*place)
     }
 
-    /// Where a boot is, or where it would be.
+    /// Returns the index of `boot`, or the index at which to insert it. Uses exponential search
+    /// from an interpolated starting point.
     fn find(&self, boot: Boot) -> Result<usize, usize> {
         let all = self.places.as_slice();
         let is_above = |at: usize| all.get(at).is_none_or(|(other, _)| *other > boot);
@@ -97,7 +98,7 @@ impl<V> Table<V> {
         at.map(|at| from + at).map_err(|at| from + at)
     }
 
-    /// Where a boot should be, if those around it are spread evenly.
+    /// Estimates the index of `boot` by interpolation, assuming uniformly distributed keys.
     fn guess(&self, boot: Boot) -> usize {
         let len = self.places.len();
         let first = part_of(len, boot.0);
@@ -110,7 +111,7 @@ impl<V> Table<V> {
     }
 }
 
-/// How many of so many evenly spread numbers of 64 bits are below this one.
+/// Returns how many of `len` uniformly distributed `u64` values are expected to be below `number`.
 fn part_of(len: usize, number: u64) -> usize {
     let wide = u128::from(number) * u128::from(u64::try_from(len).unwrap_or(u64::MAX));
     usize::try_from(wide >> 64).unwrap_or(usize::MAX)
@@ -122,7 +123,7 @@ mod tests {
     use crate::seed::Seed;
     use alloc::collections::BTreeMap;
 
-    /// Does the same to a table and to a tree.
+    /// Applies the same random operations to a `Table` and a `BTreeMap` and compares the results.
     fn compare(boots: impl Fn(u64) -> u64) {
         let mut dice = Seed::from_u64(1).roll();
         let mut table = Table::default();

@@ -1,32 +1,32 @@
-//! What gossip tells an operator: it only looks.
+//! Read-only views of the gossip state, for status output and metrics.
 
 use super::machine::Machine;
 use super::member::{Member, State};
 use crate::time::Instant;
 use core::time::Duration;
 
-/// What a node knows of another.
+/// This node's view of another member.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
-    /// What is said of it.
+    /// The member's latest known record.
     pub member: &'a Member,
-    /// Since when it is in its state.
+    /// When the member entered its current state.
     pub since: Instant,
-    /// The round trip to it, smoothed, once there was one.
+    /// The smoothed round-trip time to the member, once it has been measured.
     pub rtt: Option<Duration>,
 }
 
-/// How far a node knows to be behind the logs of others.
+/// The known replication lag of this node's copies of other members' logs.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Lag {
-    /// Logs of which something is missing.
+    /// The number of logs with missing ops.
     pub logs: usize,
-    /// Changes that are missing.
+    /// The total number of missing ops.
     pub ops: u64,
 }
 
 impl Machine {
-    /// What this node knows of the others, dead ones too, in the order of their names.
+    /// Returns a view of every other member, including dead ones, sorted by node ID.
     pub fn views(&self) -> impl Iterator<Item = View<'_>> {
         self.members.by_name().map(|known| View {
             member: &known.member,
@@ -35,18 +35,18 @@ impl Machine {
         })
     }
 
-    /// How many members are in each state, this node included.
+    /// Returns the number of members in each state, including this node.
     pub fn states(&self) -> [(State, usize); State::ALL.len()] {
         let all = || self.members().map(|member| member.state).chain([self.me.state]);
         State::ALL.map(|state| (state, all().filter(|other| *other == state).count()))
     }
 
-    /// The cluster's name.
+    /// Returns the cluster name.
     pub fn cluster(&self) -> &str {
         &self.settings.cluster
     }
 
-    /// How far this node knows to be behind.
+    /// Returns this node's known replication lag.
     pub fn lag(&self) -> Lag {
         self.replicas.lag()
     }

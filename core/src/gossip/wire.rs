@@ -1,4 +1,4 @@
-//! What nodes say to each other, as bytes: `spec/gossip.md`.
+//! Gossip messages and their wire encoding, as defined in `spec/gossip.md`.
 
 use super::directory::Op;
 use super::fields::{
@@ -13,122 +13,122 @@ use alloc::vec::Vec;
 use bytes::{BufMut as _, BytesMut};
 use core::net::SocketAddr;
 
-/// What cannot be read.
+/// The error returned when gossip data cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("gossip that cannot be read")]
 pub struct Malformed;
 
-/// What one node says to another.
+/// A gossip protocol message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
-    /// Answer me, if you are the target.
+    /// Requests an `Ack` from the target (SWIM's ping).
     Ping {
-        /// The question's number.
+        /// The sequence number, which the `Ack` echoes.
         seq: u64,
-        /// Whom it is for; `Boot(0)` is whoever gets it.
+        /// The instance that should respond. `Boot(0)` matches any receiver.
         target: Boot,
     },
-    /// The answer to a Ping.
+    /// Acknowledges a `Ping`, or reports that the target of a `Relay` responded.
     Ack {
-        /// The question's number.
+        /// The sequence number of the `Ping` or `Relay`.
         seq: u64,
     },
-    /// Ping another for me (SWIM's ping-req).
+    /// Requests an indirect probe: the receiver pings the target for the sender (SWIM's ping-req).
     Relay {
-        /// The question's number, of the asker.
+        /// The requester's sequence number, which the `Ack` or `Nack` echoes.
         seq: u64,
-        /// Whom to ping.
+        /// The instance to ping.
         target: Boot,
-        /// Where it is.
+        /// The target's gossip address.
         addr: SocketAddr,
     },
-    /// The target of a Relay has not answered.
+    /// Reports that the target of a `Relay` did not respond in time (Lifeguard's nack).
     Nack {
-        /// The question's number.
+        /// The sequence number of the `Relay`.
         seq: u64,
     },
-    /// A member is as follows.
+    /// The full record of a member.
     Member(Member),
-    /// The state of a member that is known (SWIM's alive, suspect and confirm).
+    /// A state update for a known member (SWIM's alive, suspect and confirm).
     Standing(Standing),
-    /// Send me this boot's Member.
+    /// Requests the `Member` record of an instance.
     Who(Boot),
-    /// All that I know has this hash.
+    /// The anti-entropy digest: a hash of the sender's live members and their log heads.
     Root(u64),
-    /// Members, and how far I know their logs.
+    /// The incarnation numbers and log heads that the sender has for live members.
     Heads {
-        /// Which of all that the sender knows.
+        /// Which of the sender's live members are listed.
         scope: Scope,
-        /// The members.
+        /// One entry per member.
         heads: Vec<Head>,
     },
-    /// A part of a log.
+    /// Consecutive ops from a member's log.
     Ops {
-        /// Whose.
+        /// The instance that owns the log.
         boot: Boot,
-        /// The number of the first.
+        /// The sequence number of the first op.
         first: u64,
-        /// The ops.
+        /// The ops, in log order.
         ops: Vec<Op>,
     },
-    /// Send me ops.
+    /// Requests ops from a member's log.
     Want {
-        /// Whose.
+        /// The instance that owns the log.
         boot: Boot,
-        /// Those behind this number.
+        /// Only ops after this sequence number are requested.
         after: u64,
     },
-    /// The ops that were wanted are gone.
+    /// Reports that the requested ops are no longer retained, so the requester needs a snapshot.
     Behind {
-        /// Whose.
+        /// The instance that owns the log.
         boot: Boot,
-        /// The number of the last op that is known.
+        /// The sequence number of the last op that the sender has.
         head: u64,
     },
-    /// Send me a page of endpoints.
+    /// Requests one page of a snapshot of a member's endpoints.
     PageWant {
-        /// Whose.
+        /// The instance that serves the endpoints.
         boot: Boot,
-        /// Those behind this one.
+        /// The page starts after this endpoint, or at the beginning if `None`.
         after: Option<EndpointId>,
     },
-    /// A page of endpoints.
+    /// One page of a snapshot of a member's endpoints.
     Page {
-        /// Whose.
+        /// The instance that serves the endpoints.
         boot: Boot,
-        /// As of which op.
+        /// The sequence number of the last op applied when the page was read.
         head: u64,
-        /// Whether none come behind.
+        /// Whether this is the last page.
         last: bool,
-        /// The endpoints, in rising order.
+        /// The endpoints and their weights, sorted by name.
         entries: Vec<Op>,
     },
-    /// I have yet to catch up myself: others may know more.
+    /// Reports that the sender has not finished its initial sync, so its state may be incomplete.
     Joining,
 }
 
-/// A member's state, as somebody says.
+/// A state update: one node's claim about the state of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Standing {
-    /// Of whom.
+    /// The member that the update is about.
     pub boot: Boot,
-    /// At which of its incarnations.
+    /// The incarnation number to which the update applies.
     pub incarnation: u64,
-    /// The state.
+    /// The claimed state.
     pub state: State,
-    /// Who says so.
+    /// The node that makes the claim.
     pub by: Boot,
 }
 
-/// Which of all the heads that a node knows it tells.
+/// Which of the sender's live members a [`Message::Heads`] lists.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {
-    /// Some.
+    /// An arbitrary subset of the live members.
     Some,
-    /// All.
+    /// All live members.
     All,
-    /// Those that changed last, in answer to a Root. Whoever learns nothing from them consults
-    /// the sender.
+    /// The most recently changed members, in response to a `Root`. A receiver that finds no
+    /// difference in them follows up with a full sync request.
     Latest,
 }
 
@@ -144,34 +144,34 @@ impl Scope {
     }
 }
 
-/// How far one member's log is known.
+/// A member's incarnation number and log position, as known to the sender.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Head {
-    /// Whose.
+    /// The member's instance ID.
     pub boot: Boot,
-    /// The member's incarnation.
+    /// The member's incarnation number.
     pub incarnation: u64,
-    /// The number of the last op.
+    /// The sequence number of the last op in the member's log.
     pub head: u64,
 }
 
-/// What comes before the messages.
+/// The packet header, which precedes the messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Envelope<'a> {
-    /// The cluster's name.
+    /// The cluster name.
     pub cluster: &'a str,
-    /// Who sends it.
+    /// The sender's instance ID.
     pub from: Boot,
 }
 
 impl Envelope<'_> {
-    /// Begins a datagram or a consultation.
+    /// Appends the header of an unencrypted datagram, a sync request or a sync response.
     pub fn put(&self, out: &mut BytesMut) {
         out.byte(VERSION).text(self.cluster).long(self.from.0);
     }
 }
 
-/// Reads what comes before the messages, and says what follows it.
+/// Parses the packet header and returns it with an iterator over the messages that follow.
 pub fn open(bytes: &[u8]) -> Result<(Envelope<'_>, Messages<'_>), Malformed> {
     let mut cursor = Cursor::new(bytes);
     if cursor.byte()? != VERSION {
@@ -185,20 +185,21 @@ pub fn open(bytes: &[u8]) -> Result<(Envelope<'_>, Messages<'_>), Malformed> {
     Ok((Envelope { cluster, from }, Messages(cursor)))
 }
 
-/// Begins what is sealed: the cluster is known by its keys.
+/// Appends the header of a datagram that will be encrypted. This header omits the cluster name,
+/// which the encryption authenticates as associated data.
 pub fn put_inside(from: Boot, out: &mut BytesMut) {
     out.put_u64(from.0);
 }
 
-/// Reads who says what was sealed, and says what follows it.
+/// Parses a decrypted datagram into the sender's instance ID and an iterator over the messages.
 pub fn inside(bytes: &[u8]) -> Result<(Boot, Messages<'_>), Malformed> {
     let mut cursor = Cursor::new(bytes);
     let from = boot(&mut cursor)?;
     Ok((from, Messages(cursor)))
 }
 
-/// Messages, one after the other. Types that are unknown are skipped; what cannot be read ends
-/// it with an error.
+/// An iterator over the messages of a packet. It skips unknown message types, and ends with an
+/// error at the first malformed message.
 #[derive(Clone)]
 pub struct Messages<'a>(Cursor<'a>);
 
@@ -232,11 +233,11 @@ impl Messages<'_> {
 }
 
 impl Message {
-    /// Appends the message.
+    /// Appends the encoded message to `out`.
     pub fn put(&self, out: &mut BytesMut) {
         let start = out.len();
-        // Nearly every message is so short that its length takes one byte: that of longer ones
-        // is put between afterwards.
+        // Reserve one byte for the type and one for the length, which is enough for most messages.
+        // For a longer message, the header is rewritten once the size is known.
         out.put_u16(0);
         let kind = self.put_payload(out);
         let size = out.len() - start - HEAD;
@@ -252,7 +253,7 @@ impl Message {
         }
     }
 
-    /// Appends what the message holds, and says its type.
+    /// Appends the message's payload and returns its type code.
     fn put_payload(&self, out: &mut BytesMut) -> u8 {
         let (kind, _) = match self {
             Self::Ping { seq, target } => (1, out.number(*seq).long(target.0)),
@@ -286,7 +287,7 @@ impl Message {
         kind
     }
 
-    /// The message of this type, unless it is unknown.
+    /// Parses the payload of a message of type `kind`. Returns `None` for an unknown type.
     fn read(kind: u8, from: &mut Cursor<'_>) -> Result<Option<Self>, Malformed> {
         Ok(Some(match kind {
             1 => Self::Ping { seq: from.number()?, target: whoever(from)? },
@@ -348,13 +349,14 @@ impl From<crate::reason::Reason> for Malformed {
     }
 }
 
-/// Bytes before the payload of a short message, and how long such a payload may not be: lengths
-/// below take one byte.
+/// The header size of a short message, and the exclusive limit on payload lengths that fit in a
+/// one-byte varint.
 const HEAD: usize = 2;
 const SHORT: u8 = 0x40;
-/// The version of all that is above.
+/// The gossip protocol version.
 pub const VERSION: u8 = 1;
-/// Generations, incarnations and the numbers of ops are below it, far from where numbers end.
+/// The exclusive limit on generations, incarnation numbers and op sequence numbers. It is far below
+/// the varint maximum, so incrementing them cannot overflow.
 pub(super) const RISING_MAX: u64 = 1 << 60;
-/// Bytes of a cluster's name.
+/// The maximum length of a cluster name, in bytes.
 pub(super) const CLUSTER_MAX: usize = 64;

@@ -1,4 +1,5 @@
-//! Header blocks: heads and trailer sections on the wire, each complete in itself.
+//! Encoding of header blocks: request heads, response heads and trailers. Each block is
+//! self-contained, with no compression state shared between blocks.
 
 use crate::head::{self, Fields, KnownName, Line, RequestHead, ResponseHead, Span};
 use crate::reason::Reason;
@@ -7,13 +8,14 @@ use crate::varint::{self, Cursor};
 use alloc::vec::Vec;
 use http::{Method, StatusCode};
 
-/// Stands for a name, or a method, that is not in its table.
+/// The code for a header name or method that is not in the static table and follows as a literal.
 const LITERAL: u8 = 0;
 
-/// Room for the values of a few more fields.
+/// Spare capacity in a decoded block's buffer, so that a few headers can be added without
+/// reallocating.
 const SPARE_BYTES: usize = 64;
 
-/// The methods that have a code, which is their place counted from 1.
+/// The static table of methods. A method's code is its index plus one.
 static METHODS: [Method; 9] = [
     Method::GET,
     Method::HEAD,
@@ -26,7 +28,7 @@ static METHODS: [Method; 9] = [
     Method::PATCH,
 ];
 
-/// Appends the block of a request.
+/// Appends the header block of a request.
 pub(super) fn put_request(out: &mut Vec<u8>, head: &RequestHead) {
     let place = METHODS.iter().position(|method| *method == head.method);
     if let Some(code) = place.and_then(|place| u8::try_from(place + 1).ok()) {
@@ -39,14 +41,14 @@ pub(super) fn put_request(out: &mut Vec<u8>, head: &RequestHead) {
     put_fields(out, &head.fields);
 }
 
-/// Appends the block of a response.
+/// Appends the header block of a response.
 pub(super) fn put_response(out: &mut Vec<u8>, head: &ResponseHead) {
     varint::put(out, u64::from(head.status.as_u16()));
     put_text(out, head.phrase());
     put_fields(out, &head.fields);
 }
 
-/// Appends the block of a trailer section.
+/// Appends encoded header fields, which on their own form the header block of a trailer section.
 pub(super) fn put_fields(out: &mut Vec<u8>, fields: &Fields) {
     if let Some(block) = fields.as_block() {
         return out.extend_from_slice(block);
@@ -62,7 +64,7 @@ pub(super) fn put_fields(out: &mut Vec<u8>, fields: &Fields) {
     }
 }
 
-/// The request of a block with at most `fields_max` fields.
+/// Decodes a request's header block, which may have at most `fields_max` headers.
 pub(super) fn request(block: &[u8], fields_max: usize) -> Result<RequestHead, Reason> {
     let mut cursor = Cursor::new(block);
     let method = match cursor.byte()? {
@@ -74,7 +76,7 @@ pub(super) fn request(block: &[u8], fields_max: usize) -> Result<RequestHead, Re
     Ok(RequestHead::from_text(method, Span::of(block, target), fields))
 }
 
-/// The response of a block with at most `fields_max` fields.
+/// Decodes a response's header block, which may have at most `fields_max` headers.
 pub(super) fn response(block: &[u8], fields_max: usize) -> Result<ResponseHead, Reason> {
     let mut cursor = Cursor::new(block);
     let status = u16::try_from(cursor.number()?).map_err(|_| Reason::BadFrame)?;
@@ -84,7 +86,7 @@ pub(super) fn response(block: &[u8], fields_max: usize) -> Result<ResponseHead, 
     Ok(ResponseHead::from_text(status, Span::of(block, phrase), fields))
 }
 
-/// The trailer section of a block with at most `fields_max` fields.
+/// Decodes a block of at most `fields_max` trailers.
 pub(super) fn trailers(block: &[u8], fields_max: usize) -> Result<Fields, Reason> {
     fields_of(block, Cursor::new(block), fields_max)
 }
@@ -94,7 +96,8 @@ fn put_text(out: &mut Vec<u8>, text: &[u8]) {
     out.extend_short(text);
 }
 
-/// The fields that make up the rest of a block, in a copy of it: it may lie in a large buffer.
+/// Decodes the headers in the rest of a block. Copies the block, so that the result does not keep a
+/// large read buffer alive.
 fn fields_of(block: &[u8], mut cursor: Cursor<'_>, fields_max: usize) -> Result<Fields, Reason> {
     let mut text = Vec::with_capacity(block.len() + SPARE_BYTES);
     text.extend_from_slice(block);
@@ -107,7 +110,7 @@ fn fields_of(block: &[u8], mut cursor: Cursor<'_>, fields_max: usize) -> Result<
             if known == KnownName::default() {
                 valid(name, head::valid_name)?;
             } else if known.code().is_some() {
-                // It goes on as its code.
+                // This literal name has a static code, so re-encode the block when forwarding it.
                 start = None;
             }
             (known, Span::within(block, name))

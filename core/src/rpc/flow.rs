@@ -1,4 +1,4 @@
-//! Flow control of what is received: when windows grow, and credit is granted.
+//! Receive-side flow control: window auto-tuning and granting credit.
 
 use super::frame::Kind;
 use super::machine::Machine;
@@ -9,8 +9,10 @@ use crate::varint;
 use core::time::Duration;
 
 impl<T: Copy> Machine<T> {
-    /// A whole request has gone. Over a long way its response need not wait for its first credit.
-    /// Those that stay silent leave others room to grow fast.
+    /// Grows the response window in advance after a request without a body is sent on a
+    /// high-latency link, so that the response does not stall waiting for credit. Applies only
+    /// while less than a quarter of the growth budget is used, so that silent streams cannot starve
+    /// active ones.
     pub(super) fn grant_ahead(&mut self, id: StreamId) {
         if self.is_far() && self.has_grown_below(4) {
             self.grow(id, self.ours.window);
@@ -18,10 +20,11 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Notes that the consumer took bytes, and grants more.
+    /// Records that the consumer took `count` bytes, auto-tunes the window, and grants more credit.
     pub(super) fn taken(&mut self, id: StreamId, count: usize) {
-        // TCP that begins slowly takes many round trips for one window and few for the next, and
-        // credit that waits behind lost packets comes several late.
+        // On a high-latency link, sample after a quarter of a window. In TCP slow start, one window
+        // takes many round trips and the next only a few, and packet loss delays credit by several
+        // more.
         let early = self.is_far() && self.has_grown_below(2);
         let Some(stream) = self.streams.get_mut(id) else { return };
         let size = stream.window.size();
@@ -43,8 +46,9 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// So many bytes were taken fast. A window grows faster than that of TCP, which would take our
-    /// pace for that of the way, and be slow to learn better.
+    /// Grows a stream's receive window after `taken` bytes were consumed quickly. The window must
+    /// grow faster than TCP's congestion window, or TCP would mistake the flow-control limit for
+    /// the path's capacity and be slow to recover.
     fn grow(&mut self, id: StreamId, taken: usize) {
         let (spare, plenty) = (self.spare(), self.has_grown_below(2));
         let Some(stream) = self.streams.get_mut(id) else { return };
@@ -63,8 +67,8 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Measures the round trip while there is much to carry: credit and data wait behind what is
-    /// on its way, and take longer then than the last ping did.
+    /// Measures the RTT again during a bulk transfer. Under load, credit and data queue behind the
+    /// bytes in flight, so the RTT is higher than the last ping showed.
     fn measure_again(&mut self) {
         let now = self.clock.now();
         if self.pulse.waiting.is_none() && now.since(self.measured) >= REMEASURE {
@@ -73,31 +77,33 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// By the shortest round trip: a near peer that is busy answers late too.
+    /// Returns `true` on a high-latency link. Uses the minimum RTT, because a nearby peer under
+    /// load also responds slowly.
     fn is_far(&self) -> bool {
         self.min_rtt().is_some_and(|rtt| rtt >= FAR)
     }
 
-    /// Bytes by which windows may still grow.
+    /// Returns the unused growth budget: the total bytes by which receive windows may still grow.
     fn spare(&self) -> usize {
         self.limits.tunnel_bytes - first_windows(&self.limits) - self.grown
     }
 
-    /// Whether they have grown by less than one of so many parts of what they may.
+    /// Returns `true` if receive windows have used less than `1 / parts` of the growth budget.
     fn has_grown_below(&self, parts: usize) -> bool {
         self.grown < (self.grown + self.spare()) / parts
     }
 }
 
-/// What the peer may send on new streams without another word, if each side opens all it may.
+/// Returns the sum of all initial receive windows if both sides open the maximum number of streams.
 pub(super) fn first_windows(limits: &Limits) -> usize {
     limits.window_bytes.saturating_mul(limits.streams).saturating_mul(2)
 }
 
-/// A round trip from which on a way is long.
+/// The RTT from which a connection counts as a high-latency link.
 pub(crate) const FAR: Duration = Duration::from_millis(10);
-/// Round trips within which a whole window is taken if it may be what holds the peer back. It would
-/// be one, but for lost packets, behind which everything waits, and for a window that has just grown.
+/// A window that is consumed within this many round trips may be limiting the sender, and grows. In
+/// theory the value is one; the margin covers head-of-line blocking after packet loss and windows
+/// that have just grown.
 const FAST: u32 = 4;
-/// How long a round-trip time that looks too short for a window is believed.
+/// The minimum interval between the RTT measurements that window auto-tuning triggers.
 const REMEASURE: Duration = Duration::from_millis(100);

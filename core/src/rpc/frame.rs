@@ -1,4 +1,4 @@
-//! The frame grammar, and the gathering of frames that come in pieces.
+//! The frame format, and reassembly of frames that arrive in several reads.
 
 use crate::auth::TOKEN_MAX;
 use crate::id::StreamId;
@@ -6,7 +6,7 @@ use crate::reason::Reason;
 use crate::varint;
 use bytes::{Buf as _, BytesMut};
 
-/// What a frame says.
+/// The type of a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     Hello,
@@ -21,48 +21,48 @@ pub(super) enum Kind {
     Pong,
     Drain,
     DrainAck,
-    /// Peers of older versions skip it.
+    /// The number of nodes in the cluster. Older peers skip this frame.
     Nodes,
-    /// So of this one.
+    /// The endpoint's public URLs. Older peers skip this frame.
     Urls,
-    /// And of this.
+    /// The agent's renewed token. Older peers skip this frame.
     Token,
-    /// And of this.
+    /// Whether the agent is paused. Older peers skip this frame.
     Paused,
-    /// And of this.
+    /// A request to open or close a shortcut. Older peers skip this frame.
     Shortcut,
-    /// Not known here, and made to be ignored by those who do not know it.
+    /// An unknown extension frame, which the receiver must ignore.
     Skippable,
 }
 
-/// What stands before a payload.
+/// A frame header.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Header {
     pub(super) kind: Kind,
-    /// The last frame of its direction of the call.
+    /// Whether this frame ends its direction of the stream.
     pub(super) end: bool,
-    /// 0 for frames that concern the connection.
+    /// The stream ID, or 0 for a connection-level frame.
     pub(super) stream: StreamId,
-    /// Bytes of payload.
+    /// The payload length, in bytes.
     pub(super) length: usize,
 }
 
-/// Set in the flags of the last frame of a direction.
+/// The flag that marks the last frame in one direction of a stream.
 const FLAG_END: u8 = 0x01;
 
-/// Set in the types that a receiver who does not know them ignores.
+/// The bit that marks frame types that a receiver ignores if it does not support them.
 const SKIPPABLE: u8 = 0x80;
 
-/// No payload is longer, whatever the credit.
+/// The maximum payload length, regardless of flow-control credit.
 const LENGTH_MAX: u64 = 1 << 31;
 
-/// Bytes of the longest hello.
+/// The maximum payload length of a HELLO frame.
 const HELLO_MAX: usize = 4096;
 
-/// Bytes of the longest list of URLs.
+/// The maximum payload length of a URLS frame.
 pub(super) const URLS_MAX: usize = 4096;
 
-/// Bytes of a ping's payload.
+/// The payload length of a PING or PONG frame.
 pub(super) const TOKEN_SIZE: usize = 8;
 
 impl Kind {
@@ -113,7 +113,7 @@ impl Kind {
         })
     }
 
-    /// Whether the frame belongs to a call.
+    /// Returns `true` if frames of this type belong to a stream rather than to the connection.
     const fn on_stream(self) -> bool {
         match self {
             Self::Request
@@ -137,7 +137,7 @@ impl Kind {
         }
     }
 
-    /// Whether the frame may carry the end flag.
+    /// Returns `true` if frames of this type may carry the end flag.
     const fn may_end(self) -> bool {
         match self {
             Self::Request | Self::Response | Self::Data => true,
@@ -159,7 +159,7 @@ impl Kind {
         }
     }
 
-    /// The shortest and the longest payload.
+    /// Returns the minimum and maximum payload length for this frame type.
     const fn lengths(self, block_max: usize) -> (usize, usize) {
         match self {
             Self::Hello => (0, HELLO_MAX),
@@ -180,7 +180,7 @@ impl Kind {
 }
 
 impl Header {
-    /// Appends it.
+    /// Appends the encoded frame header to `out`.
     #[inline]
     pub(super) fn put(self, out: &mut BytesMut) {
         out.extend_from_slice(&[self.kind.code(), if self.end { FLAG_END } else { 0 }]);
@@ -188,13 +188,13 @@ impl Header {
         varint::put(out, varint::wide(self.length));
     }
 
-    /// How many bytes that takes.
+    /// Returns the encoded size of the frame header, in bytes.
     pub(super) fn size(self) -> usize {
         2 + varint::size(self.stream.0) + varint::size(varint::wide(self.length))
     }
 
-    /// The header at the front of `bytes` and its size; `None` if more bytes are needed. A byte
-    /// that is wrong is refused as soon as it is there.
+    /// Parses the frame header at the start of `bytes` and returns it with its size, or `None` if
+    /// it is incomplete. An invalid byte is rejected without waiting for the rest of the header.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "so the kind is told apart once")]
     fn read(bytes: &[u8], block_max: usize) -> Result<Option<(Self, usize)>, Reason> {
@@ -222,24 +222,24 @@ impl Header {
     }
 }
 
-/// What the next bytes of the stream are.
+/// The frame parser's state, which determines how the next bytes are interpreted.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum State {
-    /// A header, or more of one.
+    /// Reading a frame header.
     Header,
-    /// More of a payload that is read when it is whole.
+    /// Buffering a payload that is processed once it is complete.
     Payload(Header),
-    /// So many more of a data frame, which are passed on as they come.
+    /// Reading the remaining `left` bytes of a DATA frame, which are forwarded as they arrive.
     Data { stream: StreamId, left: usize, end: bool },
-    /// So many that mean nothing.
+    /// Discarding the remaining `left` bytes of an ignored frame.
     Skip { left: usize },
 }
 
-/// Where a message stands, which arrives in any pieces, and what it has brought of a frame that is cut.
+/// An incremental frame parser for WebSocket messages that may be split at any byte.
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) state: State,
-    /// A header or payload that has begun to arrive. Empty when whole frames arrive.
+    /// A partially received header or payload. Stays empty while frames arrive whole.
     held: BytesMut,
     block_max: usize,
 }
@@ -249,24 +249,25 @@ impl Reader {
         Self { state: State::Header, held: BytesMut::new(), block_max }
     }
 
-    /// Whether a message may end here.
+    /// Returns `true` at a frame boundary, the only place where a WebSocket message may end.
     pub(super) fn between_frames(&self) -> bool {
         matches!(self.state, State::Header) && self.held.is_empty()
     }
 
-    /// Gives back memory that is not needed between frames.
+    /// Frees the reassembly buffer if it is empty.
     pub(super) fn shrink(&mut self) {
         if self.held.is_empty() {
             self.held = BytesMut::new();
         }
     }
 
-    /// Passes over so many bytes.
+    /// Sets the parser to discard the next `left` bytes.
     pub(super) fn skip(&mut self, left: usize) {
         self.state = if left == 0 { State::Header } else { State::Skip { left } };
     }
 
-    /// The next header once it is complete, and how many of its bytes are still the front of `input`.
+    /// Returns the next frame header once it is complete, and the number of its bytes that the
+    /// caller must still remove from the front of `input`.
     #[inline]
     pub(super) fn header(
         &mut self,
@@ -292,14 +293,15 @@ impl Reader {
         Ok(None)
     }
 
-    /// Moves up to `count` bytes of `input` to what is held.
+    /// Moves up to `count` bytes from `input` to the reassembly buffer.
     fn hold(&mut self, input: &mut BytesMut, count: usize) {
         let count = count.min(input.len());
         self.held.extend_from_slice(input.get(..count).unwrap_or_default());
         input.advance(count);
     }
 
-    /// Takes what has come of a payload of so many bytes, and returns it once that is all.
+    /// Buffers the available part of a `length`-byte payload, and returns the payload once
+    /// complete.
     pub(super) fn payload(&mut self, input: &mut BytesMut, length: usize) -> Option<BytesMut> {
         self.hold(input, length - self.held.len());
         if self.held.len() < length {

@@ -1,4 +1,4 @@
-//! Signs of life, and what a tunnel saves while nothing else goes by it.
+//! Heartbeats, RTT measurement, and reducing the memory and wakeups of idle tunnels.
 
 use super::frame::Kind;
 use super::machine::Machine;
@@ -7,46 +7,47 @@ use crate::stream_map::StreamMap;
 use crate::time::Instant;
 use core::time::Duration;
 
-/// Signs of life.
+/// The heartbeat state of a tunnel.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pulse {
-    /// When the peer counts as lost if nothing comes.
+    /// The deadline at which the peer is considered lost unless it sends something.
     pub(super) silence: Instant,
-    /// Whether the peer was given more time, since something came last, for what we slept through.
+    /// Whether the deadline was already extended, since the last received byte, because this
+    /// process was suspended.
     pub(super) excused: bool,
     /// When to send the next ping.
     pub(super) beat: Instant,
-    /// Pings sent so far; the number of the last one is its token.
+    /// The number of pings sent, which is also the payload of the latest ping.
     pub(super) pings: u64,
-    /// The round-trip time, once a pong has come.
+    /// The latest round-trip time, once a pong has arrived.
     pub(super) rtt: Option<Duration>,
-    /// The shortest of them.
+    /// The minimum round-trip time measured so far.
     pub(super) min_rtt: Option<Duration>,
-    /// When the last ping was sent, if its pong is still to come.
+    /// When the outstanding ping was sent, or `None` if no ping is outstanding.
     pub(super) waiting: Option<Instant>,
-    /// Heartbeats since a call was under way.
+    /// The number of heartbeats since a call was last active.
     pub(super) idle: u8,
 }
 
 impl<T: Copy> Machine<T> {
-    /// Whether no call was under way since the last heartbeat, or ever: queues are not worth their
-    /// memory then.
+    /// Returns `true` if no call has been active since the last heartbeat. An idle tunnel frees its
+    /// queues.
     pub(crate) const fn is_idle(&self) -> bool {
         self.pulse.idle > 0
     }
 
-    /// The shortest round trip so far: one that has waited behind nothing.
+    /// Returns the minimum RTT so far, which approximates the path's RTT without queueing delay.
     pub(crate) const fn min_rtt(&self) -> Option<Duration> {
         self.pulse.min_rtt
     }
 
-    /// Notes a sign of life.
+    /// Resets the heartbeat timeout after receiving bytes from the peer.
     pub(super) fn heard(&mut self) {
         self.pulse.silence = self.clock.now() + self.limits.heartbeat.saturating_mul(2);
         self.pulse.excused = false;
     }
 
-    /// Sends a ping, unless one is unanswered.
+    /// Schedules the next heartbeat, and sends a ping unless one is outstanding.
     pub(super) fn beat(&mut self) {
         self.count_idle();
         let rests = self.is_at_rest() && !self.is_dialer();
@@ -60,8 +61,8 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// The peer has pinged. While nothing is under way one side's pings are enough, and that is the
-    /// acceptor's.
+    /// Postpones the dialer's next ping after it receives one. On a tunnel without calls, the
+    /// acceptor's pings alone are enough to check liveness.
     pub(super) fn pinged(&mut self) {
         if self.is_dialer() && self.streams.is_empty() {
             self.count_idle();
@@ -75,7 +76,8 @@ impl<T: Copy> Machine<T> {
         self.sender.frame(Kind::Ping, StreamId(0), &self.pulse.pings.to_be_bytes());
     }
 
-    /// Counts a heartbeat without calls, and gives back the memory that they took.
+    /// If there are no calls, counts an idle heartbeat and frees the stream map and the read
+    /// buffer.
     fn count_idle(&mut self) {
         if self.streams.is_empty() {
             self.pulse.idle = self.pulse.idle.saturating_add(1);
@@ -84,12 +86,13 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Sets the next ping, in so many quarters of a heartbeat.
+    /// Schedules the next ping after `quarters` quarters of the heartbeat interval.
     fn beat_in(&mut self, quarters: u32) {
         self.pulse.beat = self.clock.now() + self.limits.heartbeat.saturating_mul(quarters) / 4;
     }
 
-    /// Whether it has long been idle, and pings are answered so soon that they may be sent later.
+    /// Returns `true` if pings may be sent less often: the tunnel has long been idle, pongs arrive
+    /// promptly, and both sides use the default heartbeat interval.
     fn is_at_rest(&self) -> bool {
         let prompt = self.pulse.rtt.is_some_and(|rtt| rtt <= self.limits.heartbeat / 20);
         let usual = self.ours.usual_heartbeat && self.theirs.usual_heartbeat;
@@ -101,8 +104,8 @@ impl<T: Copy> Machine<T> {
     }
 }
 
-/// Heartbeats without a call after which a tunnel is at rest.
+/// The number of idle heartbeats after which a tunnel may ping less often.
 const REST_AFTER: u8 = 6;
-/// Nanoseconds, at whose multiples tunnels at rest are pinged: to wake a process costs more than a ping,
-/// so all that are due within them share a turn.
+/// The granularity, in nanoseconds, to which the ping timers of long-idle tunnels are rounded.
+/// Waking the process costs more than a ping, so coalescing timers saves CPU time.
 const REST_STEP: u64 = 100_000_000;

@@ -1,4 +1,5 @@
-//! The hello: what each side says of itself first. Its grammar is the same in every version.
+//! The HELLO frame, in which each side first announces its identity and limits. Its format is the
+//! same in every protocol version.
 
 use super::Identity;
 use crate::limits::Limits;
@@ -7,17 +8,17 @@ use crate::varint::{self, Cursor};
 use alloc::string::String;
 use bytes::BytesMut;
 
-/// The versions that this code speaks, lowest and highest.
+/// The lowest and highest supported protocol versions.
 const VERSIONS: (u64, u64) = (1, 1);
 
-/// Bytes of an ID or a software name.
+/// The maximum length of an ID or software name, in bytes.
 const NAME_MAX: usize = 255;
 
-/// No first window and no credit is larger.
+/// The maximum initial window and the maximum outstanding credit of a stream.
 pub(super) const CREDIT_MAX: u64 = 1 << 31;
 
-/// Bytes by which a block may exceed `Limits::head_bytes`, and fields by which it may exceed
-/// `Limits::head_fields`: each intermediary adds some to a head that was within its limits.
+/// The bytes and headers by which a header block may exceed `Limits::head_bytes` and
+/// `Limits::head_fields`. Each proxy hop adds headers to a head that was within the limits.
 const BLOCK_SLACK: usize = 4096;
 const FIELDS_SLACK: usize = 16;
 
@@ -32,31 +33,32 @@ const SOFTWARE: u64 = 8;
 const KNOWN_MAX: u64 = SOFTWARE;
 const FEATURES: u64 = 9;
 
-/// Milliseconds between two pings, unless somebody says otherwise.
+/// The default heartbeat interval, in milliseconds.
 const USUAL_HEARTBEAT: u16 = 10_000;
 
-/// A request for an upgrade may have a body.
+/// The feature flag that announces support for upgrade requests with a body.
 const UPGRADE_BODY: &str = "upgrade-body";
 
-/// The limits that a sender keeps to, because the receiver said so.
+/// The settings that one side announces in its HELLO and that its peer must respect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Terms {
-    /// Calls that may be opened to it at once.
+    /// The maximum number of concurrent calls that the peer may open.
     pub(super) streams: usize,
-    /// Bytes that it takes on a new stream before it has granted any.
+    /// The initial receive window of each stream, in bytes.
     pub(super) window: usize,
-    /// Bytes of a header block.
+    /// The maximum size of a header block, in bytes.
     pub(super) block: usize,
-    /// Fields of a header block.
+    /// The maximum number of headers in a header block.
     pub(super) fields: usize,
-    /// Whether a request for an upgrade may have a body.
+    /// Whether this side accepts upgrade requests that have a body.
     pub(super) upgrade_body: bool,
-    /// Whether its heartbeat is the usual one. Whoever has set another may need it to the second.
+    /// Whether this side uses the default heartbeat interval. Pings are never delayed under a
+    /// custom interval, because the operator may depend on its exact value.
     pub(super) usual_heartbeat: bool,
 }
 
 impl Terms {
-    /// What we hold the peer to.
+    /// Returns the settings that the local side announces to the peer.
     pub(super) fn ours(limits: &Limits) -> Self {
         Self {
             streams: limits.streams,
@@ -69,7 +71,7 @@ impl Terms {
     }
 }
 
-/// What holds for a peer whose hello does not say.
+/// The values that apply when the peer's HELLO omits a setting.
 impl Default for Terms {
     fn default() -> Self {
         Self {
@@ -83,7 +85,7 @@ impl Default for Terms {
     }
 }
 
-/// The payload of our hello.
+/// Encodes the payload of the local HELLO frame.
 pub(super) fn encode(me: &Identity, limits: &Limits) -> BytesMut {
     let terms = Terms::ours(limits);
     let heartbeat = u64::try_from(limits.heartbeat.as_millis()).unwrap_or(u64::MAX);
@@ -100,7 +102,7 @@ pub(super) fn encode(me: &Identity, limits: &Limits) -> BytesMut {
     out
 }
 
-/// What the peer's hello says, if there is a version that both speak.
+/// Decodes the peer's HELLO payload. Fails if the two sides have no protocol version in common.
 pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Terms), Reason> {
     let mut cursor = Cursor::new(payload);
     let mut identity = Identity::default();
@@ -157,7 +159,7 @@ fn put_value(out: &mut BytesMut, key: u64, value: &[u8]) {
     out.extend_from_slice(value);
 }
 
-/// A name is for people: one that is too long is cut, and what could upset a terminal left out.
+/// Appends a display name, truncated to the length limit and stripped of control characters.
 fn put_name(out: &mut BytesMut, key: u64, name: &str) {
     let mut clean: String = name.chars().filter(|c| !c.is_control()).collect();
     clean.truncate(clean.floor_char_boundary(NAME_MAX));

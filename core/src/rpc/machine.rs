@@ -1,4 +1,4 @@
-//! One side of one tunnel: what its parent says, time, and the end.
+//! The RPC state machine: input dispatch, opening calls, timers and shutdown.
 
 use super::flow::first_windows;
 use super::frame::{Kind, Reader, URLS_MAX};
@@ -23,7 +23,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use bytes::BytesMut;
 
-/// One side of one tunnel.
+/// The RPC state machine for one side of a tunnel.
 #[derive(Debug)]
 pub struct Machine<T> {
     pub(crate) limits: Arc<Limits>,
@@ -33,7 +33,7 @@ pub struct Machine<T> {
     pub(super) sender: Sender,
     pub(super) streams: StreamMap<Box<Stream<T>>>,
     pub(super) actions: VecDeque<Action<T>>,
-    /// What we hold the peer to, and what it holds us to.
+    /// The settings announced in the local HELLO and in the peer's HELLO.
     pub(super) ours: Terms,
     pub(super) theirs: Terms,
     pub(super) local: Calls,
@@ -41,16 +41,16 @@ pub struct Machine<T> {
     pub(super) pulse: Pulse,
     pub(super) our_drain: Drain,
     pub(super) peer_drains: bool,
-    /// Bytes by which windows have grown, in all.
+    /// The total bytes by which the open streams' receive windows exceed their initial size.
     pub(super) grown: usize,
-    /// When a window last had the round trip measured.
+    /// When window auto-tuning last triggered an RTT measurement.
     pub(super) measured: Instant,
 }
 
-/// How far the connection has come.
+/// The state of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Life {
-    /// The peer's hello must come by then.
+    /// Waiting for the peer's HELLO, which must arrive before `until`.
     Hello {
         until: Instant,
     },
@@ -58,27 +58,27 @@ pub(super) enum Life {
     Closed,
 }
 
-/// The calls that one side opened.
+/// The counters for the calls that one side has opened.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Calls {
-    /// The number of the next one, if it was ours; the lowest that it may have, if the peer's.
+    /// For local calls, the next stream ID. For the peer's calls, the lowest valid next stream ID.
     pub(super) next: u64,
-    /// How many are under way.
+    /// The number of active calls.
     pub(super) open: usize,
 }
 
-/// How far our own drain has come.
+/// The progress of a drain that the local side started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Drain {
     No,
     Asked,
-    /// The peer opens no more calls.
+    /// The peer has acknowledged the drain and opens no more calls.
     Acknowledged,
     Done,
 }
 
 impl<T: Copy> Machine<T> {
-    /// A tunnel whose WebSocket is open. The hello is in the outbox at once.
+    /// Creates the state machine for an open WebSocket, and queues the HELLO frame.
     pub fn new(now: Instant, role: Role, me: &Identity, limits: Arc<Limits>) -> Self {
         let ours = Terms::ours(&limits);
         assert!(
@@ -124,23 +124,23 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// What the next call opened here will be called.
+    /// Returns the stream ID that the next locally opened call must use.
     pub fn next_stream(&self) -> StreamId {
         StreamId(self.local.next)
     }
 
-    /// How many calls the peer has begun, by the numbers of their streams.
+    /// Returns the number of calls that the peer has opened, derived from its stream IDs.
     pub(crate) const fn calls_accepted(&self) -> u64 {
         self.remote.next.saturating_sub(1) / 2
     }
 
-    /// Whether a call may be opened now: the hello came, the peer does not drain, and its limit
-    /// on calls is not reached.
+    /// Returns `true` if a call can be opened now: the peer's HELLO has arrived, the peer is not
+    /// draining, and the limit on concurrent calls is not reached.
     pub fn may_open(&self) -> bool {
         self.life == Life::Open && !self.peer_drains && !self.is_busy()
     }
 
-    /// Whether a call has to wait until it can be opened: for the hello, or for the end of another.
+    /// Returns `true` if a new call must wait for the peer's HELLO or for another call to finish.
     pub fn is_busy(&self) -> bool {
         match self.life {
             Life::Hello { .. } => true,
@@ -149,59 +149,60 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// How many calls may be under way that were opened here.
+    /// Returns the maximum number of concurrent locally opened calls.
     pub(crate) fn most(&self) -> usize {
         self.theirs.streams.min(self.limits.streams)
     }
 
-    /// Whether the peer takes a body with a request for an upgrade.
+    /// Returns `true` if the peer accepts upgrade requests that have a body.
     pub const fn takes_upgrade_body(&self) -> bool {
         self.theirs.upgrade_body
     }
 
-    /// Calls under way, in both directions.
+    /// Returns the number of active calls opened by either side.
     pub fn calls(&self) -> usize {
         self.streams.len()
     }
 
-    /// Calls under way that were opened here.
+    /// Returns the number of active locally opened calls.
     pub const fn opened(&self) -> usize {
         self.local.open
     }
 
-    /// Whether there are frames to send as the next message.
+    /// Returns `true` if frames are ready to be sent as a WebSocket message.
     pub fn has_message(&self) -> bool {
         self.sender.has_message()
     }
 
-    /// Bytes of the messages that wait to be taken.
+    /// Returns the total size in bytes of the messages that are ready to be sent.
     pub fn pending(&self) -> usize {
         self.sender.pending()
     }
 
-    /// Takes the frames that make up the next message.
+    /// Removes and returns the frames that form the next WebSocket message.
     pub fn take_message(&mut self) -> Outbox {
         self.sender.take_message()
     }
 
-    /// Polls, but gives no memory back.
+    /// Returns the next action like `poll`, but without freeing idle buffers.
     pub(crate) fn take_action(&mut self) -> Option<Action<T>> {
         self.actions.pop_front()
     }
 
-    /// Of which call a word waits to be polled after so many other actions.
+    /// Returns the tag of the queued action at index `others`, if it is a stream event. Used to
+    /// prefetch the call's state.
     pub(crate) fn upcoming(&self, others: usize) -> Option<T> {
         if let Action::Said { tag, .. } = self.actions.get(others)? { *tag } else { None }
     }
 
-    /// Takes [`Action::Closed`] ahead of the actions before it, if it waits.
+    /// Removes a queued [`Action::Closed`] ahead of the other actions, and returns its reason.
     pub(crate) fn take_closed(&mut self) -> Option<Reason> {
         let Some(&Action::Closed(reason)) = self.actions.back() else { return None };
         self.actions.pop_back();
         Some(reason)
     }
 
-    /// Takes note that bytes came, whatever they carry.
+    /// Resets the heartbeat timeout because bytes of any kind arrived on the connection.
     pub(crate) fn hear(&mut self, now: Instant) {
         self.clock.advance(now);
         self.heard();
@@ -235,7 +236,7 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Adds a call, and tells the parent how much it may send.
+    /// Registers a new stream, and reports its initial send credit to the parent.
     pub(super) fn insert(&mut self, id: StreamId, tag: Option<T>, inbound: Stage, outbound: Stage) {
         let mut stream = Box::new(Stream {
             tag,
@@ -258,14 +259,15 @@ impl<T: Copy> Machine<T> {
         self.pulse.idle = 0;
     }
 
-    /// Tells the parent what it may say more, if it still says something.
+    /// Reports newly available send credit to the parent, unless the parent has finished sending.
     pub(super) fn release_credit(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(id) {
             self.actions.extend(tell_credit(id, stream, &self.limits));
         }
     }
 
-    /// Frames what waits, as far as there is room.
+    /// Sets the connection's write capacity, and frames queued data round-robin until it is used
+    /// up.
     pub(crate) fn set_room(&mut self, room: usize) {
         self.sender.set_room(room);
         while let Some(id) = self.sender.next_turn() {
@@ -305,14 +307,15 @@ impl<T: Copy> Machine<T> {
         self.sender.frame(Kind::Urls, StreamId(0), &payload);
     }
 
-    /// Forgets a call if nothing of it is left to do.
+    /// Removes a stream if both directions have ended and no data is queued.
     pub(super) fn remove_done(&mut self, id: StreamId) {
         if self.streams.get(id).is_some_and(|stream| stream.is_done()) {
             self.remove(id);
         }
     }
 
-    /// Forgets a call.
+    /// Removes a stream, returns its window growth to the budget, and checks whether a drain is
+    /// done.
     pub(super) fn remove(&mut self, id: StreamId) {
         let Some(stream) = self.streams.remove(id) else { return };
         self.sender.forget(id, &stream);
@@ -332,8 +335,8 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Ends the tunnel: each call hears it, then the parent. What is not sent will not be, so
-    /// that a request which nobody saw leave has not left.
+    /// Closes the tunnel: resets every call, then emits `Closed`. Unsent frames are discarded, so a
+    /// request reported as not started is guaranteed never to reach the peer.
     pub(super) fn close(&mut self, reason: Reason) {
         self.life = Life::Closed;
         for (id, stream) in self.streams.take() {
@@ -401,7 +404,8 @@ impl<T: Copy> crate::Machine for Machine<T> {
             Life::Open if now >= self.pulse.silence => {
                 let late = asked.is_some_and(|at| now.since(at) > self.limits.heartbeat / 4);
                 if late && !self.pulse.excused {
-                    // We slept, and what the peer said meanwhile may lie in the socket.
+                    // This process was suspended, and the peer's bytes may be waiting in the
+                    // socket. Extend the deadline once.
                     self.pulse.excused = true;
                     self.pulse.silence = now + self.limits.heartbeat;
                     self.beat();
@@ -431,7 +435,8 @@ impl<T: Copy> crate::Machine for Machine<T> {
     }
 }
 
-/// What a parent hears of what it may say more, if it still says something.
+/// Returns the action that reports new send credit to the parent, or `None` if there is no new
+/// credit or the parent has finished sending.
 fn tell_credit<T: Copy>(
     id: StreamId,
     stream: &mut Stream<T>,
@@ -444,6 +449,6 @@ fn tell_credit<T: Copy>(
     Some(Action::Said { stream: id, tag: stream.tag, word: Word::Credit(credit) })
 }
 
-/// A parent is told of so many bytes of credit at once, or of as many as our own windows grow to:
-/// what it says may have to wait here, and a peer may grant more than anybody wants to hold.
+/// The cap on a stream's send credit plus queued data, unless `window_bytes_max` is higher. Data
+/// sent against credit may be buffered here, and a peer can grant more than is safe to buffer.
 const RELEASED_MIN: usize = 16 * 1024 * 1024;

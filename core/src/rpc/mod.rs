@@ -1,18 +1,20 @@
-//! The tunnel protocol: calls, interleaved, both ways, over the messages of one WebSocket.
+//! The tunnel's RPC protocol, which multiplexes calls in both directions over one WebSocket.
 //!
-//! The wire format and the state tables are in `spec/rpc.md`.
+//! `spec/rpc.md` defines the wire format and the state tables. The *parent* is the state machine or
+//! driver that owns a [`Machine`], sends it [`Input`]s and polls its [`Action`]s.
 //!
-//! # Caller errors
+//! # Panics
 //!
-//! The machine panics, with a sentence, if its parent
-//! - builds it with limits under which the first windows of all calls do not fit into
-//!   `tunnel_bytes`, or with a heartbeat of zero;
-//! - opens another stream than [`Machine::next_stream`];
-//! - says a word that does not come next: a `Request` by `Say`, anything but `Reset` and `Credit`
-//!   after its end, data before the final response head, trailers on a raw stream;
-//! - says more data than it was given credit for.
+//! The state machine panics if its parent:
+//! - creates it with a zero heartbeat interval, or with limits under which the initial windows of
+//!   all calls exceed `tunnel_bytes`;
+//! - opens a stream other than [`Machine::next_stream`];
+//! - sends a stream event out of order: a `Request` through `Say`, anything except `Reset` and
+//!   `Credit` after the end of its direction, data before the final response head, or trailers on
+//!   an upgraded stream;
+//! - sends more data than its flow-control credit allows.
 //!
-//! `Open` at a time when no call may be opened is not an error: the call is reset as not started.
+//! Sending `Open` when no call can be opened is not an error: the call is reset as not started.
 
 mod block;
 mod flow;
@@ -39,119 +41,121 @@ use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 
-/// Which end of the connection this is. The dialler opens odd streams, the acceptor even ones.
+/// The local side's role. The dialer uses odd stream IDs, and the acceptor uses even ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// We dialled: an agent, or a node's outgoing link.
+    /// The side that opened the connection: an agent, or a node on an outgoing link.
     Dialer,
-    /// We accepted.
+    /// The side that accepted the connection.
     Acceptor,
 }
 
-/// What each side says of itself before anything else.
+/// The identity that each side announces in its HELLO frame.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
-    /// Who: an agent's or a node's ID, for people.
+    /// The agent's or node's ID, for display only.
     pub id: String,
-    /// The software, for people: name and version.
+    /// The software name and version, for display only.
     pub agent: String,
 }
 
-/// What the machine is told. `T` is the parent's tag for a call: it comes back with every word.
+/// An input to the RPC state machine. `T` is the parent's tag for a call, which is returned with
+/// each of the call's stream events.
 #[derive(Debug)]
 pub enum Input<T> {
-    /// A piece of a binary message's payload, unmasked.
+    /// A chunk of a binary WebSocket message's payload arrived, already unmasked.
     Received(BytesMut),
-    /// The message ended. A frame must not straddle messages.
+    /// The current WebSocket message ended. A frame must not span two messages.
     MessageEnd,
-    /// Begin a call.
+    /// Opens a call.
     Open {
-        /// [`Machine::next_stream`].
+        /// The stream ID, which must equal [`Machine::next_stream`].
         stream: StreamId,
-        /// The parent's name for it.
+        /// The parent's tag for the call.
         tag: T,
-        /// What is asked.
+        /// The request head.
         head: RequestHead,
-        /// Whether no body follows.
+        /// Whether the request has no body.
         end: bool,
     },
-    /// Name a call that the peer began. Ignored if the call is over.
+    /// Assigns a tag to a call that the peer opened. Ignored if the call has ended.
     Tag {
-        /// Which call.
+        /// The call's stream ID.
         stream: StreamId,
-        /// The parent's name for it.
+        /// The parent's tag for the call.
         tag: T,
     },
-    /// Say the next word of a call. Ignored if the call is over.
+    /// Sends a stream event on a call. Ignored if the call has ended.
     Say {
-        /// Which call.
+        /// The call's stream ID.
         stream: StreamId,
-        /// Any word but `Request`.
+        /// Any stream event except `Request`.
         word: Word,
     },
-    /// So many bytes would be taken by the connection now: frame what waits.
+    /// Sets the number of bytes that the connection can accept now, and frames queued data to fit.
     Room(usize),
-    /// We want no more calls from the peer: say so, and report when its last has ended.
+    /// Asks the peer to stop opening calls. [`Action::Drained`] follows when its last call has
+    /// ended.
     Drain,
-    /// Find out now whether the peer is there: a [`RoundTrip`](Action::RoundTrip) tells.
+    /// Sends a ping now, unless one is outstanding. The pong produces a
+    /// [`RoundTrip`](Action::RoundTrip).
     Ping,
-    /// Say how many nodes agents can connect to. A peer that does not know the frame skips it.
+    /// Sends the number of nodes that agents can connect to. Older peers skip this frame.
     Nodes(usize),
-    /// Say by which URLs clients reach the endpoint, as many as fit a frame. A peer that does not know
-    /// the frame skips it.
+    /// Sends the endpoint's public URLs, as many as fit in one frame. Older peers skip this frame.
     Urls(Vec<String>),
-    /// Say which token this side has got. A peer that does not know the frame skips it.
+    /// Sends the local side's renewed token. Older peers skip this frame.
     Token(Token),
-    /// Say whether this side refuses calls for a while. A peer that does not know the frame skips it.
+    /// Announces whether the local side is temporarily refusing calls. Older peers skip this frame.
     Paused(bool),
-    /// Say whether the peer should have a shortcut to this node. A peer that does not know the frame
-    /// skips it.
+    /// Asks the peer to open (`true`) or close (`false`) a shortcut to the given node. Older peers
+    /// skip this frame.
     Shortcut(Boot, bool),
-    /// The connection is gone: reset every call with this reason, then `Closed`.
+    /// The connection was lost. Resets every call with this reason, then emits `Closed`.
     Lost(Reason),
 }
 
-/// What the machine asks for.
+/// An output of the RPC state machine.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Action<T> {
-    /// The peer's hello came and suits: calls may begin.
+    /// The peer sent a compatible HELLO, so calls can now be opened.
     Ready(Identity),
-    /// The peer calls.
+    /// The peer opened a call.
     Opened {
-        /// The call.
+        /// The call's stream ID.
         stream: StreamId,
-        /// What is asked.
+        /// The request head.
         head: RequestHead,
-        /// Whether no body follows.
+        /// Whether the request has no body.
         end: bool,
     },
-    /// The peer said the next word of a call. The side that has data to send hears `Credit`
-    /// before it may send any: a caller after `Open`, a callee after `Opened`.
+    /// A stream event occurred on a call. The parent must wait for a `Credit` event before it sends
+    /// data. The first one follows `Open` for a caller and `Opened` for a callee.
     Said {
-        /// Which call.
+        /// The call's stream ID.
         stream: StreamId,
-        /// The parent's name for it, if it gave one.
+        /// The parent's tag for the call, if it assigned one.
         tag: Option<T>,
-        /// The word. After `Reset`, or when both directions have ended, the call is over.
+        /// The stream event. The call ends after a `Reset`, or when both directions have ended.
         word: Word,
     },
-    /// A ping came back.
+    /// A pong arrived. Holds the measured round-trip time.
     RoundTrip(Duration),
-    /// The peer wants no more calls from us. Acknowledged by the machine itself.
+    /// The peer is draining and accepts no new calls. The state machine sends the acknowledgment.
     PeerDrains,
-    /// Our drain was acknowledged and the peer's last call has ended.
+    /// The peer acknowledged the local drain, and the last call that it opened has ended.
     Drained,
-    /// The peer says how many nodes an agent can connect to, itself included.
+    /// The peer reported the number of nodes that an agent can connect to, including itself.
     Nodes(usize),
-    /// The peer says by which URLs clients reach the endpoint: visible ASCII, and all of them.
+    /// The peer reported the complete list of the endpoint's public URLs, in visible ASCII.
     Urls(Vec<String>),
-    /// The peer says which token it has got: visible ASCII.
+    /// The peer presented a renewed token, in visible ASCII.
     Token(Token),
-    /// The peer says whether it refuses calls for a while.
+    /// The peer reported whether it is temporarily refusing calls.
     Paused(bool),
-    /// The peer says whether this side should have a shortcut to that node.
+    /// The peer asks this side to open (`true`) or close (`false`) a shortcut to the given node.
     Shortcut(Boot, bool),
-    /// The peer broke the protocol or went silent: close the connection with this reason. The
-    /// last action; each call has had its `Reset` before.
+    /// Close the connection with this reason: the peer violated the protocol or timed out, or the
+    /// connection was lost. This is the last action, and every call has already been reset.
     Closed(Reason),
 }

@@ -1,4 +1,4 @@
-//! One side of one tunnel: what its peer says. `spec/rpc.md` has the tables that this follows.
+//! Handling of frames received from the peer, following the state tables in `spec/rpc.md`.
 
 use super::frame::{Header, Kind, State};
 use super::machine::{Drain, Life, Machine};
@@ -33,7 +33,7 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Takes a frame, or a part of one, off the front of `input`.
+    /// Consumes one frame, or part of one, from the front of `input`.
     fn read(&mut self, input: &mut BytesMut) -> Result<(), Reason> {
         match self.reader.state {
             State::Header => {
@@ -62,8 +62,8 @@ impl<T: Copy> Machine<T> {
         Ok(())
     }
 
-    /// A header has come, and `rest` behind it. Returns how much of that was read: a payload that is whole,
-    /// where it lies.
+    /// Handles a frame header that is followed by `rest`. A complete payload other than data is
+    /// processed in place. Returns the number of bytes consumed from `rest`.
     fn begin_frame(&mut self, header: Header, rest: &[u8]) -> Result<usize, Reason> {
         let Header { kind, stream, length, end } = header;
         if !matches!(kind, Kind::Data | Kind::Skippable) {
@@ -132,7 +132,7 @@ impl<T: Copy> Machine<T> {
         let head = block::request(payload, self.ours.fields)?;
         self.remote.next = id.0 + 2;
         if self.remote.open >= self.limits.streams {
-            // The peer counts those no more.
+            // Abandoned calls no longer count toward the limit on the peer's side, so evict one.
             let Some((oldest, _)) = self.streams.iter().find(|(_, stream)| stream.abandoned) else {
                 self.send_reset(id, Reset { reason: Reason::StreamLimit, started: false });
                 return Ok(());
@@ -165,8 +165,8 @@ impl<T: Copy> Machine<T> {
         Ok(())
     }
 
-    /// Checks the header of a data frame against its stream before any of the payload is taken. That of
-    /// a call which is over is not.
+    /// Validates a DATA frame's header against its stream's state and window, before the payload is
+    /// read. Returns `false` if the call has ended and the payload must be skipped.
     fn takes_data(&mut self, header: Header) -> Result<bool, Reason> {
         let Some(stream) = self.find(header.stream)? else { return Ok(false) };
         if !matches!(stream.inbound, Stage::Body | Stage::Raw) {
@@ -303,7 +303,8 @@ impl<T: Copy> Machine<T> {
         Ok(())
     }
 
-    /// The stream of a frame; `None` if its call is over, so that the frame is ignored.
+    /// Looks up the stream of a received frame. Returns `None` if the call has ended, and an error
+    /// if the stream was never opened.
     fn find(&mut self, id: StreamId) -> Result<Option<&mut Stream<T>>, Reason> {
         let calls = if self.is_local(id) { self.local } else { self.remote };
         if id.0 >= calls.next {
@@ -312,8 +313,8 @@ impl<T: Copy> Machine<T> {
         Ok(self.streams.get_mut(id).map(|stream| &mut **stream).filter(|stream| !stream.abandoned))
     }
 
-    /// Passes a word on, unless the parent wants no more of the call, and forgets the call if that
-    /// was all of it.
+    /// Delivers a stream event to the parent, unless the parent has stopped receiving on this call.
+    /// Removes the stream if it is finished.
     #[inline]
     fn said(&mut self, id: StreamId, word: Word) {
         if let Some(stream) = self.streams.get(id) {
@@ -327,7 +328,7 @@ impl<T: Copy> Machine<T> {
     }
 }
 
-/// One byte that says yes or no.
+/// Decodes a one-byte boolean.
 const fn whether(bytes: &[u8]) -> Result<bool, Reason> {
     match bytes {
         [0] => Ok(false),
@@ -336,5 +337,5 @@ const fn whether(bytes: &[u8]) -> Result<bool, Reason> {
     }
 }
 
-/// Interim responses to one call. They need no credit, so nothing else bounds them.
+/// The maximum number of interim (1xx) responses per call. Flow control does not limit them.
 const INTERIMS_MAX: usize = 1000;

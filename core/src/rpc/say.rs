@@ -1,4 +1,4 @@
-//! What one side's parent says of its calls.
+//! Handling of the stream events that the parent sends on its calls.
 
 use super::frame::Kind;
 use super::machine::Machine;
@@ -64,7 +64,7 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Notes that the parent has said its last word of a call.
+    /// Marks a stream's outbound direction as ended, and removes the stream if it is finished.
     fn ended(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(id) {
             stream.outbound = Stage::Ended;
@@ -74,7 +74,8 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Ends a call. Only what a complete message has still to send goes out before.
+    /// Resets a call at the parent's request. Queued data is discarded, except that a
+    /// `STOP_SENDING` reset after a complete request or response waits until that data is sent.
     fn say_reset(&mut self, id: StreamId, reset: Reset) {
         let Some(stream) = self.streams.get_mut(id).filter(|stream| !stream.is_left()) else {
             return;
@@ -87,7 +88,7 @@ impl<T: Copy> Machine<T> {
         self.remove(id);
     }
 
-    /// Ends a call for both the peer and the parent.
+    /// Aborts a call by sending a reset to both the peer and the parent.
     pub(super) fn cut(&mut self, id: StreamId, reason: Reason) {
         let reset = Reset { reason, started: true };
         self.send_reset(id, reset);
@@ -95,7 +96,8 @@ impl<T: Copy> Machine<T> {
         self.remove(id);
     }
 
-    /// Whether what the parent has just answered to this call has ended it, being more than the peer takes.
+    /// Returns `true` if the response that the parent just sent aborted the call by exceeding the
+    /// peer's header limits.
     pub(crate) fn has_cut(&self, id: StreamId) -> bool {
         matches!(
             self.actions.back(),
@@ -104,13 +106,13 @@ impl<T: Copy> Machine<T> {
         )
     }
 
-    /// Tells the parent that the peer has abandoned a call, which is over with that.
+    /// Delivers the deferred reset of a call that the peer abandoned, and removes the stream.
     pub(super) fn end_abandoned(&mut self, id: StreamId) {
         self.tell_reset(id, STOP_SENDING);
         self.remove(id);
     }
 
-    /// Tells the parent that a call was cut short, unless it has had or said the last word of it.
+    /// Delivers a reset to the parent, unless the call has already ended from the parent's view.
     pub(super) fn tell_reset(&mut self, id: StreamId, reset: Reset) {
         if let Some(stream) = self.streams.get(id).filter(|stream| !stream.is_left()) {
             let (tag, word) = (stream.tag, Word::Reset(reset));
@@ -126,7 +128,8 @@ impl<T: Copy> Machine<T> {
     }
 }
 
-/// Where a response stands behind this head, unless the head is interim and ends it.
+/// Returns the stream's stage after a response head, or `None` for the invalid case of an interim
+/// response that ends the stream.
 pub(super) fn stage_after(head: &ResponseHead, end: bool) -> Option<Stage> {
     match (head.status.as_u16(), end) {
         (100..200, true) => None,
@@ -137,5 +140,5 @@ pub(super) fn stage_after(head: &ResponseHead, end: bool) -> Option<Stage> {
     }
 }
 
-/// What one who has said all says when it wants no more.
+/// The reset by which a side that has finished sending asks its peer to stop sending too.
 pub(super) const STOP_SENDING: Reset = Reset { reason: Reason::Closed, started: true };

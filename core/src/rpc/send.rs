@@ -1,4 +1,4 @@
-//! What goes out: frames gathered into messages, and data that waits its turn for room.
+//! The send path: batches frames into WebSocket messages and schedules queued data round-robin.
 
 use super::block;
 use super::frame::{Header, Kind};
@@ -17,29 +17,28 @@ use bytes::BytesMut;
 
 /// The sending half of a tunnel.
 ///
-/// Heads and control frames are framed at once; data while there is room, and else when room
-/// comes, the streams taking turns.
+/// Header blocks and control frames are framed immediately. Data is framed while the connection has
+/// write capacity. Otherwise it is queued per stream, and streams are served round-robin.
 #[derive(Debug)]
 pub(super) struct Sender {
-    /// None while a tunnel is idle.
+    /// The send queues, or `None` while the tunnel is idle.
     queues: Option<Box<SendQueues>>,
-    /// Messages taken so far, which is also the number of the oldest one that is not.
+    /// The number of messages handed to the WebSocket, which is also the index of the next message.
     taken: u64,
-    /// Bytes that the connection would still take.
+    /// The connection's remaining write capacity, in bytes.
     room: usize,
     limits: Arc<Limits>,
 }
 
 #[derive(Debug, Default)]
 struct SendQueues {
-    /// Messages that are full, oldest first.
+    /// The full messages waiting to be sent, oldest first.
     full: VecDeque<Outbox>,
-    /// The message that frames are put into.
+    /// The message to which new frames are appended.
     open: Outbox,
-    /// Streams with something waiting, in the order of their turns. Never any while there is
-    /// room.
+    /// The round-robin queue of streams with queued data. Empty while there is write capacity.
     turns: VecDeque<StreamId>,
-    /// Where blocks are put together, so that their length is known before they are framed.
+    /// A buffer for encoding header blocks, whose length must be known before they are framed.
     scratch: Vec<u8>,
 }
 
@@ -63,22 +62,23 @@ impl Sender {
         full.pop_front().unwrap_or_else(|| core::mem::take(open))
     }
 
-    /// The number of the message that the last frame was put into.
+    /// Returns the index of the message that holds the most recent frame.
     pub(super) fn message(&self) -> u64 {
         self.taken + self.queues.as_ref().map_or(0, |queues| varint::wide(queues.full.len()))
     }
 
-    /// Whether the message with this number was taken.
+    /// Returns `true` if the message with this index has been handed to the WebSocket.
     pub(super) const fn was_taken(&self, message: u64) -> bool {
         message < self.taken
     }
 
-    /// Sends a frame of which `payload` is all.
+    /// Sends a frame with the given payload and no end flag.
     pub(super) fn frame(&mut self, kind: Kind, stream: StreamId, payload: &[u8]) {
         self.put(Header { kind, end: false, stream, length: payload.len() }, payload);
     }
 
-    /// Sends a header block, unless it is longer than `max`. Returns whether it was sent.
+    /// Sends a frame whose payload `put` encodes, unless it exceeds `max` bytes. Returns whether
+    /// the frame was sent.
     pub(super) fn block(
         &mut self,
         kind: Kind,
@@ -98,7 +98,7 @@ impl Sender {
         fits
     }
 
-    /// Whether the fields of a trailer section are not more than `max` bytes as a block.
+    /// Returns `true` if the trailers encode to at most `max` bytes.
     pub(super) fn fits(&mut self, fields: &Fields, max: usize) -> bool {
         let scratch = &mut self.queues().scratch;
         scratch.clear();
@@ -106,7 +106,7 @@ impl Sender {
         scratch.len() <= max
     }
 
-    /// Sends data of a stream, or queues it.
+    /// Frames as much of a stream's data as the write capacity allows, and queues the rest.
     pub(super) fn data<T>(
         &mut self,
         id: StreamId,
@@ -136,7 +136,7 @@ impl Sender {
         }
     }
 
-    /// Ends a stream's direction, behind its data.
+    /// Ends a stream's outbound direction after its queued data.
     pub(super) fn tail<T>(&mut self, id: StreamId, stream: &mut Stream<T>, tail: Tail) {
         stream.tail = tail;
         if !stream.waits() {
@@ -144,23 +144,24 @@ impl Sender {
         }
     }
 
-    /// Notes how many bytes the connection would take. Give the [`turns`](Self::next_turn) then.
+    /// Sets the connection's write capacity. The caller must then serve the streams that
+    /// [`next_turn`](Self::next_turn) returns.
     pub(super) fn set_room(&mut self, room: usize) {
         self.room = room.saturating_sub(self.pending());
     }
 
-    /// Bytes that are framed and were not taken.
+    /// Returns the number of bytes that are framed but not yet handed to the WebSocket.
     pub(super) fn pending(&self) -> usize {
         let Some(queues) = &self.queues else { return 0 };
         queues.full.iter().map(Outbox::len).sum::<usize>() + queues.open.len()
     }
 
-    /// Whose turn it is to be framed, if there is room.
+    /// Returns the next stream in round-robin order, or `None` if there is no write capacity.
     pub(super) fn next_turn(&mut self) -> Option<StreamId> {
         if self.room == 0 { None } else { self.queues.as_mut()?.turns.pop_front() }
     }
 
-    /// Frames a piece of what waits on a stream, and its end if that was the last.
+    /// Frames one chunk of a stream's queued data, followed by its end or trailers if none remains.
     pub(super) fn turn<T>(&mut self, id: StreamId, stream: &mut Stream<T>) {
         let Some(piece) = stream.queue.take_some(self.piece_max()) else { return };
         let last = !stream.waits();
@@ -175,19 +176,19 @@ impl Sender {
         }
     }
 
-    /// Forgets what waits on a stream that is gone.
+    /// Takes a removed stream out of the round-robin queue.
     pub(super) fn forget<T>(&mut self, id: StreamId, stream: &Stream<T>) {
         if stream.waits() {
             self.queues().turns.retain(|turn| *turn != id);
         }
     }
 
-    /// Forgets everything.
+    /// Discards all unsent messages and the round-robin queue.
     pub(super) fn clear(&mut self) {
         self.queues = None;
     }
 
-    /// Gives back memory that an idle tunnel does not need.
+    /// Frees the send queues if they are empty.
     pub(super) fn shrink(&mut self) {
         if !self.has_message() {
             self.queues.take_if(|queues| queues.turns.is_empty());
@@ -218,13 +219,14 @@ impl Sender {
         }
     }
 
-    /// How much goes into the next frame: no more than there is room for, but for few bytes.
+    /// Returns the payload limit of the next DATA frame: the write capacity, but at least
+    /// `PIECE_MIN` and at most `frame_bytes`.
     fn piece_max(&self) -> usize {
         self.limits.frame_bytes.max(1).min(self.room.max(PIECE_MIN))
     }
 
-    /// Puts a header, and what is `copied` of its payload, where all of that has its place. Returns that
-    /// message.
+    /// Appends a frame header and the `copied` payload bytes to the current message, or to a new
+    /// one if the whole frame would not fit. Returns that message.
     fn put(&mut self, header: Header, copied: &[u8]) -> &mut Outbox {
         let SendQueues { full, open, .. } = &mut **self.queues.get_or_insert_default();
         let size = header.size() + header.length;
@@ -240,5 +242,5 @@ impl Sender {
     }
 }
 
-/// Bytes of data that are not cut to fit the room.
+/// The smallest size to which DATA frames are split to fit the write capacity.
 const PIECE_MIN: usize = 4 * 1024;

@@ -1,4 +1,4 @@
-//! One call: where each of its directions stands, and what may be received and sent.
+//! Per-stream state: the stage of each direction, the send credit and the receive window.
 
 use super::hello::CREDIT_MAX;
 use crate::head::Fields;
@@ -9,85 +9,87 @@ use crate::varint;
 use alloc::boxed::Box;
 use core::time::Duration;
 
-/// How far one direction of a call has come.
+/// The stage of one direction of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
-    /// A response whose final head is still to come.
+    /// Waiting for the final response head.
     Head,
-    /// A body, which trailers may end.
+    /// Transferring a body, which may end with trailers.
     Body,
-    /// Raw bytes after a 101.
+    /// Transferring raw bytes after a 101 (Switching Protocols) response.
     Raw,
-    /// Nothing more comes.
+    /// This direction has ended.
     Ended,
 }
 
-/// What stands behind the data that is queued.
+/// The frame that ends a stream's outbound direction once its queued data has been sent.
 #[derive(Debug)]
 pub(super) enum Tail {
-    /// Nothing so far, or nothing any more.
+    /// No end is pending: the direction is still open, or its end was already sent.
     None,
-    /// The end of the direction.
+    /// The direction ends without trailers.
     End,
-    /// Trailers, which end the direction.
+    /// The direction ends with these trailers.
     Trailers(Box<Fields>),
 }
 
-/// One call, from either side.
+/// The state of one call, on either the caller's or the callee's side.
 #[derive(Debug)]
 pub(super) struct Stream<T> {
     pub(super) tag: Option<T>,
-    /// What the peer says.
+    /// The stage of the direction from the peer.
     pub(super) inbound: Stage,
-    /// What our parent has said, of which some may still be queued.
+    /// The stage of the direction to the peer, as the parent sees it. Data may still be queued.
     pub(super) outbound: Stage,
     pub(super) window: Window,
-    /// Bytes that the parent may still say.
+    /// The number of bytes that the parent may still send.
     pub(super) credit: usize,
-    /// Bytes that the peer has granted beyond those, of which the parent does not know yet.
+    /// Credit that the peer has granted but that has not been reported to the parent yet.
     pub(super) withheld: u64,
-    /// Data that waits for room.
+    /// Outbound data waiting for write capacity.
     pub(super) queue: Outbox,
     pub(super) tail: Tail,
-    /// The message that holds its request, if we opened it.
+    /// For a locally opened call, the index of the WebSocket message that holds its request.
     pub(super) message: u64,
-    /// Interim responses that came.
+    /// The number of interim (1xx) responses received.
     pub(super) interims: usize,
-    /// Whether the parent, having said all, wants no more from the peer: a reset that says so
-    /// stands behind what waits.
+    /// Whether the parent has finished sending and stopped receiving. A `STOP_SENDING` reset
+    /// follows the queued data.
     pub(super) stop_sending: bool,
-    /// Whether the peer, having said all of its request, wants no answer. The parent hears that
-    /// behind the body.
+    /// Whether the peer sent its whole request and then declined the response. The parent receives
+    /// the reset after the request body.
     pub(super) abandoned: bool,
 }
 
 impl<T> Stream<T> {
-    /// Whether data waits for room. The tail waits behind data only.
+    /// Returns `true` if outbound data is queued. The stream's end is only ever queued behind data.
     pub(super) fn waits(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    /// Whether the parent hears nothing more of it: because all is said, or at its own wish.
+    /// Returns `true` if the parent receives no more events for this call, because both directions
+    /// have ended or the parent stopped receiving.
     pub(super) fn is_left(&self) -> bool {
         self.is_over() || self.stop_sending
     }
 
-    /// Whether it is a whole request of the peer's that the parent has neither taken nor answered.
+    /// Returns `true` if the peer's request has fully arrived, but the parent has neither consumed
+    /// all of its body nor responded.
     pub(super) fn is_undelivered(&self) -> bool {
         self.inbound == Stage::Ended && self.outbound == Stage::Head && self.window.unread > 0
     }
 
-    /// Whether each side has said its last.
+    /// Returns `true` if both directions have ended.
     pub(super) fn is_over(&self) -> bool {
         self.inbound == Stage::Ended && self.outbound == Stage::Ended
     }
 
-    /// Whether nothing of it is left to do.
+    /// Returns `true` if both directions have ended and no data is queued.
     pub(super) fn is_done(&self) -> bool {
         self.is_over() && !self.waits()
     }
 
-    /// Adds the peer's credit, unless it could overflow what a peer may grant.
+    /// Adds credit granted by the peer. Fails if the total would exceed the protocol's maximum.
     pub(super) fn granted(&mut self, count: u64) -> Result<(), Reason> {
         let open = varint::wide(self.credit.saturating_add(self.queue.len()));
         if open.saturating_add(self.withheld).saturating_add(count) > CREDIT_MAX {
@@ -97,8 +99,9 @@ impl<T> Stream<T> {
         Ok(())
     }
 
-    /// What the parent may say more. It is never told of more than `most` bytes at once, whatever
-    /// the peer grants, because all of them may have to wait here.
+    /// Releases withheld credit to the parent and returns the amount. The parent's credit plus the
+    /// queued data never exceeds `most`, whatever the peer grants, as all of it may be buffered
+    /// here.
     pub(super) fn release_credit(&mut self, most: usize) -> Option<usize> {
         let open = self.credit.saturating_add(self.queue.len());
         let room = varint::wide(most.saturating_sub(open));
@@ -112,17 +115,18 @@ impl<T> Stream<T> {
     }
 }
 
-/// What one stream's peer may send: `left` is granted and did not come, `unread` came and was
-/// not taken, and both together never exceed `size`.
+/// The receive window of one stream. `left` is the credit that the peer has not used, and `unread`
+/// is the data received but not yet consumed. Their sum never exceeds `size`.
 #[derive(Debug)]
 pub(super) struct Window {
     size: usize,
     left: usize,
     unread: usize,
-    /// Bytes taken since `since`, which begins with the first of all: a sender may think before it.
+    /// The bytes consumed since `since`. Timing starts at the first consumed byte, to exclude the
+    /// sender's processing time.
     taken: usize,
     since: Option<Instant>,
-    /// Since when more than an eighth of it has waited for the consumer.
+    /// The time since which unread data has exceeded an eighth of the window.
     backlog: Option<Instant>,
 }
 
@@ -135,12 +139,12 @@ impl Window {
         self.size
     }
 
-    /// Whether `count` more bytes are granted.
+    /// Returns `true` if the peer has credit for `count` more bytes.
     pub(super) const fn allows(&self, count: usize) -> bool {
         count <= self.left
     }
 
-    /// Notes bytes that came, after [`allows`](Self::allows) said yes to all of their frame.
+    /// Records received bytes. Their whole frame must have passed [`allows`](Self::allows).
     pub(super) fn received(&mut self, count: usize, now: Instant) {
         self.left = self.left.saturating_sub(count);
         self.unread += count;
@@ -153,9 +157,12 @@ impl Window {
         self.unread > self.size / 8
     }
 
-    /// Notes that bytes were taken. Once they are `enough`, and next to none wait, returns how many they
-    /// are and how long `enough` took of them on average, or their backlog if that lasted longer: if it was
-    /// few round trips, the window may be what holds the peer back.
+    /// Records consumed bytes, and returns a sample for window auto-tuning once `enough` bytes have
+    /// been consumed and there is no backlog.
+    ///
+    /// The sample holds the bytes consumed and the average time per `enough` bytes, or the
+    /// backlog's duration if that is longer. A time of only a few round trips suggests that the
+    /// window limits the sender.
     pub(super) fn taken(
         &mut self,
         count: usize,
@@ -185,8 +192,8 @@ impl Window {
         self.size += count;
     }
 
-    /// What to grant now: nothing until it is half of the window or [`GRANT`], so that credit
-    /// frames are few, and that a peer far away is not kept waiting for what is long free.
+    /// Returns the credit to grant now, once it reaches half the window or [`GRANT`], whichever is
+    /// less. Batching keeps CREDIT frames rare without stalling a peer on a high-latency link.
     pub(super) fn grant(&mut self) -> Option<usize> {
         let owed = self.size.saturating_sub(self.left).saturating_sub(self.unread);
         if owed == 0 || owed < GRANT.min(self.size / 2) {
@@ -197,7 +204,6 @@ impl Window {
     }
 }
 
-/// What is granted at once, however large a window is. A sender has spent half of a large window
-/// before it hears of the half that was taken: a way that holds a large part of the window would
-/// run dry.
+/// The amount of freed window that always triggers a grant. If a large window were replenished only
+/// in halves, a sender on a path with a high bandwidth-delay product would run out of credit.
 const GRANT: usize = 256 * 1024;

@@ -1,57 +1,58 @@
-//! The words of a call: the same in memory, between workers and on the wire.
+//! The stream events of a call, which are the same within a worker, between workers and on the
+//! wire.
 
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::reason::Reason;
 use bytes::BytesMut;
 
-/// What one end of a call says to the other.
+/// A stream event: one step of a call, sent from one end to the other.
 ///
-/// A call is: the caller's `Request`, `Data`… and `Trailers` or an `end`; the callee's interim
-/// `Response`s, one final `Response`, `Data`… and `Trailers` or an `end`. Either may say `Reset`
-/// at any time, which is the last word of the call, and `Credit` while the other still has data
-/// to send. After a `Response` with status 101 both directions carry raw bytes as `Data`, and
-/// `end` is a FIN.
+/// The caller sends a `Request`, any number of `Data` events, and then `Trailers` or an `end` flag.
+/// The callee sends any number of interim `Response`s, one final `Response`, any number of `Data`
+/// events, and then `Trailers` or an `end` flag. Either side may send `Reset` at any time, which
+/// ends the call, and `Credit` while the other side still has data to send. After a `Response` with
+/// status 101, both directions carry raw bytes as `Data`, and `end` acts as a TCP FIN.
 ///
-/// A `Reset` with [`Reason::Closed`] from a side that has said all stays behind its data. A callee
-/// hears it when it has taken that, or begins its final response.
+/// A `Reset` with [`Reason::Closed`] from a side that has finished sending does not overtake that
+/// side's data. A callee receives it after consuming the data or starting its final response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Word {
-    /// The call begins.
+    /// The request head, which starts the call.
     Request {
-        /// What is asked.
+        /// The method, target and headers.
         head: RequestHead,
-        /// Whether the request ends here, without a body.
+        /// Whether the request has no body.
         end: bool,
     },
     /// A response head, interim (1xx) or final.
     Response {
-        /// What is answered.
+        /// The status and headers.
         head: ResponseHead,
-        /// Whether the response ends here, without a body. Never with an interim one.
+        /// Whether the response has no body. Never set on an interim response.
         end: bool,
     },
-    /// Some of the body.
+    /// A chunk of the body.
     Data {
-        /// The bytes; empty only with `end`. They may be a slice of all that was read with them: who keeps
-        /// a few for long should copy them.
+        /// The body bytes, empty only if `end` is set. They may be a slice of a larger read buffer,
+        /// so copy a small chunk before keeping it for long.
         bytes: BytesMut,
-        /// Whether these are the last.
+        /// Whether this is the last chunk.
         end: bool,
     },
-    /// The trailer section, which ends the direction.
+    /// The trailers, which end this direction of the call.
     Trailers(Fields),
-    /// The call is over, and not well.
+    /// The call was aborted.
     Reset(Reset),
-    /// So many more body bytes may be sent. Towards the sender of data it is a grant; from its
-    /// consumer it says how many bytes were finally taken.
+    /// Flow-control credit, in body bytes. To the sender of data, it grants permission to send
+    /// more. From the consumer of data, it reports how many bytes reached their final destination.
     Credit(usize),
 }
 
-/// How a call was cut short.
+/// The details of an aborted call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reset {
-    /// Why.
+    /// The reason why the call was aborted.
     pub reason: Reason,
-    /// Whether any of the request may have reached the service. If not, it may be tried again.
+    /// Whether any part of the request may have reached the service. If not, a retry is safe.
     pub started: bool,
 }

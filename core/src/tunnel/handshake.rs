@@ -1,4 +1,4 @@
-//! The dialler's opening handshake, from the connection to the tunnel.
+//! The client side of the opening handshake, which upgrades a connection to a tunnel.
 
 use super::Machine;
 use crate::head::{Fields, ResponseHead};
@@ -15,49 +15,53 @@ use alloc::sync::Arc;
 use bytes::BytesMut;
 use core::time::Duration;
 
-/// A handshake under way.
+/// The client side of a tunnel's WebSocket opening handshake.
 #[derive(Debug)]
 pub struct ClientHandshake {
     http: client::Machine,
-    /// What the response must prove to have seen.
+    /// The `Sec-WebSocket-Key`, from which the response's accept value must be derived.
     key: String,
-    /// A response that is not the one we want, while its body is read.
+    /// The server's rejection, while its response body is being read.
     refusal: Option<Refusal>,
-    /// Of which statuses that is done.
+    /// Selects the statuses for which the body of a rejection is read.
     is_read: fn(u16) -> bool,
 }
 
-/// An answer that opens no tunnel.
+/// An HTTP response that rejects the handshake.
 #[derive(PartialEq, Eq, Default, Debug)]
 pub struct Refusal {
-    /// The HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// How long the acceptor wants to be left alone (`Retry-After`, RFC 9110, section 10.2.3).
+    /// How long to wait before retrying (`Retry-After`, RFC 9110, section 10.2.3), or zero if
+    /// unset.
     pub retry_after: Duration,
-    /// The beginning of the body, if the status [lasts](Refusal::lasts).
+    /// The start of the response body, if the status is [permanent](Refusal::lasts).
     pub body: BytesMut,
 }
 
-/// What came of a handshake, or is to be done for it.
+/// The outcome of a handshake, or an I/O action that the handshake needs.
 #[derive(PartialEq, Eq, Debug)]
 pub enum HandshakeEvent {
-    /// The acceptor agrees: [`ClientHandshake::into_tunnel`] is next, if its fields suit.
+    /// The server accepted the upgrade. Check the response headers, then call
+    /// [`ClientHandshake::into_tunnel`].
     Agreed(ResponseHead),
-    /// It does not.
+    /// The server rejected the upgrade.
     Refused(Refusal),
-    /// There was no answer, or none that answers this.
+    /// The server sent no response, or an invalid one.
     Failed(Reason),
-    /// Nothing yet: send FIN when the outbox is empty.
+    /// Shut down the socket's write side (send FIN) once the outbox is empty. The outcome is still
+    /// pending.
     Finish,
 }
 
 impl Refusal {
-    /// Whether an answer with this status stays the same however often one asks.
+    /// Returns `true` if `status` is a permanent rejection, which a retry would not change.
     pub const fn lasts(status: u16) -> bool {
         matches!(status, 400 | 401 | 403)
     }
 
-    /// The value of `"code"` in its body, or nothing. A glance suffices: a node writes it plainly.
+    /// Returns the `"code"` value from the JSON body, or an empty string. A substring search is
+    /// enough, because nodes write the code without escapes.
     pub(crate) fn code(&self) -> String {
         let name = b"\"code\"";
         let Some(at) = memchr::memmem::find(&self.body, name) else { return String::new() };
@@ -76,7 +80,7 @@ impl Refusal {
 }
 
 impl ClientHandshake {
-    /// Asks `host` for the WebSocket at `target`, with these fields besides.
+    /// Starts a WebSocket handshake for `target` on `host`, with the additional headers in `more`.
     pub fn new(
         now: Instant,
         dice: &mut Dice,
@@ -94,37 +98,40 @@ impl ClientHandshake {
         Self { http, key, refusal: None, is_read: Refusal::lasts }
     }
 
-    /// The same, which reads why a node is unavailable, too: no balancer answers in its place, and takes long.
+    /// Configures the handshake for a link to another node, so that it reads the body of a 503
+    /// response. On a link, a 503 never comes from a load balancer, whose body could be slow to
+    /// arrive.
     pub(crate) fn of_node(self) -> Self {
         Self { is_read: |status| status == 503, ..self }
     }
 
-    /// Tells it what the socket did.
+    /// Passes a socket event to the handshake.
     pub fn handle(&mut self, now: Instant, input: client::Input) {
         self.http.handle(now, input);
     }
 
-    /// Fires what is due.
+    /// Fires expired timers.
     pub fn tick(&mut self, now: Instant) {
         self.http.tick(now);
     }
 
-    /// When it wants to be ticked.
+    /// Returns the time at which [`tick`](Self::tick) must next be called.
     pub fn deadline(&self) -> Option<Instant> {
         self.http.deadline()
     }
 
-    /// What waits to be written.
+    /// Returns the bytes waiting to be written to the socket.
     pub fn outbox(&self) -> &Outbox {
         self.http.outbox()
     }
 
-    /// How many bytes would be taken now.
+    /// Returns the read capacity: the number of bytes that the handshake can accept now.
     pub fn room(&self) -> usize {
         self.http.room()
     }
 
-    /// What came of it, if anything did. All but [`HandshakeEvent::Finish`] is the end of it.
+    /// Returns the next event, if any. Every event except [`HandshakeEvent::Finish`] ends the
+    /// handshake.
     pub fn poll(&mut self, now: Instant) -> Option<HandshakeEvent> {
         loop {
             let done = match self.http.poll()? {
@@ -166,7 +173,8 @@ impl ClientHandshake {
         None
     }
 
-    /// Some of a refusal's body came.
+    /// Buffers a chunk of a rejection's body, and returns the rejection at the end or the size
+    /// limit.
     fn explained(&mut self, bytes: &[u8], end: bool) -> Option<HandshakeEvent> {
         let refusal = self.refusal.as_mut()?;
         let room = REFUSAL_MAX.saturating_sub(refusal.body.len());
@@ -175,17 +183,19 @@ impl ClientHandshake {
         whole.then(|| self.give_up(Reason::Closed))
     }
 
-    /// What a handshake that ends now for `reason` came to: the refusal, as far as it was read.
+    /// Aborts the handshake and returns its outcome: the rejection as read so far, if there is one,
+    /// or else a failure with `reason`.
     pub fn give_up(&mut self, reason: Reason) -> HandshakeEvent {
         self.refusal.take().map_or(HandshakeEvent::Failed(reason), HandshakeEvent::Refused)
     }
 
-    /// What has come behind the answer, and what is not sent yet, after [`HandshakeEvent::Agreed`].
+    /// Returns the bytes received after the response, and the unsent bytes. Call this only after
+    /// [`HandshakeEvent::Agreed`].
     pub(crate) fn into_raw(self) -> (BytesMut, Outbox) {
         self.http.into_raw()
     }
 
-    /// The tunnel, after [`HandshakeEvent::Agreed`].
+    /// Converts the handshake into a tunnel. Call this only after [`HandshakeEvent::Agreed`].
     pub fn into_tunnel<T: Copy>(
         self,
         now: Instant,
@@ -202,14 +212,15 @@ impl ClientHandshake {
     }
 }
 
-/// The wait that a refusal asks for, in seconds. A date is none: core has no calendar.
+/// Parses `Retry-After` as a number of seconds. An HTTP date yields zero, because the core crate
+/// has no calendar.
 fn retry_after(fields: &Fields) -> Duration {
     let text = fields.get("retry-after").and_then(|value| core::str::from_utf8(value).ok());
     let digits = text.filter(|text| text.bytes().all(|b| b.is_ascii_digit()));
     digits.and_then(|text| text.parse().ok()).map_or(Duration::ZERO, Duration::from_secs)
 }
 
-/// How much of a refusal's body is read in search of its code.
+/// The maximum number of bytes of a rejection's body that are read to find its error code.
 const REFUSAL_MAX: usize = 4096;
-/// Longer than any code that a node sends.
+/// The maximum length of an error code, which exceeds that of any code a node sends.
 const CODE_MAX: usize = 64;

@@ -1,5 +1,5 @@
-//! A tunnel: the RPC machine on a WebSocket, as both agents and nodes hold it after the
-//! handshake, and the dialler's side of that.
+//! Tunnels: the RPC protocol running over a WebSocket, as used by both agents and nodes, and the
+//! client side of the opening handshake.
 
 mod handshake;
 pub(crate) mod node;
@@ -9,7 +9,7 @@ pub(crate) mod stage;
 
 pub use handshake::{ClientHandshake, HandshakeEvent, Refusal};
 
-/// The old name of [`ClientHandshake`].
+/// A deprecated alias of [`ClientHandshake`].
 #[deprecated(note = "it is called ClientHandshake")]
 pub type Shake = ClientHandshake;
 
@@ -31,20 +31,20 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use bytes::BytesMut;
 
-/// What a tunnel is told.
+/// An input to the tunnel state machine.
 #[derive(Debug)]
 pub enum Input<T> {
-    /// Bytes from the peer.
+    /// Bytes arrived from the peer.
     Received(BytesMut),
-    /// The peer's FIN.
+    /// The peer closed its side of the TCP connection (FIN).
     Eof,
-    /// The socket took so many bytes of the outbox.
+    /// This many bytes of the outbox were written to the socket.
     Sent(usize),
-    /// The socket broke.
+    /// The socket failed with an I/O error.
     Lost,
-    /// For the RPC machine: `Open`, `Tag`, `Say` or `Drain`.
+    /// An input for the RPC state machine, such as `Open`, `Tag`, `Say` or `Drain`.
     Rpc(rpc::Input<T>),
-    /// Close, telling the peer why. Calls under way are reset.
+    /// Closes the tunnel and sends the reason to the peer. Active calls are reset.
     Close(Reason),
 }
 
@@ -52,7 +52,8 @@ impl<T> From<Event> for Input<T> {
     fn from(event: Event) -> Self {
         match event {
             Event::Received(bytes) => Self::Received(bytes),
-            // Whether a tunnel ended well is said by its frames.
+            // Treat a truncated stream as EOF, since the WebSocket Close frame shows whether the
+            // close was clean.
             Event::Eof | Event::Truncated => Self::Eof,
             Event::Sent(count) => Self::Sent(count),
             Event::Lost(_) => Self::Lost,
@@ -60,24 +61,25 @@ impl<T> From<Event> for Input<T> {
     }
 }
 
-/// What a tunnel asks for.
+/// An output of the tunnel state machine.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Action<T> {
-    /// From the RPC machine; never its `Closed`.
+    /// An action from the RPC state machine, other than its `Closed`.
     Rpc(rpc::Action<T>),
-    /// Send FIN when the outbox is empty.
+    /// Shut down the socket's write side (send FIN) once the outbox is empty.
     Finish,
-    /// The connection is over: drop it. The last action; each call has had its `Reset` before.
+    /// The connection has ended and should be dropped. This is the last action, and every call has
+    /// already been reset.
     Closed(Reason),
 }
 
-/// One side of one tunnel, WebSocket and calls.
+/// The state machine for one side of a tunnel, which combines the WebSocket and RPC layers.
 #[derive(Debug)]
 pub struct Machine<T> {
     ws: ws::Machine,
     rpc: rpc::Machine<T>,
     clock: Monotonic,
-    /// What it says itself, which is of its end and comes behind all that the RPC machine says.
+    /// The tunnel's own shutdown actions, which are polled after all RPC actions.
     actions: VecDeque<Action<T>>,
     stage: Stage,
     send_budget: SendBudget,
@@ -86,13 +88,13 @@ pub struct Machine<T> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     Open,
-    /// The RPC machine is finished with; the close handshake is under way. Holds why.
+    /// The RPC layer has stopped for the given reason, and the closing handshake is in progress.
     Closing(Reason),
     Closed,
 }
 
 impl<T: Copy> Machine<T> {
-    /// A tunnel whose handshake is done; `outbox` is what the handshake has still to send.
+    /// Creates a tunnel after the opening handshake. `outbox` holds the handshake's unsent bytes.
     pub fn new(
         now: Instant,
         role: rpc::Role,
@@ -117,14 +119,16 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// What waits to be written.
+    /// Returns the bytes waiting to be written to the socket.
     pub fn outbox(&self) -> &Outbox {
         self.ws.outbox()
     }
 
-    /// How many bytes would be taken now. Data is bounded by credit; a peer that makes us answer
-    /// without reading the answers is not read from. What we ask it ourselves does not count: two
-    /// who both have much to say, and wait for each other to read it, would wait for ever.
+    /// Returns the read capacity: the number of bytes that the tunnel can accept now.
+    ///
+    /// Flow control bounds body data, but not replies such as pongs, so reading stops if the peer
+    /// lets them pile up in the outbox. Locally opened requests raise that limit. Otherwise two
+    /// peers with full outboxes could deadlock, each waiting for the other to read.
     pub fn room(&self) -> usize {
         let asked = self.rpc.opened().saturating_mul(self.rpc.limits.head_bytes);
         let most = self.rpc.limits.outbox_bytes.saturating_mul(4).saturating_add(asked);
@@ -132,22 +136,22 @@ impl<T: Copy> Machine<T> {
         if self.stage == Stage::Closed || flooded { 0 } else { self.rpc.limits.message_bytes }
     }
 
-    /// What the next call opened here will be called.
+    /// Returns the stream ID that the next locally opened call must use.
     pub fn next_stream(&self) -> StreamId {
         self.rpc.next_stream()
     }
 
-    /// Whether the peer takes a body with a request for an upgrade.
+    /// Returns `true` if the peer accepts upgrade requests that have a body.
     pub const fn takes_upgrade_body(&self) -> bool {
         self.rpc.takes_upgrade_body()
     }
 
-    /// Whether it is not being closed.
+    /// Returns `true` if the tunnel is neither closing nor closed.
     pub fn is_open(&self) -> bool {
         self.stage == Stage::Open
     }
 
-    /// Why it is being closed, while it is.
+    /// Returns the close reason while the closing handshake is in progress.
     pub fn ending(&self) -> Option<Reason> {
         match self.stage {
             Stage::Closing(reason) => Some(reason),
@@ -155,33 +159,34 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Whether a call may be opened now.
+    /// Returns `true` if a call can be opened now.
     pub fn may_open(&self) -> bool {
         self.stage == Stage::Open && self.rpc.may_open()
     }
 
-    /// Whether a call has to wait until it can be opened: for the hello, or for the end of another.
+    /// Returns `true` if a new call must wait for the peer's HELLO or for another call to finish.
     pub fn is_busy(&self) -> bool {
         self.stage == Stage::Open && self.rpc.is_busy()
     }
 
-    /// How many calls may be under way that were opened here.
+    /// Returns the maximum number of concurrent locally opened calls.
     pub(crate) fn most(&self) -> usize {
         self.rpc.most()
     }
 
-    /// Whether more waits to be written than should: what may be left out should be.
+    /// Returns `true` if unsent bytes exceed `outbox_bytes`. The caller should then skip optional
+    /// frames, such as interim responses.
     pub fn is_full(&self) -> bool {
         let waits = self.outbox().len().saturating_add(self.rpc.pending());
         waits > self.rpc.limits.outbox_bytes
     }
 
-    /// Calls under way, in both directions.
+    /// Returns the number of active calls opened by either side.
     pub fn calls(&self) -> usize {
         self.rpc.calls()
     }
 
-    /// Whether no call was under way since the last heartbeat.
+    /// Returns `true` if no call has been active since the last heartbeat.
     pub(crate) const fn is_idle(&self) -> bool {
         self.rpc.is_idle()
     }
@@ -200,11 +205,12 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// A call that is opened while the tunnel is being closed has not started.
+    /// Resets a call that was opened on a closing tunnel, and marks it as not started.
     fn refuse(&mut self, stream: StreamId, tag: T) {
         let (reason, closed) = match (self.stage, self.actions.back()) {
             (Stage::Closing(reason), _) => (reason, None),
-            // Its parent has yet to hear that it is closed, which is the last that it hears.
+            // `Closed` is queued but not yet polled. It must stay last, so insert the reset before
+            // it.
             (Stage::Closed, Some(Action::Closed(reason))) => (*reason, self.actions.pop_back()),
             (Stage::Open | Stage::Closed, _) => return,
         };
@@ -214,7 +220,7 @@ impl<T: Copy> Machine<T> {
         self.actions.extend(closed);
     }
 
-    /// Closes the WebSocket if the RPC machine has just ended.
+    /// Starts the WebSocket closing handshake if the RPC state machine has just closed.
     fn follow_rpc(&mut self) {
         if let Some(reason) = self.rpc.take_closed() {
             self.flush();
@@ -235,7 +241,7 @@ impl<T: Copy> Machine<T> {
                 ws::Action::MessageEnd { kind: ws::Kind::Binary } => {
                     self.feed(rpc::Input::MessageEnd);
                 }
-                // Text is refused before any of it is told.
+                // Text cannot occur here, as the WebSocket layer rejects it at the frame header.
                 ws::Action::Piece { kind: ws::Kind::Text, .. }
                 | ws::Action::MessageEnd { kind: ws::Kind::Text }
                 | ws::Action::Pong(_) => {}
@@ -260,19 +266,21 @@ impl<T: Copy> Machine<T> {
         self.actions.push_back(Action::Closed(reason));
     }
 
-    /// Bytes of data that may wait in the outbox. Long writes cost less, but a pong waits until no more
-    /// than `outbox_bytes` do.
+    /// Returns the maximum bytes of body data to queue in the outbox. A fast socket gets up to
+    /// twice `outbox_bytes`, as large writes are cheaper. That stops while a Pong is deferred,
+    /// because the Pong is sent only when the outbox is within `outbox_bytes`.
     fn data_max(&self) -> usize {
         let (budget, usual) = (self.send_budget.most(), self.rpc.limits.outbox_bytes);
         let fast = budget > LEAST && !self.ws.owes_pong();
         budget.min(if fast { usual.saturating_mul(2) } else { usual })
     }
 
-    /// What is left to ask for when the RPC machine has said all.
+    /// The slow path of `poll`, once no RPC action is queued: flushes frames and returns any action
+    /// that remains.
     #[inline(never)]
     fn flush_and_poll(&mut self) -> Option<Action<T>> {
         if self.actions.is_empty() {
-            // The last of an answer that goes out can be the end of its call, and of a drain.
+            // Flushing the last bytes of a response can finish its call, and with it a drain.
             self.flush();
             if self.is_idle() {
                 self.ws.shrink();
@@ -281,8 +289,8 @@ impl<T: Copy> Machine<T> {
         self.rpc.poll().map(Action::Rpc).or_else(|| next_action(&mut self.actions, true))
     }
 
-    /// Turns waiting frames into messages as far as the outbox has room: all that one turn
-    /// produced shares a message.
+    /// Moves pending frames into WebSocket messages while the outbox has capacity. Frames produced
+    /// in the same event loop iteration share a message.
     fn flush(&mut self) {
         if self.stage != Stage::Open {
             return;
@@ -309,7 +317,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
         let now = self.clock.advance(now);
         match input {
             Input::Received(bytes) => {
-                // Any byte is a sign of life, one of a WebSocket header or ping too.
+                // Any byte resets the heartbeat timeout, even part of a WebSocket header or Ping.
                 if !bytes.is_empty() {
                     self.rpc.hear(now);
                 }
@@ -321,7 +329,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
                 self.ws.handle(now, ws::Input::Sent(count));
             }
             Input::Lost => self.closed(Reason::ConnectionLost),
-            // The WebSocket has nothing to say of that.
+            // RPC inputs produce no WebSocket actions, so skip polling the WebSocket layer.
             Input::Rpc(input) => return self.feed(input),
             Input::Close(reason) => {
                 self.flush();
@@ -355,9 +363,9 @@ impl<T: Copy> crate::Machine for Machine<T> {
     }
 }
 
-/// Round trips that the peer has more to answer a close in good order: the ends of answers may lie in
-/// front of it in the system, for half as many.
+/// The extra round trips that the peer gets to answer a graceful close. Response data in the
+/// kernel's socket buffers can delay the Close frame by half that many.
 const CLOSE_TRIPS: u32 = 16;
 
-// An allocator has no size between this one and a sixth more, which each idle tunnel would cost.
+// The allocator's next size class is a sixth larger, and every idle tunnel would pay for it.
 const _: () = assert!(size_of::<Machine<()>>() <= 768);

@@ -1,17 +1,17 @@
-//! How a handshake says which run of a node it speaks with.
+//! The `x-pico-node` handshake header, which carries a node's instance ID.
 
 use crate::head::Fields;
 use crate::id::Boot;
 use alloc::format;
 use alloc::string::String;
 
-/// The run of a node that a handshake names: once, in 16 digits.
+/// Reads the instance ID from the `x-pico-node` header, which must occur exactly once.
 pub(crate) fn read_boot(fields: &Fields) -> Option<Boot> {
     let mut values = fields.all(NODE);
     parse_boot(values.next().filter(|_| values.next().is_none())?)
 }
 
-/// The run that these digits name.
+/// Parses a nonzero instance ID from exactly 16 lowercase hexadecimal digits.
 pub(super) fn parse_boot(value: &[u8]) -> Option<Boot> {
     let digits = core::str::from_utf8(value).ok().filter(|text| text.len() == 16)?;
     let plain = digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
@@ -19,10 +19,10 @@ pub(super) fn parse_boot(value: &[u8]) -> Option<Boot> {
     Some(Boot(number))
 }
 
-/// Names the run of the node that says this.
+/// Adds the `x-pico-node` header with the sender's instance ID.
 pub(crate) fn push_boot(fields: &mut Fields, boot: Boot) {
     fields.push(NODE.as_bytes(), String::as_bytes(&format!("{:016x}", boot.0)));
 }
 
-/// The field by which each end says which run of its node it is.
+/// The name of the header in which a node sends its instance ID.
 const NODE: &str = "x-pico-node";

@@ -1,21 +1,21 @@
-//! How much data is put into an outbox before the socket takes it.
+//! Limits the body data queued in a tunnel's outbox according to the socket's throughput.
 
 use crate::time::Instant;
 use core::time::Duration;
 
-/// The speed at which a socket takes bytes, as far as it says how many may wait for it: whatever
-/// is said next, such as the head of a small answer, waits behind them.
+/// A throughput estimate that sizes the outbox. A short outbox limits head-of-line blocking, as the
+/// next frame, such as the head of a small response, waits behind all queued bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SendBudget {
-    /// When the present period began, and bytes that the socket took in it.
+    /// The start of the current measurement period, and the bytes written during it.
     since: Instant,
     taken: usize,
-    /// What it took in a period before, on average.
+    /// The average bytes written per period in the previous measurement.
     before: usize,
 }
 
 impl SendBudget {
-    /// Notes that the socket took bytes.
+    /// Records that `count` bytes were written to the socket.
     pub(super) fn sent(&mut self, count: usize, now: Instant) {
         let span = now.since(self.since);
         if span >= PERIOD {
@@ -26,13 +26,13 @@ impl SendBudget {
         self.taken = self.taken.saturating_add(count);
     }
 
-    /// How many bytes of data may wait: what goes in a quarter of a period.
+    /// Returns the maximum bytes of body data to queue: what the socket sends in a quarter period.
     pub(super) fn most(&self) -> usize {
         (self.taken.max(self.before) / 4).max(LEAST)
     }
 }
 
-/// How long bytes are counted.
+/// The length of a throughput measurement period.
 const PERIOD: Duration = Duration::from_millis(20);
-/// Bytes that may wait however slow the socket is.
+/// The minimum send budget in bytes, however slow the socket is.
 pub(super) const LEAST: usize = 64 * 1024;

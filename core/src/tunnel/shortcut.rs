@@ -1,23 +1,24 @@
-//! How a handshake asks for a shortcut, and grants it (`spec/shortcuts.md`).
+//! The handshake headers that request and grant a shortcut (`spec/shortcuts.md`).
 
 use super::node::parse_boot;
 use crate::head::Fields;
 use crate::id::Boot;
 use alloc::format;
 
-/// What an agent asks for, and a node repeats if it agrees.
+/// The `x-pico-shortcut` header. An agent sends it to request a shortcut, and a node echoes it to
+/// grant one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ShortcutField {
-    /// The node at which the shortcut is to end.
+    /// The entry node, at which the shortcut ends.
     pub(crate) first: Boot,
-    /// The node for whose tunnel it stands in.
+    /// The owning node, which holds the tunnel that the shortcut bypasses.
     pub(crate) holder: Boot,
-    /// Whether it may run through that one.
+    /// Whether the owning node may splice the connection through to the entry node.
     pub(crate) splice: bool,
 }
 
 impl ShortcutField {
-    /// What a handshake says, if it does so in due form.
+    /// Parses the shortcut header. Returns `None` if it is missing or malformed.
     pub(crate) fn read(fields: &Fields) -> Option<Self> {
         let mut words = fields.get(NAME)?.splitn(3, |byte| *byte == b' ');
         let (first, holder) = (parse_boot(words.next()?)?, parse_boot(words.next()?)?);
@@ -26,7 +27,7 @@ impl ShortcutField {
         fits.then_some(Self { first, holder, splice: splice.is_some() })
     }
 
-    /// Has a handshake say it.
+    /// Adds the shortcut header to a handshake's headers.
     pub(crate) fn push(self, fields: &mut Fields) {
         let splice = if self.splice { " splice" } else { "" };
         let value = format!("{:016x} {:016x}{splice}", self.first.0, self.holder.0);
@@ -36,8 +37,8 @@ impl ShortcutField {
 
 const NAME: &str = "x-pico-shortcut";
 
-/// The field by which the dialler of a link says that shortcuts may end at it.
+/// The header by which a node that opens a link announces that it accepts shortcuts.
 pub(crate) const TAKES_SHORTCUTS: &str = "x-pico-shortcuts";
 
-/// The field by which the holder says where the agent of a splice is.
+/// The header in which the owning node forwards the agent's address for a spliced shortcut.
 pub(crate) const AGENT_ADDRESS: &str = "x-pico-agent";

@@ -1,4 +1,4 @@
-//! How far a tunnel is, whichever side has dialled: its opening handshake, or the tunnel itself.
+//! The lifecycle of a tunnel on either side: opening handshake, open, and closed.
 
 use super::{ClientHandshake, Input, Machine};
 use crate::host::Event;
@@ -10,45 +10,45 @@ use crate::time::Instant;
 use alloc::boxed::Box;
 use core::time::Duration;
 
-/// How far a tunnel is.
+/// The lifecycle stage of a tunnel. `H` is the handshake type, and `T` is the tag type for calls.
 #[derive(Debug)]
 pub(crate) enum Stage<H, T> {
-    /// The handshake is under way, or was refused.
+    /// The opening handshake is in progress or was rejected.
     Opening(H),
-    /// The tunnel is open.
+    /// The handshake succeeded, and the tunnel's state machine is running.
     Open(Box<Machine<T>>),
     Closed,
 }
 
-/// The way to an acceptor.
+/// The progress of an outgoing connection before its tunnel opens.
 #[derive(Debug)]
 pub(crate) enum Dial {
-    /// It is being dialled, since when.
+    /// The connection attempt has been in progress since the given time.
     Connecting(Instant),
-    /// It is asked for the tunnel.
+    /// The connection is established, and the WebSocket handshake is in progress.
     Asking(Box<ClientHandshake>),
 }
 
-/// One side of an opening handshake.
+/// The client or server side of an opening handshake.
 pub(crate) trait Handshake {
-    /// Something happened on its socket. That it broke is the end, for the parent to see to.
+    /// Handles a socket event. A socket failure ends the handshake, and the parent must handle it.
     fn event(&mut self, now: Instant, event: Event);
 
-    /// Fires what is due.
+    /// Fires expired timers.
     fn tick(&mut self, now: Instant);
 
-    /// When it wants to be ticked.
+    /// Returns the time at which `tick` must next be called.
     fn deadline(&self) -> Option<Instant>;
 
-    /// What waits to be written.
+    /// Returns the bytes waiting to be written to the socket.
     fn outbox(&self) -> Option<&Outbox>;
 
-    /// How many bytes would be taken now.
+    /// Returns the read capacity: the number of bytes that the handshake can accept now.
     fn room(&self) -> usize;
 }
 
 impl<H: Handshake, T: Copy> Stage<H, T> {
-    /// Something happened on the socket.
+    /// Passes a socket event to the handshake or the open tunnel.
     pub(crate) fn event(&mut self, now: Instant, event: Event) {
         match self {
             Self::Opening(handshake) => handshake.event(now, event),
@@ -57,7 +57,8 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         }
     }
 
-    /// Takes the handshake out, if it is under way: something else goes on with the connection.
+    /// Takes a handshake in progress and leaves `Closed`, so that another owner can take over the
+    /// connection.
     pub(crate) fn take_handshake(&mut self) -> Option<H> {
         match core::mem::replace(self, Self::Closed) {
             Self::Opening(handshake) => return Some(handshake),
@@ -66,7 +67,7 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         None
     }
 
-    /// Tells the calls of an open tunnel something.
+    /// Passes an input to the RPC state machine if the tunnel is open.
     pub(crate) fn rpc(&mut self, now: Instant, input: rpc::Input<T>) {
         if let Self::Open(tunnel) = self {
             tunnel.clock.advance(now);
@@ -74,14 +75,14 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         }
     }
 
-    /// Closes an open tunnel, and tells the peer why.
+    /// Closes the tunnel if it is open, and sends the reason to the peer.
     pub(crate) fn close(&mut self, now: Instant, reason: Reason) {
         if let Self::Open(tunnel) = self {
             tunnel.handle(now, Input::Close(reason));
         }
     }
 
-    /// Fires what is due.
+    /// Fires expired timers.
     pub(crate) fn tick(&mut self, now: Instant) {
         match self {
             Self::Opening(handshake) => handshake.tick(now),
@@ -90,7 +91,7 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         }
     }
 
-    /// When it wants to be ticked.
+    /// Returns the time at which `tick` must next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Opening(handshake) => handshake.deadline(),
@@ -99,7 +100,7 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         }
     }
 
-    /// What waits to be written.
+    /// Returns the bytes waiting to be written to the socket.
     pub(crate) fn outbox(&self) -> Option<&Outbox> {
         match self {
             Self::Opening(handshake) => handshake.outbox(),
@@ -108,7 +109,7 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         }
     }
 
-    /// How many bytes would be taken now.
+    /// Returns the read capacity: the number of bytes that the handshake or tunnel can accept now.
     pub(crate) fn room(&self) -> usize {
         match self {
             Self::Opening(handshake) => handshake.room(),
@@ -117,27 +118,28 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         }
     }
 
-    /// The shortest round trip of an open tunnel, once it has measured one.
+    /// Returns the minimum RTT of an open tunnel, once it has been measured.
     pub(crate) fn min_rtt(&self) -> Option<Duration> {
         if let Self::Open(tunnel) = self { tunnel.rpc.min_rtt() } else { None }
     }
 
-    /// How many calls the peer of an open tunnel has begun.
+    /// Returns the number of calls that the peer has opened, or 0 if the tunnel is not open.
     pub(crate) fn calls_accepted(&self) -> u64 {
         if let Self::Open(tunnel) = self { tunnel.rpc.calls_accepted() } else { 0 }
     }
 
-    /// Of which call an open tunnel has a word to be polled after so many other actions.
+    /// Returns the tag of the tunnel's queued action at index `others`, if it is a stream event.
+    /// Used to prefetch the call's state.
     pub(crate) fn upcoming(&self, others: usize) -> Option<T> {
         if let Self::Open(tunnel) = self { tunnel.rpc.upcoming(others) } else { None }
     }
 
-    /// Whether calls can be made by it, as far as the tunnel goes.
+    /// Returns `true` if the handshake has succeeded and the stage is not yet `Closed`.
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self, Self::Open(_))
     }
 
-    /// Whether it is over.
+    /// Returns `true` if the tunnel is closed.
     pub(crate) const fn is_closed(&self) -> bool {
         matches!(self, Self::Closed)
     }

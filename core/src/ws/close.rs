@@ -1,20 +1,20 @@
-//! Close frames and what their codes mean (RFC 6455, section 7).
+//! Close frames and their status codes (RFC 6455, section 7).
 
 use super::codec;
 use crate::reason::Reason;
 use bytes::{BufMut as _, BytesMut};
 
-/// What a peer's close frame says.
+/// A parsed Close frame from the peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Close {
-    /// The code, to be sent back; a frame may have none.
+    /// The status code, which the reply echoes. A Close frame may omit it.
     pub(super) code: Option<u16>,
-    /// What the code stands for, here.
+    /// The [`Reason`] that the status code and reason text map to.
     pub(super) reason: Reason,
 }
 
-/// The payload of a close frame that tells `reason`: its code and, for people and for exactness,
-/// its stable name.
+/// Builds the Close frame payload for `reason`: the status code, followed by the stable error code
+/// as the reason text, which is more specific and human-readable.
 pub(super) fn body(reason: Reason) -> BytesMut {
     let told = reason.told();
     let mut body = code_body(Some(told.close));
@@ -22,7 +22,7 @@ pub(super) fn body(reason: Reason) -> BytesMut {
     body
 }
 
-/// The payload of a close frame with this code and no text.
+/// Builds a Close frame payload with an optional status code and no reason text.
 pub(super) fn code_body(code: Option<u16>) -> BytesMut {
     let mut body = BytesMut::new();
     if let Some(code) = code {
@@ -31,7 +31,7 @@ pub(super) fn code_body(code: Option<u16>) -> BytesMut {
     body
 }
 
-/// Reads the payload of a close frame.
+/// Parses and validates the payload of a Close frame.
 pub(super) fn read(body: &[u8]) -> Result<Close, Reason> {
     if body.is_empty() {
         return Ok(Close { code: None, reason: Reason::Closed });
@@ -47,7 +47,7 @@ pub(super) fn read(body: &[u8]) -> Result<Close, Reason> {
     Ok(Close { code: Some(code), reason: reason(code, text) })
 }
 
-/// The reason that another Pico named, or the nearest to the code.
+/// Returns the reason that a Pico peer named in `text`, or else the closest match for `code`.
 fn reason(code: u16, text: &[u8]) -> Reason {
     if code == 1000 {
         return Reason::Closed;

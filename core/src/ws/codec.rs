@@ -1,7 +1,7 @@
-//! Frames on the wire (RFC 6455, section 5.2): the one file that meets tungstenite.
+//! WebSocket framing (RFC 6455, section 5.2). This is the only module that uses tungstenite.
 //!
-//! tungstenite reads and writes frame headers, knows close codes and derives accept keys; what it
-//! is lenient about is refused here. Masks are applied in place.
+//! tungstenite parses and formats frame headers, validates status codes and derives accept keys.
+//! This module adds the checks that tungstenite omits, and masks payloads in place.
 
 extern crate std;
 
@@ -13,27 +13,27 @@ use std::io::Cursor;
 use tungstenite::protocol::frame::FrameHeader;
 use tungstenite::protocol::frame::coding::{self, CloseCode, Data, OpCode};
 
-/// Bytes of the longest frame header.
+/// The maximum size of a frame header, in bytes.
 pub(super) const HEADER_MAX: usize = 14;
 
-/// Bytes of the longest payload that a control frame may have (section 5.5).
+/// The maximum payload length of a control frame, in bytes (section 5.5).
 pub(super) const CONTROL_MAX: usize = 125;
 
-/// What a client covers its payloads with.
+/// A masking key, which a client applies to each frame's payload (section 5.3).
 pub(super) type Key = [u8; 4];
 
-/// What a frame is.
+/// The opcode of a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Opcode {
-    /// More of the data message under way.
+    /// A continuation frame of a fragmented message.
     Continue,
-    /// A data message begins.
+    /// The first frame of a text or binary message.
     Data(Kind),
-    /// A frame about the connection.
+    /// A control frame.
     Control(Control),
 }
 
-/// A frame about the connection, which may stand between the frames of a data message.
+/// The type of a control frame. Control frames may appear between the fragments of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Control {
     Close,
@@ -41,20 +41,20 @@ pub(super) enum Control {
     Pong,
 }
 
-/// A frame but for its payload.
+/// A frame header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Header {
     pub(super) opcode: Opcode,
-    /// Whether the message ends with this frame.
+    /// The FIN bit, which marks the final fragment of a message.
     pub(super) fin: bool,
-    /// Bytes of the payload, below 2^63; at most [`CONTROL_MAX`] for a control frame.
+    /// The payload length in bytes: below 2^63, and at most [`CONTROL_MAX`] for a control frame.
     pub(super) len: u64,
-    /// Set if and only if the payload is masked.
+    /// The masking key, or `None` if the payload is not masked.
     pub(super) key: Option<Key>,
 }
 
-/// Reads the header that `bytes` begin with: how long it is, and what it says or why it is
-/// refused. `None` if it is not complete yet; [`HEADER_MAX`] bytes always are.
+/// Parses the frame header at the start of `bytes`. Returns its size and either the header or the
+/// protocol error. Returns `None` if it is incomplete; [`HEADER_MAX`] bytes always suffice.
 pub(super) fn parse(bytes: &[u8]) -> Option<(usize, Result<Header, Reason>)> {
     let mut cursor = Cursor::new(bytes);
     let parsed = match FrameHeader::parse(&mut cursor) {
@@ -74,7 +74,7 @@ pub(super) fn parse(bytes: &[u8]) -> Option<(usize, Result<Header, Reason>)> {
 }
 
 impl Header {
-    /// Whether lengths and fragmentation are what sections 5.2, 5.4 and 5.5 allow.
+    /// Returns `true` if the payload length and FIN bit are valid under sections 5.2, 5.4 and 5.5.
     fn is_sound(&self) -> bool {
         match self.opcode {
             Opcode::Continue | Opcode::Data(_) => i64::try_from(self.len).is_ok(),
@@ -84,7 +84,7 @@ impl Header {
         }
     }
 
-    /// Appends the header to what will be sent.
+    /// Appends the encoded frame header to the outbox.
     pub(super) fn put(&self, outbox: &mut Outbox) {
         let header = FrameHeader {
             is_final: self.fin,
@@ -107,10 +107,10 @@ impl Header {
     }
 }
 
-/// Masks or unmasks `bytes`, of which the first meets the first byte of `key`, and returns the
-/// key as it meets the byte behind the last (section 5.3).
+/// Masks or unmasks `bytes` in place, starting with the first byte of `key` (section 5.3). Returns
+/// the key rotated to continue with the next chunk of the same payload.
 pub(super) fn mask(bytes: &mut [u8], key: Key) -> Key {
-    // Vector code is slower where it straddles lines of the cache.
+    // Align large buffers to 32 bytes, because SIMD accesses that straddle cache lines are slower.
     let odd = if bytes.len() > COPY_MAX { bytes.as_ptr().addr().wrapping_neg() % 32 } else { 0 };
     let (front, aligned) = bytes.split_at_mut(odd);
     let mut key = u32::from_le_bytes(key);
@@ -130,14 +130,14 @@ fn mask_bytes(bytes: &mut [u8], key: &mut u32) {
     }
 }
 
-/// Whether `code` may stand in a close frame (section 7.4, and the registry that it founded).
+/// Returns `true` if `code` is allowed in a Close frame (section 7.4 and the IANA registry).
 pub(super) fn may_close_with(code: u16) -> bool {
-    /// "Bad gateway", which was registered later.
+    /// The "Bad Gateway" status code, registered after RFC 6455 was published.
     const BAD_GATEWAY: u16 = 1014;
     code == BAD_GATEWAY || CloseCode::from(code).is_allowed()
 }
 
-/// What a server answers to a client's key (section 4.2.2).
+/// Derives the `Sec-WebSocket-Accept` value from the client's key (section 4.2.2).
 pub(super) fn accept_key(key: &[u8]) -> String {
     tungstenite::handshake::derive_accept_key(key)
 }

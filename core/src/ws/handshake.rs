@@ -1,7 +1,7 @@
-//! The opening handshake (RFC 6455, section 4), as heads.
+//! The request and response heads of the opening handshake (RFC 6455, section 4).
 //!
-//! That `Connection` names `Upgrade`, and that the version is HTTP/1.1, concerns the hop: the
-//! HTTP/1 machines see to it and say so (`http1::server::Request::upgrade`).
+//! The hop-by-hop requirements, HTTP/1.1 and `Connection: Upgrade`, are left to the HTTP/1 state
+//! machines, which report the result in `http1::server::Request::upgrade`.
 
 use super::codec;
 use crate::head::{Fields, RequestHead, ResponseHead, elements};
@@ -11,17 +11,17 @@ use alloc::string::String;
 use data_encoding::BASE64;
 use http::{Method, StatusCode};
 
-/// The subprotocol of tunnels.
+/// The WebSocket subprotocol that tunnels use.
 pub const SUBPROTOCOL: &str = "pico.rpc.v1";
 
-/// The only version of the protocol.
+/// The only supported `Sec-WebSocket-Version`.
 const VERSION: &[u8] = b"13";
 
-/// Bytes of the nonce that a key encodes.
+/// The length in bytes of the nonce in `Sec-WebSocket-Key`.
 const NONCE: usize = 16;
 
-/// A client's request: `GET target` with host and the WebSocket fields. `Connection` is added by
-/// the HTTP/1 client machine. Returns the head and the key, to be checked in the response.
+/// Builds the client's handshake request for `target` on `host`. The HTTP/1 client adds the
+/// `Connection` header. Returns the head and the key, which [`check`] needs to verify the response.
 pub fn request(dice: &mut Dice, host: &str, target: &str) -> (RequestHead, String) {
     let key = key(dice);
     let mut fields = Fields::with_capacity(5, 256);
@@ -33,16 +33,17 @@ pub fn request(dice: &mut Dice, host: &str, target: &str) -> (RequestHead, Strin
     (RequestHead::new(Method::GET, target.as_bytes(), fields), key)
 }
 
-/// A new key.
+/// Generates a random `Sec-WebSocket-Key` value.
 pub(crate) fn key(dice: &mut Dice) -> String {
     let nonce = (u128::from(dice.long()) << 64) | u128::from(dice.long());
     BASE64.encode(&nonce.to_le_bytes())
 }
 
-/// Checks the server's response to [`request`].
+/// Validates the server's response to [`request`].
 ///
-/// A refusal gives the reason that its status stands for; a 101 that does not answer this request
-/// is a [`Reason::BadResponse`], one without the subprotocol a [`Reason::VersionMismatch`].
+/// A status other than 101 yields the corresponding reason. A 101 that does not match the request
+/// yields [`Reason::BadResponse`], and a 101 without the subprotocol yields
+/// [`Reason::VersionMismatch`].
 pub fn check(key: &str, head: &ResponseHead) -> Result<(), Reason> {
     if head.status != StatusCode::SWITCHING_PROTOCOLS {
         return Err(refusal(head.status));
@@ -51,7 +52,7 @@ pub fn check(key: &str, head: &ResponseHead) -> Result<(), Reason> {
     let upgraded = sole(fields, "upgrade").is_some_and(|v| v.eq_ignore_ascii_case(b"websocket"));
     let accepted = sole(fields, "sec-websocket-accept")
         .is_some_and(|accept| accept == codec::accept_key(key.as_bytes()).as_bytes());
-    // None was offered, so none may be chosen (section 4.1, step 5).
+    // The client offers no extensions, so the server must not select any (section 4.1, step 5).
     let extended = fields.get("sec-websocket-extensions").is_some();
     if !upgraded || !accepted || extended {
         return Err(Reason::BadResponse);
@@ -62,7 +63,8 @@ pub fn check(key: &str, head: &ResponseHead) -> Result<(), Reason> {
     }
 }
 
-/// A server's answer: the 101 head, or why not. Does not look at the target.
+/// Validates a client's handshake request and builds the 101 response. Does not check the request
+/// target.
 pub fn respond(head: &RequestHead) -> Result<ResponseHead, Reason> {
     if head.method != Method::GET {
         return Err(Reason::MethodNotAllowed);
@@ -84,18 +86,18 @@ pub fn respond(head: &RequestHead) -> Result<ResponseHead, Reason> {
     Ok(ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"Switching Protocols", answer))
 }
 
-/// The value of the field `name`, if there is exactly one.
+/// Returns the value of the header `name` if it occurs exactly once.
 fn sole<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
     let mut values = fields.all(name);
     values.next().filter(|_| values.next().is_none())
 }
 
-/// Whether `key` encodes a nonce of the right length (section 4.2.1).
+/// Returns `true` if `key` is the base64 encoding of a 16-byte nonce (section 4.2.1).
 fn is_key(key: &[u8]) -> bool {
     BASE64.decode(key).is_ok_and(|nonce| nonce.len() == NONCE)
 }
 
-/// The reason that a status other than 101 stands for.
+/// Maps the status of a rejected handshake to a [`Reason`].
 fn refusal(status: StatusCode) -> Reason {
     match status.as_u16() {
         400 => Reason::BadRequest,

@@ -1,4 +1,4 @@
-//! One connection: what is said, what is heard, and how it ends.
+//! The WebSocket connection state machine: sending, receiving and the closing handshake.
 
 use super::codec::{self, Control, Header, Opcode};
 use super::masking_keys::MaskingKeys;
@@ -16,50 +16,51 @@ use alloc::sync::Arc;
 use bytes::{Buf, BytesMut};
 use core::time::Duration;
 
-/// One WebSocket connection after the handshake.
+/// The state machine of a WebSocket connection after the opening handshake.
 ///
-/// Made to be small while idle: it holds buffers only while something is cut or waits.
+/// An idle connection uses little memory: it holds buffers only for partial frames and unsent data.
 #[derive(Debug)]
 pub struct Machine {
     outbox: Outbox,
     actions: VecDeque<Action>,
     reader: Reader,
-    /// What came behind the bytes that the first waiting action is about: it is looked at when
-    /// that was taken, so that a parent which closes at once has not been told of more.
+    /// Received bytes that are not parsed yet. Parsing resumes after the queued action is polled,
+    /// so that the parent can close the connection before later frames are processed.
     input: BytesMut,
-    /// Whether the reader may find more, be it in no bytes at all.
+    /// Whether the reader may produce another event, which is possible even if `input` is empty.
     more: bool,
-    /// What a client masks its frames by; a server has none.
+    /// The source of masking keys for a client, or `None` for a server.
     masks: Option<Box<MaskingKeys>>,
     stage: Stage,
-    /// The latest ping that could not be answered yet, because the peer takes no bytes.
+    /// The payload of the latest Ping whose Pong is deferred because the outbox is full.
     unanswered: Option<Box<BytesMut>>,
     clock: Monotonic,
     limits: Arc<Limits>,
 }
 
-/// How far the connection has come.
+/// The state of the connection.
 #[derive(Clone, Copy, Debug)]
 enum Stage {
-    /// Messages go both ways.
+    /// Messages can be sent and received.
     Open {
-        /// When the peer will have taken nothing of what waits for too long.
+        /// The write timeout's deadline, while the outbox has unsent bytes.
         stalled: Option<Instant>,
     },
-    /// We closed; the peer has yet to. Its time begins anew whenever it takes some of what waits.
+    /// This side sent a Close frame and awaits the peer's. Each write resets `until` to `span` from
+    /// now.
     Closing { until: Instant, span: Duration },
-    /// Both have closed, or the peer broke the rules: what arrives is thrown away, up to `left`
-    /// bytes, so that a reset does not destroy our last frame.
+    /// Both sides sent a Close frame, or the peer violated the protocol. Up to `left` incoming
+    /// bytes are read and discarded, so that a TCP reset does not destroy this side's Close frame.
     Lingering { until: Instant, reason: Reason, left: usize },
-    /// Nothing more will be read; the last bytes are to be sent.
+    /// Reading has stopped, and the remaining bytes in the outbox are being sent.
     Flushing { until: Instant, reason: Reason },
-    /// It is over.
+    /// The connection is closed.
     Closed,
 }
 
 impl Machine {
-    /// A connection whose handshake is done. `outbox` is what the handshake has still to send.
-    /// Bytes that came behind the handshake are the first [`Input::Received`].
+    /// Creates the state machine after the opening handshake. `outbox` holds the handshake's unsent
+    /// bytes. Pass any bytes received after the handshake as the first [`Input::Received`].
     pub fn new(role: Role, seed: &Seed, limits: Arc<Limits>, outbox: Outbox) -> Self {
         let client = role == Role::Client;
         Self {
@@ -76,8 +77,8 @@ impl Machine {
         }
     }
 
-    /// The same, for a protocol that knows no text: a text message is refused when its header
-    /// is read, with [`Reason::UnsupportedData`].
+    /// Like [`new`](Self::new), but for binary-only protocols. A text message fails the connection
+    /// with [`Reason::UnsupportedData`] as soon as its frame header is read.
     pub fn binary(role: Role, seed: &Seed, limits: Arc<Limits>, outbox: Outbox) -> Self {
         let mut machine = Self::new(role, seed, limits, outbox);
         machine.reader.takes_text = false;
@@ -91,7 +92,7 @@ impl Machine {
         self.read();
     }
 
-    /// Reads on to what the parent must hear.
+    /// Parses input until it produces an action for the parent or runs out.
     fn read(&mut self) {
         while self.actions.is_empty() && self.read_one() {}
     }
@@ -100,7 +101,7 @@ impl Machine {
         while self.read_one() {}
     }
 
-    /// Reads one event. Returns whether there may be more.
+    /// Parses and handles one event. Returns `true` if more events may follow.
     fn read_one(&mut self) -> bool {
         if !self.more {
             return false;
@@ -132,8 +133,8 @@ impl Machine {
         }
     }
 
-    /// Answers the latest ping, unless too much waits already: a peer that pings and does not
-    /// read must not fill our memory (section 5.5.3 asks for the latest only).
+    /// Sends a Pong for the latest Ping, unless the outbox is full. A peer that pings without
+    /// reading must not exhaust memory, and section 5.5.3 allows answering only the latest Ping.
     fn answer(&mut self) {
         if self.stage.is_open()
             && self.outbox.len() <= self.limits.outbox_bytes
@@ -150,19 +151,20 @@ impl Machine {
         };
         let reason = if self.stage.is_open() { close.reason } else { Reason::Closed };
         self.linger(close::code_body(close.code), reason);
-        // The server is the one to end the TCP connection (section 7.1.1).
+        // The server closes the TCP connection first (section 7.1.1).
         if self.masks.is_none() {
             self.actions.push_back(Action::Finish);
         }
     }
 
-    /// The peer broke the rules: tell it why, and hear nothing more from it (section 7.1.7).
+    /// Fails the connection after a protocol violation: sends a Close frame and ignores all further
+    /// input (section 7.1.7).
     fn fail(&mut self, reason: Reason) {
         self.linger(close::body(reason), reason);
         self.actions.push_back(Action::Finish);
     }
 
-    /// Closes with this payload, unless we have closed before, and listens no more.
+    /// Sends a Close frame with `body`, unless one was already sent, and starts discarding input.
     fn linger(&mut self, body: BytesMut, reason: Reason) {
         let mut until = self.last_moment();
         if let Stage::Closing { until: begun, .. } = self.stage {
@@ -199,7 +201,8 @@ impl Machine {
         Buf::advance(&mut self.outbox, count);
         match &mut self.stage {
             Stage::Open { stalled } if count > 0 => *stalled = None,
-            // The peer cannot answer before it has read what lies in front of our close frame.
+            // Extend the deadline: the peer cannot reply until it has read the data before the
+            // Close frame.
             Stage::Closing { until, span } if count > 0 => *until = self.clock.now() + *span,
             Stage::Open { .. }
             | Stage::Closing { .. }
@@ -215,9 +218,9 @@ impl Machine {
         self.frame(Opcode::Control(frame), payload.len(), [payload]);
     }
 
-    /// Sends one frame, with a payload of so many bytes in these segments.
+    /// Sends one unfragmented frame whose `len`-byte payload consists of the given segments.
     fn frame(&mut self, opcode: Opcode, len: usize, payload: impl IntoIterator<Item = BytesMut>) {
-        // Unpredictable to whoever chose the payload (section 5.3).
+        // Use a new masking key per frame, which the payload's author cannot predict (section 5.3).
         let mut key = self.masks.as_mut().map(|masks| masks.next());
         let len = u64::try_from(len).expect("a message is shorter than 2^63 bytes");
         Header { opcode, fin: true, len, key }.put(&mut self.outbox);
@@ -242,7 +245,7 @@ impl Machine {
         self.actions.push_back(Action::Closed(reason));
     }
 
-    /// Watches over bytes that wait for the peer to take them.
+    /// Starts the write timeout if the outbox has unsent bytes, and stops it otherwise.
     fn watch(&mut self) {
         if let Stage::Open { stalled } = &mut self.stage {
             *stalled = if self.outbox.is_empty() {
@@ -253,7 +256,7 @@ impl Machine {
         }
     }
 
-    /// Begins the close handshake, for which the peer has so much `more` time than is usual.
+    /// Starts the closing handshake. The peer must reply within `linger_timeout` plus `more`.
     pub(crate) fn close(&mut self, now: Instant, reason: Reason, more: Duration) {
         if self.stage.is_open() {
             self.control(Control::Close, close::body(reason));
@@ -263,23 +266,23 @@ impl Machine {
         }
     }
 
-    /// Whether a ping waits for its answer, because too much else does.
+    /// Returns `true` if a Pong is deferred because the outbox is full.
     pub(crate) const fn owes_pong(&self) -> bool {
         self.unanswered.is_some()
     }
 
-    /// Gives back memory that an idle connection does not need.
+    /// Frees memory that an idle connection does not need.
     pub(crate) fn shrink(&mut self) {
         self.actions.shrink_to_fit();
         self.masks.iter_mut().for_each(|masks| masks.shrink());
     }
 
-    /// What waits to be written.
+    /// Returns the bytes waiting to be written to the socket.
     pub fn outbox(&self) -> &Outbox {
         &self.outbox
     }
 
-    /// Why nothing more will be heard, once that is so and until all is over.
+    /// Returns the close reason while the connection has stopped receiving but is not yet closed.
     pub fn ending(&self) -> Option<Reason> {
         match self.stage {
             Stage::Lingering { reason, .. } | Stage::Flushing { reason, .. } => Some(reason),
@@ -287,7 +290,7 @@ impl Machine {
         }
     }
 
-    /// When a close handshake that begins now has taken too long.
+    /// Returns the deadline for a closing handshake that starts now.
     fn last_moment(&self) -> Instant {
         self.clock.now() + self.limits.linger_timeout
     }
@@ -298,12 +301,12 @@ impl Stage {
         matches!(self, Self::Open { .. })
     }
 
-    /// Whether what arrives means something.
+    /// Returns `true` if incoming frames are still processed in this state.
     fn reads(self) -> bool {
         matches!(self, Self::Open { .. } | Self::Closing { .. })
     }
 
-    /// When it ends by itself, and why.
+    /// Returns this state's deadline, and the reason with which the connection closes at that time.
     fn end(self) -> Option<(Instant, Reason)> {
         match self {
             Self::Open { stalled } => stalled.map(|at| (at, Reason::WriteTimeout)),
@@ -372,7 +375,7 @@ impl crate::Machine for Machine {
     }
 }
 
-/// Room for so many actions is kept while there are none.
+/// The largest capacity that the action queue keeps while it is empty.
 const ACTIONS_KEPT: usize = 8;
 
 #[cfg(test)]

@@ -1,15 +1,16 @@
-//! What a client masks its frames by (RFC 6455, section 5.3).
+//! Generation of a client's masking keys (RFC 6455, section 5.3).
 
 use super::codec::Key;
 use crate::seed::{Dice, Seed};
 use alloc::boxed::Box;
 
-/// The keys that a seed stands for, one after the other.
+/// A deterministic sequence of masking keys derived from a seed.
 #[derive(Debug)]
 pub(super) struct MaskingKeys {
     seed: Seed,
     drawn: u64,
-    /// None while the connection is idle: it is six times as large as the rest.
+    /// The RNG, which is dropped while the connection is idle because it is six times as large as
+    /// the other fields.
     dice: Option<Box<Dice>>,
 }
 
@@ -24,7 +25,7 @@ impl MaskingKeys {
         dice.word().to_le_bytes()
     }
 
-    /// Gives back memory, which changes no key.
+    /// Drops the RNG to save memory. The key sequence later resumes at the same position.
     pub(super) fn shrink(&mut self) {
         self.dice = None;
     }

@@ -1,5 +1,5 @@
-//! WebSocket connections after the handshake (RFC 6455). `spec/websocket.md` says what of it is
-//! taken and what is refused.
+//! The WebSocket protocol (RFC 6455). `spec/websocket.md` lists what this implementation accepts
+//! and rejects.
 
 mod close;
 mod codec;
@@ -15,69 +15,69 @@ use crate::outbox::Outbox;
 use crate::reason::Reason;
 use bytes::BytesMut;
 
-/// Which end this is: a client masks what it sends, a server must not.
+/// The local side's role. A client masks the frames that it sends, and a server must not.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// Opened the connection.
+    /// The side that opened the connection.
     Client,
-    /// Accepted it.
+    /// The side that accepted the connection.
     Server,
 }
 
-/// What a data message carries.
+/// The type of a data message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// UTF-8.
+    /// A text message, in UTF-8.
     Text,
-    /// Bytes.
+    /// A binary message.
     Binary,
 }
 
-/// What the machine is told.
+/// An input to the WebSocket state machine.
 #[derive(Debug)]
 pub enum Input {
-    /// Bytes from the peer.
+    /// Bytes arrived from the peer.
     Received(BytesMut),
-    /// The peer's FIN.
+    /// The peer closed its side of the TCP connection (FIN).
     Eof,
-    /// The socket took so many bytes of the outbox.
+    /// This many bytes of the outbox were written to the socket.
     Sent(usize),
-    /// Send one message, as one frame. Ignored once the close handshake has begun.
+    /// Sends a message as a single frame. Ignored once the closing handshake has started.
     Message {
-        /// Text or binary. The caller vouches that text is UTF-8.
+        /// The message type. The caller must ensure that text is valid UTF-8.
         kind: Kind,
-        /// The payload.
+        /// The message payload.
         payload: Outbox,
     },
-    /// Send a ping with at most 125 bytes, which the caller vouches for. Ignored once the close
-    /// handshake has begun.
+    /// Sends a Ping frame. The caller must limit the payload to 125 bytes. Ignored once the closing
+    /// handshake has started.
     Ping(BytesMut),
-    /// Begin the close handshake with this reason's close code. Data goes on arriving until the
-    /// peer closes as well. Ignored once the close handshake has begun.
+    /// Starts the closing handshake with this reason's status code. Data is still delivered until
+    /// the peer's Close frame arrives. Ignored once the closing handshake has started.
     Close(Reason),
 }
 
-/// What the machine asks for.
+/// An output of the WebSocket state machine.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Action {
-    /// A piece of a data message, unmasked, as soon as it arrived: a message may come in any
-    /// number of pieces.
+    /// An unmasked chunk of a data message, delivered as soon as it arrives. A message may be split
+    /// into any number of chunks.
     Piece {
-        /// Text or binary.
+        /// The message type.
         kind: Kind,
-        /// At least one byte.
+        /// The chunk's bytes, never empty.
         bytes: BytesMut,
     },
-    /// The message ended. An empty message is an end without a piece.
+    /// The current message ended. An empty message produces this action without any `Piece`.
     MessageEnd {
-        /// Text or binary.
+        /// The message type.
         kind: Kind,
     },
-    /// A pong arrived.
+    /// A Pong frame arrived with this payload.
     Pong(BytesMut),
-    /// Send FIN when the outbox is empty.
+    /// Shut down the socket's write side (send FIN) once the outbox is empty.
     Finish,
-    /// The connection is over: drop it. The last action. [`Reason::Closed`] if the peer or the
-    /// caller closed it in the agreed way.
+    /// The connection has ended and should be dropped. This is the last action. The reason is
+    /// [`Reason::Closed`] after a clean close by the peer or the caller.
     Closed(Reason),
 }

@@ -1,4 +1,4 @@
-//! From the peer's bytes to what they mean: frames, fragments and masks undone.
+//! The WebSocket frame parser, which unmasks payloads and tracks fragmented messages.
 
 use super::codec::{self, Control, HEADER_MAX, Header, Key, Opcode};
 use super::utf8::Utf8;
@@ -7,47 +7,48 @@ use crate::outbox::split_front;
 use crate::reason::Reason;
 use bytes::{Buf as _, BytesMut};
 
-/// What the peer said.
+/// An event parsed from the peer's frames.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Event {
-    /// What the parent is to hear: a message or a pong.
+    /// Message data or a Pong, to be passed to the parent.
     Said(Action),
-    /// A ping, to be answered with the same payload.
+    /// A Ping frame, to be answered by a Pong with the same payload.
     Ping(BytesMut),
-    /// The payload of a close frame.
+    /// The payload of a Close frame.
     Close(BytesMut),
 }
 
-/// Reads one direction of a connection. Holds no more than a header or a control payload.
+/// An incremental parser for incoming frames. It buffers at most one frame header or control
+/// payload.
 #[derive(Debug)]
 pub(super) struct Reader {
-    /// Whether frames must be masked; if not they must not be.
+    /// Whether incoming frames must be masked. If `false`, they must be unmasked.
     masked: bool,
-    /// Whether a text message may come: if not it is an error as soon as its header is there.
+    /// Whether text messages are accepted. If not, a text frame's header is an error.
     pub(super) takes_text: bool,
     reading: Reading,
-    /// The data message under way, between its first frame and its last.
+    /// The type of the data message in progress, from its first frame to its last.
     message: Option<Kind>,
-    /// How the text under way, if it is one, goes on.
+    /// The UTF-8 validator for the text message in progress.
     text: Utf8,
-    /// The start of a header, or of a control payload.
+    /// A partially received frame header or control payload.
     held: BytesMut,
 }
 
-/// What the next byte is part of.
+/// The part of a frame that the parser expects next.
 #[derive(Clone, Copy, Debug)]
 enum Reading {
     Header,
     Data {
         kind: Kind,
         left: u64,
-        /// As it meets the next byte.
+        /// The masking key, rotated to line up with the next payload byte.
         key: Option<Key>,
         fin: bool,
     },
     Control {
         frame: Control,
-        /// At most 125.
+        /// The payload length, at most 125 bytes.
         len: usize,
         key: Option<Key>,
     },
@@ -55,7 +56,7 @@ enum Reading {
 }
 
 impl Reader {
-    /// The start of a connection.
+    /// Creates a parser for a new connection. `masked` is `true` on the server side.
     pub(super) fn new(masked: bool) -> Self {
         Self {
             masked,
@@ -67,8 +68,9 @@ impl Reader {
         }
     }
 
-    /// Takes from the front of `bytes` what makes up the next event; `None` when they are used
-    /// up. After an error there is nothing more to be read: what is left was not looked at.
+    /// Consumes the next event from the front of `bytes`, or returns `None` if more bytes are
+    /// needed. After an error, the remaining bytes are unparsed and the parser must not be used
+    /// again.
     pub(super) fn next(&mut self, bytes: &mut BytesMut) -> Result<Option<Event>, Reason> {
         loop {
             match self.reading {
@@ -105,7 +107,7 @@ impl Reader {
         }
     }
 
-    /// The next header, once it is complete.
+    /// Returns the next frame header once it is complete.
     fn header(&mut self, bytes: &mut BytesMut) -> Result<Option<Header>, Reason> {
         let before = self.held.len();
         if before == 0 {
@@ -122,20 +124,21 @@ impl Reader {
             bytes.advance(more);
             return Ok(None);
         };
-        // What was held before was no header, so some of what came now belongs to it.
+        // The buffered bytes were an incomplete header, so consume only the bytes that complete it.
         bytes.advance(used.saturating_sub(before));
         self.held = BytesMut::new();
         header.map(Some)
     }
 
-    /// Moves bytes to those held until these are `len`.
+    /// Moves bytes into the partial-frame buffer until it has `len` bytes or the input runs out.
     fn hold(&mut self, bytes: &mut BytesMut, len: usize) {
         let more = bytes.len().min(len.saturating_sub(self.held.len()));
         self.held.extend_from_slice(bytes.get(..more).unwrap_or_default());
         bytes.advance(more);
     }
 
-    /// What follows a header at this point of the stream.
+    /// Validates a frame header against the masking and fragmentation rules, and returns the parser
+    /// state for its payload.
     fn begin(&mut self, header: Header) -> Result<Reading, Reason> {
         let Header { opcode, fin, len, key } = header;
         if key.is_some() != self.masked {
@@ -158,8 +161,8 @@ impl Reader {
         Ok(Reading::Data { kind, left: len, key, fin })
     }
 
-    /// Cuts off what has arrived of a data frame's payload, in clear. Empty if not a byte of it
-    /// may be taken.
+    /// Splits off and unmasks the available part of a data frame's payload. Text is cut before the
+    /// first invalid UTF-8 byte, so the result may be empty.
     fn piece(
         &mut self,
         bytes: &mut BytesMut,
@@ -184,7 +187,7 @@ impl Reader {
         split_front(bytes, good)
     }
 
-    /// The end of a message, if it may end here.
+    /// Ends the current message. Fails if a text message ends inside a UTF-8 sequence.
     fn end(&mut self, kind: Kind) -> Result<Event, Reason> {
         self.message = None;
         if !self.text.is_complete() {
@@ -193,7 +196,7 @@ impl Reader {
         Ok(Event::Said(Action::MessageEnd { kind }))
     }
 
-    /// The control frame whose payload is complete.
+    /// Unmasks the buffered payload of a complete control frame and returns its event.
     fn control(&mut self, frame: Control, key: Option<Key>) -> Event {
         let mut payload = core::mem::take(&mut self.held);
         if let Some(key) = key {

@@ -1,16 +1,16 @@
-//! UTF-8 that arrives in pieces (RFC 3629).
+//! Incremental UTF-8 validation (RFC 3629).
 
-/// Checks a text piece by piece: holds the start of a character that was cut.
+/// A streaming UTF-8 validator, which buffers a character that is split across chunks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Utf8 {
-    /// The bytes of a character that is not complete.
+    /// The bytes of an incomplete character.
     begun: [u8; 4],
     len: u8,
 }
 
 impl Utf8 {
-    /// Takes the next bytes and says how many from the front may stand: all of them, or those
-    /// before the first byte with which no text could go on.
+    /// Validates the next chunk. Returns its length if it is valid so far, or else the offset of
+    /// the first byte that cannot continue valid UTF-8.
     pub(super) fn admit(&mut self, bytes: &[u8]) -> usize {
         let mut good = 0;
         loop {
@@ -29,12 +29,12 @@ impl Utf8 {
         }
     }
 
-    /// Whether the text may end here.
+    /// Returns `true` if the text so far ends at a character boundary.
     pub(super) fn is_complete(self) -> bool {
         self.len == 0
     }
 
-    /// Takes one byte of a character; says whether it may stand there.
+    /// Adds one byte to the current character. Returns `false` if the byte is invalid there.
     fn step(&mut self, byte: u8) -> bool {
         let end = usize::from(self.len);
         *self.begun.get_mut(end).expect("four bytes are a character or none") = byte;

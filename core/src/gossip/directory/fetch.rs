@@ -1,22 +1,23 @@
-//! How a replica catches up that is too far behind for single ops.
+//! Snapshot transfer, for a replica that is too far behind to catch up from retained ops.
 //!
-//! A peer does not hold its replica still, nor copy it, while somebody reads all of it. So the
-//! pages are *fuzzy*: each is what its range of keys looked like at some head, and the writer
-//! goes on writing between one page and the next. The ops from the first page's head `F` to the
-//! highest head of any page `H` make it exact:
+//! The serving peer neither locks nor copies its replica during a transfer, so the snapshot is
+//! *fuzzy*: each page shows its key range at some head, and the writer keeps writing between pages.
+//! Replaying the ops from the first page's head `F` to the highest head of any page `H` makes the
+//! snapshot consistent:
 //!
-//! - The pages cut the keys into ranges without gaps, so each key was seen once, at the head of
-//!   its page `P`, with `F <= P <= H`.
-//! - If no op of `F + 1 ..= H` names the key, it was the same at `P` as at `H`.
-//! - If some do, the last of them says what holds at `H`, whatever the page said, because an op
-//!   says what holds from now on and not what is different.
+//! - The pages partition the keys without gaps, so each key is read once, at its page's head `P`,
+//!   where `F <= P <= H`.
+//! - If no op in `F + 1 ..= H` touches a key, the key has the same value at `P` and at `H`.
+//! - Otherwise the last such op determines the value at `H`, regardless of the page, because an op
+//!   holds an absolute value rather than a delta.
 //!
-//! So after the replay every key is as the writer had it at `H`: a prefix of its log, and every
-//! op behind `H` may follow. Before the replay it is no prefix, which is why nobody sees it: it
-//! takes the place of the old replica in one step, and only if it is not behind that one.
+//! After the replay, every key has the writer's value at `H`. The result is a prefix of the
+//! writer's log, and ops after `H` can be applied to it. Before the replay the data is
+//! inconsistent, so it stays hidden. It replaces the old replica atomically, and only if it is not
+//! behind that replica.
 //!
-//! Both pages and ops may come from a peer that is a replica itself, because that is a prefix of
-//! the same log at all times and never goes back.
+//! Pages and ops may come from a peer that is itself a replica, because a replica is always a
+//! prefix of the same log and never moves backward.
 
 use super::Op;
 use super::replica::{Gap, Page, Replica};
@@ -25,43 +26,44 @@ use crate::routing::EndpointId;
 use alloc::vec::Vec;
 use thiserror::Error;
 
-/// A snapshot of one writer under way from one peer.
+/// A snapshot transfer of one writer's state from one peer.
 ///
-/// Ask the peer for what [`next`](Self::next) says, tell its answer, and so on until that is
-/// [`Step::Done`]; then [`finish`](Self::finish). Every answer that is taken leads further; any
-/// other fails the fetch for good, and nothing was changed.
+/// Send the peer the request that [`next`](Self::next) returns and pass in the response. Repeat
+/// until `next` returns [`Step::Done`], then call [`finish`](Self::finish). Every accepted response
+/// makes progress. Any other response fails the fetch permanently and leaves the old replica
+/// unchanged.
 ///
-/// It holds a second copy of the writer's entries until then. Drop it when the writer is another
-/// run than before.
+/// A fetch holds a second copy of the writer's entries until it finishes. Drop it if the writer
+/// restarts.
 #[derive(Clone, Debug)]
 pub struct Fetch {
-    /// The entries so far: no prefix before the replay is done. Its head is that of the first
-    /// page, and then that of the replay.
+    /// The entries fetched so far, which are inconsistent until the replay is done. The head starts
+    /// at the first page's head and advances during the replay.
     found: Replica,
-    /// The head of the last page, which is the highest one.
+    /// The head of the latest page, which the replay must reach.
     target: u64,
-    /// Or why it has failed for good.
+    /// The current stage, or the error that permanently failed the fetch.
     stage: Result<Stage, FetchError>,
     restarts: u32,
     limits: FetchLimits,
 }
 
-/// Bounds of a [`Fetch`].
+/// The limits of a [`Fetch`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FetchLimits {
-    /// Entries that are held at any time, also in the middle of the replay, when some may be
-    /// there that never were at once.
+    /// The maximum number of entries held at any time. During the replay, this can include entries
+    /// that never existed simultaneously on the writer.
     pub entries: usize,
-    /// How often it starts over because the peer has forgotten the ops to replay.
+    /// The maximum number of restarts caused by the peer discarding the ops to replay.
     pub restarts: u32,
-    /// How many ops the result keeps.
+    /// The limits on the recent ops that the fetched replica retains.
     pub ring: RingLimits,
 }
 
 impl FetchLimits {
-    /// Unless told otherwise, entries.
+    /// The default maximum number of entries.
     pub const ENTRIES: usize = 4 * 1024 * 1024;
-    /// Unless told otherwise, how often it starts over.
+    /// The default maximum number of restarts.
     pub const RESTARTS: u32 = 3;
 }
 
@@ -71,64 +73,64 @@ impl Default for FetchLimits {
     }
 }
 
-/// What to ask the peer for.
+/// The next request that a [`Fetch`] needs to send to the peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step<'a> {
-    /// The page behind this key, or the first one: answer by [`Fetch::page`].
+    /// Request the next page, and pass the response to [`Fetch::page`].
     Page {
-        /// The last key that is known.
+        /// The last key received, or `None` for the first page.
         after: Option<&'a EndpointId>,
     },
-    /// The ops behind this number: answer by [`Fetch::ops`] or [`Fetch::behind`].
+    /// Request ops to replay, and pass the response to [`Fetch::ops`] or [`Fetch::behind`].
     Ops {
-        /// The last op that was replayed.
+        /// The sequence number of the last op replayed.
         after: u64,
     },
-    /// Nothing: everything is there.
+    /// The snapshot is complete, and no further request is needed.
     Done,
 }
 
-/// Why a fetch came to nothing.
+/// The reason why a snapshot fetch failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum FetchError {
-    /// An answer to something else than was asked.
+    /// The response does not match the request.
     #[error("expected an answer to what was asked, came another")]
     OutOfTurn,
-    /// Keys of pages do not rise, or go back behind the page before.
+    /// The keys are not strictly increasing, within a page or across pages.
     #[error("expected keys that rise, came one that does not")]
     OutOfOrder,
-    /// A page lists an endpoint that is not served.
+    /// A page contains an endpoint with weight 0.
     #[error("expected endpoints that are served, came one of weight 0")]
     NotServed,
-    /// A page is older than the one before.
+    /// A page has a lower head than the previous page.
     #[error("expected a head of {before} at least, came {came}")]
     HeadWentBack {
-        /// Of the page before.
+        /// The head of the previous page.
         before: u64,
-        /// Of this page.
+        /// The head of the rejected page.
         came: u64,
     },
-    /// An answer that leads no further: no entries although more are to come, or no new ops.
+    /// The response makes no progress: a non-final page has no entries, or there are no new ops.
     #[error("expected more entries or ops, came none")]
     Empty,
-    /// There are more entries than the limit.
+    /// The snapshot has more entries than the limit allows.
     #[error("expected {limit} entries at most, came more")]
     TooMany {
-        /// The limit.
+        /// The maximum number of entries.
         limit: usize,
     },
-    /// Ops do not follow those before.
+    /// The ops to replay are not contiguous with those already replayed.
     #[error(transparent)]
     Gap(#[from] Gap),
-    /// The peer has forgotten the ops to replay, once more than the limit.
+    /// The peer discarded the ops to replay more often than the restart limit allows.
     #[error("the peer forgets its ops faster than they can be fetched")]
     Forgotten,
-    /// The old replica is ahead of what was fetched.
+    /// The existing replica is ahead of the fetched snapshot.
     #[error("expected a head of {held} at least, came {came}")]
     Older {
-        /// Of the old replica.
+        /// The head of the existing replica.
         held: u64,
-        /// Of the fetched one.
+        /// The head of the fetched snapshot.
         came: u64,
     },
 }
@@ -141,13 +143,13 @@ enum Stage {
 }
 
 impl Fetch {
-    /// Nothing was asked yet.
+    /// Creates a fetch that starts at the first page.
     pub fn new(limits: FetchLimits) -> Self {
         let found = Replica::new(limits.ring);
         Self { found, target: 0, stage: Ok(Stage::Pages), restarts: 0, limits }
     }
 
-    /// What to ask the peer for, or why there is nothing more to ask.
+    /// Returns the next request to send to the peer, or the error that failed the fetch.
     pub fn next(&self) -> Result<Step<'_>, FetchError> {
         Ok(match self.stage? {
             Stage::Pages => Step::Page { after: self.found.last() },
@@ -156,27 +158,27 @@ impl Fetch {
         })
     }
 
-    /// The peer answered with a page.
+    /// Handles a page received from the peer.
     pub fn page(&mut self, page: Page) -> Result<(), FetchError> {
         let result = self.add(page);
         self.settle(result)
     }
 
-    /// The peer answered with ops that are numbered from `first` on: some of those that were
-    /// asked for, or all, or newer ones too.
+    /// Replays ops received from the peer, numbered from `first`. They may cover only part of the
+    /// required range, or extend beyond it.
     pub fn ops(&mut self, first: u64, ops: impl IntoIterator<Item = Op>) -> Result<(), FetchError> {
         let result = self.replay(first, ops);
         self.settle(result)
     }
 
-    /// The peer does not have the ops any more that were asked for: starts over.
+    /// Restarts the fetch because the peer no longer retains the requested ops.
     pub fn behind(&mut self) -> Result<(), FetchError> {
         let result = self.restart();
         self.settle(result)
     }
 
-    /// Puts what was fetched in place of `old`, with the ring's limits of that one. What is other
-    /// than before is appended to `changed`; if it fails, nothing is.
+    /// Replaces the contents of `old` with the snapshot, keeping the ring limits of `old`, and
+    /// appends the differences to `changed`. On error, neither argument is modified.
     pub fn finish(self, old: &mut Replica, changed: &mut Vec<Op>) -> Result<(), FetchError> {
         self.expect(Stage::Done)?;
         let (held, came) = (old.head(), self.found.head());
@@ -187,12 +189,12 @@ impl Fetch {
         Ok(())
     }
 
-    /// How many entries are there so far.
+    /// Returns the number of entries fetched so far.
     pub fn len(&self) -> usize {
         self.found.len()
     }
 
-    /// Whether none are.
+    /// Returns `true` if no entries have been fetched.
     pub fn is_empty(&self) -> bool {
         self.found.is_empty()
     }
@@ -263,7 +265,7 @@ impl Fetch {
         if self.found.head() < self.target { Stage::Ops } else { Stage::Done }
     }
 
-    /// Goes on, or lets go of everything.
+    /// Advances to the next stage, or stores the error and frees the fetched entries.
     fn settle(&mut self, result: Result<Stage, FetchError>) -> Result<(), FetchError> {
         if result.is_err() {
             self.found = Replica::new(self.limits.ring);

@@ -1,13 +1,14 @@
-//! Which endpoints each node serves.
+//! The endpoint directory: replicated logs of the endpoints that each node serves.
 //!
-//! Each fact has one writer: the node that holds the upstreams. It numbers its changes from 1 on,
-//! and a replica takes a change only if it is the next one. So a replica is always a prefix of its
-//! writer's log, and the difference between two replicas is one number.
+//! Each log has a single writer, the node that holds the upstreams. The writer numbers its changes
+//! (ops) from 1, and a replica applies them strictly in order. A replica is therefore always a
+//! prefix of the writer's log, and two replicas can be compared by their last sequence number (the
+//! head).
 //!
-//! What is here knows neither time nor the wire: [`Own`] is the writer's side, [`Replica`] what
-//! is known of one writer, and [`Fetch`] how a replica catches up that is too far behind for
-//! single changes. Whoever spreads the changes holds them, one set for each run of a node: the
-//! log of another run is another log.
+//! This module is independent of time and networking. [`Own`] is the writer's side, [`Replica`] is
+//! a copy of one writer's state, and [`Fetch`] transfers a snapshot to a replica that is too far
+//! behind to catch up from ops. The caller keeps separate state per node instance, because a
+//! restarted node starts a new log.
 
 mod fetch;
 mod own;
@@ -21,30 +22,30 @@ pub use ring::RingLimits;
 
 use crate::routing::EndpointId;
 
-/// One change of a writer's log: from now on the endpoint is served with this weight.
+/// A log entry (operation) that sets the weight with which the writer serves an endpoint.
 ///
-/// It says what holds from now on and not what is different, so that to apply it twice, or to a
-/// state that is newer than it, does no harm as long as the ones behind it follow.
+/// An op holds an absolute value rather than a delta. Applying it twice, or to a newer state, is
+/// harmless as long as the later ops are applied afterward.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Op {
-    /// The endpoint that is served.
+    /// The endpoint whose weight is set.
     pub endpoint: EndpointId,
-    /// As [`weight_of`] has it; 0 if the endpoint is not served any more.
+    /// The weight from [`weight_of`], or 0 if the endpoint is no longer served.
     pub weight: u8,
 }
 
 impl Op {
-    /// What the change costs on the wire, in bytes: the name, its length, and the weight.
+    /// Returns the op's encoded size in bytes: the name, its length and the weight.
     pub fn wire_bytes(&self) -> usize {
         wire_bytes(&self.endpoint)
     }
 }
 
-/// The weight of an endpoint that so many upstreams serve.
+/// Returns the weight of an endpoint that has the given number of upstreams.
 ///
-/// Coarse, so that a service of many upstreams does not tell the cluster of each one that comes
-/// or goes: the largest of 1, 2, 3, 4, 6, 8, 12, 16, 24, ... 192 and 255 that is not above the
-/// number. 0 only if there are none.
+/// Weights are quantized, so that an endpoint with many upstreams does not produce an op whenever
+/// one connects or disconnects. The result is the largest of 1, 2, 3, 4, 6, 8, 12, 16, 24, ... 192
+/// and 255 that does not exceed `upstreams`, and is 0 only if there are no upstreams.
 pub fn weight_of(upstreams: u32) -> u8 {
     let below = WEIGHTS.iter().rev().find(|weight| u32::from(**weight) <= upstreams);
     below.copied().unwrap_or(0)

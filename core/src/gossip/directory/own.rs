@@ -1,4 +1,4 @@
-//! What a node tells others of its own endpoints.
+//! The writer's side of the directory: the log of this node's own endpoints.
 
 use super::replica::Replica;
 use super::ring::RingLimits;
@@ -7,27 +7,27 @@ use crate::routing::EndpointId;
 use alloc::collections::BTreeMap;
 use core::ops::Range;
 
-/// A node's own log, and what is to be added to it.
+/// The log writer: this node's own log and its uncommitted changes.
 ///
-/// [`set`](Self::set) notes how many upstreams an endpoint has, and [`commit`](Self::commit)
-/// makes ops of what is other than the log says. So whatever comes and goes between two commits
-/// costs nothing; how far they are apart is for the caller to say.
+/// [`set`](Self::set) records an endpoint's number of upstreams, and [`commit`](Self::commit)
+/// appends an op for each weight that differs from the log. Changes that cancel out between two
+/// commits produce no ops. The caller chooses how often to commit.
 #[derive(Clone, Debug)]
 pub struct Own {
     log: Replica,
-    /// What the log does not say yet: never what it says already.
+    /// The uncommitted weights. Each differs from the endpoint's weight in the log.
     pending: BTreeMap<EndpointId, u8>,
 }
 
 impl Own {
-    /// Serves nothing yet.
+    /// Creates a writer with an empty log.
     pub fn new(limits: RingLimits) -> Self {
         Self { log: Replica::new(limits), pending: BTreeMap::new() }
     }
 
-    /// Notes how many upstreams serve an endpoint from now on.
+    /// Records the current number of upstreams that serve an endpoint.
     ///
-    /// Holds one entry for each endpoint whose weight is other than the log says.
+    /// The writer keeps one pending entry for each endpoint whose weight differs from the log.
     pub fn set(&mut self, endpoint: &EndpointId, upstreams: u32) {
         let weight = weight_of(upstreams);
         if weight == self.log.get(endpoint) {
@@ -37,8 +37,8 @@ impl Own {
         }
     }
 
-    /// Writes what is pending to the log, in the order of the keys, and says which numbers it
-    /// got. The ops are in the [`log`](Self::log), as far back as its limits allow.
+    /// Appends the pending changes to the log, sorted by endpoint, and returns their sequence
+    /// numbers. The ops can be read from the [`log`](Self::log) as long as its limits retain them.
     pub fn commit(&mut self) -> Range<u64> {
         let first = self.log.head() + 1;
         let pending = core::mem::take(&mut self.pending);
@@ -48,12 +48,12 @@ impl Own {
         first..self.log.head() + 1
     }
 
-    /// How many endpoints have a weight that is not in the log yet.
+    /// Returns the number of endpoints with an uncommitted weight.
     pub fn pending(&self) -> usize {
         self.pending.len()
     }
 
-    /// What was committed.
+    /// Returns the committed log.
     pub fn log(&self) -> &Replica {
         &self.log
     }

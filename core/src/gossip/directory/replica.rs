@@ -1,4 +1,4 @@
-//! What one node knows of the endpoints of another, or of its own.
+//! A replica of one node's endpoint log. The writer stores its own log in the same type.
 
 use super::ring::{Ring, RingLimits};
 use super::{Op, wire_bytes};
@@ -9,64 +9,64 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 use thiserror::Error;
 
-/// Which endpoints one writer serves, as of some number of its log: always a prefix of that log.
+/// The endpoints that one writer serves, as of some sequence number in its log.
 ///
-/// An endpoint of 20 bytes takes some 70 to 76 bytes in memory, and 84 at worst, when removals
-/// have left every node of the tree half empty: 40 of them are its name, which others share.
-/// `benches/directory.rs` measures it.
+/// An endpoint with a 20-byte name takes about 70 to 76 bytes of memory, or 84 in the worst case,
+/// when removals have left every B-tree node half empty. The name's allocation accounts for 40 of
+/// those bytes and is shared with other users of the name. `benches/directory.rs` measures this.
 #[derive(Clone, Debug)]
 pub struct Replica {
     state: BTreeMap<EndpointId, u8>,
-    /// Its head is that of the state too.
+    /// The most recent ops. The ring's head is also the head of `state`.
     ring: Ring,
 }
 
-/// Some entries of a replica, in the order of their keys.
+/// A page of a snapshot: a contiguous range of a replica's entries, sorted by key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Page {
-    /// What is served, each with a weight that is not 0.
+    /// The served endpoints, each with a nonzero weight.
     pub entries: Vec<Op>,
-    /// The number of the last op that the replica had applied when the page was taken.
+    /// The sequence number of the last op that the replica had applied when the page was read.
     pub head: u64,
-    /// Whether there is nothing behind these entries.
+    /// Whether this is the last page.
     pub last: bool,
 }
 
-/// Ops are missing between those that came and those that were applied.
+/// The error returned when ops are missing between a replica's head and the received ops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error("expected op {} at the latest, came {first}", head.saturating_add(1))]
 pub struct Gap {
-    /// The last op that was applied.
+    /// The sequence number of the last op applied.
     pub head: u64,
-    /// The first op that came.
+    /// The sequence number of the first op received.
     pub first: u64,
 }
 
-/// Some of the ops that were asked for are not kept any more.
+/// The error returned when some of the requested ops are no longer retained.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error("expected a number of {floor} at least, came {after}")]
 pub struct Behind {
-    /// Behind which number ops were asked for.
+    /// The sequence number after which ops were requested.
     pub after: u64,
-    /// The lowest number behind which every op is still there.
+    /// The lowest sequence number after which all ops are still retained.
     pub floor: u64,
 }
 
 impl Replica {
-    /// Nothing is known yet: the log is at 0.
+    /// Creates an empty replica whose head is 0.
     pub fn new(limits: RingLimits) -> Self {
         Self::at(0, limits)
     }
 
-    /// Nothing is known of a log that is at `head`: the entries follow by [`put`](Self::put).
+    /// Creates an empty replica at `head`, to be filled from a snapshot with [`put`](Self::put).
     pub(super) fn at(head: u64, limits: RingLimits) -> Self {
         Self { state: BTreeMap::new(), ring: Ring::new(head, limits) }
     }
 
-    /// Applies ops that are numbered from `first` on.
+    /// Applies `ops`, numbered from `first`, and appends those that change an entry to `changed`.
     ///
-    /// Those that were applied before are skipped. If one is missing in between, nothing is
-    /// changed. What is other than before is appended to `changed`.
+    /// Ops that were already applied are skipped. If there is a gap between the head and `first`,
+    /// the replica is left unchanged.
     pub fn apply(
         &mut self,
         first: u64,
@@ -76,7 +76,7 @@ impl Replica {
         self.follow(first, ops, |op| changed.push(op.clone()))
     }
 
-    /// As [`apply`](Self::apply), with each change told to `changed`.
+    /// Like [`apply`](Self::apply), but calls `changed` for each op that changes an entry.
     pub(super) fn follow(
         &mut self,
         first: u64,
@@ -98,7 +98,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Sets an entry without counting it as an op; says whether it was another one before.
+    /// Sets an entry without advancing the log. Returns `true` if the entry changed.
     pub(super) fn put(&mut self, op: &Op) -> bool {
         if op.weight == 0 {
             return self.state.remove(&op.endpoint).is_some();
@@ -112,10 +112,10 @@ impl Replica {
         }
     }
 
-    /// Becomes what `newer` is, which is of the same log and not behind, with its own limits.
+    /// Replaces this replica's contents with `newer`, a replica of the same log that is not behind.
+    /// Keeps this replica's ring limits and appends the differences to `changed`.
     ///
-    /// Entries that are the same in both stay as they are, names in memory included, because
-    /// others share those.
+    /// Unchanged entries keep their name allocations, which are shared with other data structures.
     pub(super) fn catch_up(&mut self, newer: Self, changed: &mut Vec<Op>) {
         debug_assert!(newer.head() >= self.head(), "a replica never goes back");
         let limits = self.ring.limits();
@@ -132,13 +132,14 @@ impl Replica {
         self.ring.limit(limits);
     }
 
-    /// The ops behind number `seq` with their own numbers; none if the log is not beyond it.
+    /// Returns the ops after `seq` with their sequence numbers. The iterator is empty if `seq` is
+    /// at or beyond the head.
     pub fn after(&self, seq: u64) -> Result<impl Iterator<Item = (u64, &Op)>, Behind> {
         self.ring.after(seq).ok_or_else(|| Behind { after: seq, floor: self.ring.floor() })
     }
 
-    /// The entries behind `after` in the order of their keys: at least one if there is any, and
-    /// as many more as cost up to `bytes` on the wire with it ([`Op::wire_bytes`]).
+    /// Returns a page of the entries after `after`, sorted by key, whose encoded size
+    /// ([`Op::wire_bytes`]) is at most `bytes`. The first entry is included even if it is larger.
     pub fn page(&self, after: Option<&EndpointId>, bytes: usize) -> Page {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let behind = self.state.range::<EndpointId, _>((from, Bound::Unbounded));
@@ -154,49 +155,50 @@ impl Replica {
         Page { entries, head: self.head(), last: rest.peek().is_none() }
     }
 
-    /// The weight with which an endpoint is served; 0 if it is not.
+    /// Returns an endpoint's weight, or 0 if the endpoint is not served.
     pub fn get(&self, endpoint: &EndpointId) -> u8 {
         self.state.get(endpoint).copied().unwrap_or(0)
     }
 
-    /// What is served, each with its weight, in the order of the keys.
+    /// Returns an iterator over the served endpoints and their weights, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&EndpointId, u8)> {
         self.state.iter().map(|(endpoint, weight)| (endpoint, *weight))
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.state.len()
     }
 
-    /// How many of them are endpoints that agents serve.
+    /// Returns the number of endpoints that agents serve, excluding reserved names starting with
+    /// `~`.
     pub fn endpoints(&self) -> usize {
         let others = self.state.range::<str, _>((Bound::Included("~"), Bound::Unbounded));
         self.state.len() - others.count()
     }
 
-    /// Whether there is none.
+    /// Returns `true` if the replica has no entries.
     pub fn is_empty(&self) -> bool {
         self.state.is_empty()
     }
 
-    /// The number of the last op that was applied; 0 if there was none.
+    /// Returns the sequence number of the last op applied, or 0 if there is none.
     pub fn head(&self) -> u64 {
         self.ring.head()
     }
 
-    /// What is served, each with its weight.
+    /// Converts the replica into a map from endpoint to weight.
     pub fn into_state(self) -> BTreeMap<EndpointId, u8> {
         self.state
     }
 
-    /// The last entry.
+    /// Returns the highest key.
     pub(super) fn last(&self) -> Option<&EndpointId> {
         self.state.last_key_value().map(|(endpoint, _)| endpoint)
     }
 }
 
-/// Appends the ops that lead from one state to another.
+/// Appends to `out` the ops that transform `old` into `new`.
 fn differences(old: &BTreeMap<EndpointId, u8>, new: &BTreeMap<EndpointId, u8>, out: &mut Vec<Op>) {
     let op = |endpoint: &EndpointId, weight| Op { endpoint: endpoint.clone(), weight };
     let mut fresh = new.iter().map(|(endpoint, weight)| (endpoint, *weight)).peekable();

@@ -1,25 +1,27 @@
-//! The ops that a replica has seen last.
+//! A ring buffer of a replica's most recent ops.
 
 use super::Op;
 use alloc::collections::VecDeque;
 use core::iter::Zip;
 use core::ops::RangeInclusive;
 
-/// How many of the last ops a replica keeps so that it can hand them on.
+/// Limits on the recent ops that a replica retains to serve to other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RingLimits {
-    /// Bytes that they cost on the wire together ([`Op::wire_bytes`]): more is not worth sending
-    /// where a snapshot would do. In memory an op takes 24 bytes, and its endpoint's name at most
-    /// 21 more than on the wire unless the state shares it.
+    /// The maximum total encoded size ([`Op::wire_bytes`]) of the retained ops. Beyond this, a
+    /// snapshot is the better transfer. In memory an op takes 24 bytes plus its endpoint name,
+    /// which is at most 21 bytes larger than on the wire and may be shared with the replica's
+    /// state.
     pub bytes: usize,
-    /// How many there are.
+    /// The maximum number of retained ops.
     pub ops: usize,
 }
 
 impl RingLimits {
-    /// Unless told otherwise, bytes on the wire.
+    /// The default limit on the total encoded size, in bytes.
     pub const BYTES: usize = 512 * 1024;
-    /// Unless told otherwise, ops: three seconds of the busiest writer, at 5,000 a second.
+    /// The default limit on the number of ops: three seconds at a peak rate of 5,000 ops per
+    /// second.
     pub const OPS: usize = 16 * 1024;
 }
 
@@ -29,7 +31,7 @@ impl Default for RingLimits {
     }
 }
 
-/// The last ops of a log, up to its head.
+/// The most recent ops of a log, ending at its head.
 #[derive(Clone, Debug)]
 pub(super) struct Ring {
     ops: VecDeque<Op>,
@@ -38,17 +40,17 @@ pub(super) struct Ring {
     limits: RingLimits,
 }
 
-/// Ops with their numbers.
+/// An iterator over ops and their sequence numbers.
 pub(super) type Numbered<'a> =
     Zip<RangeInclusive<u64>, alloc::collections::vec_deque::Iter<'a, Op>>;
 
 impl Ring {
-    /// Holds nothing of a log that is at `head`.
+    /// Creates an empty ring for a log whose last sequence number is `head`.
     pub(super) fn new(head: u64, limits: RingLimits) -> Self {
         Self { ops: VecDeque::new(), bytes: 0, head, limits }
     }
 
-    /// Takes the next op and forgets the oldest ones that are too many.
+    /// Appends the next op, and evicts the oldest ops that exceed the limits.
     pub(super) fn push(&mut self, op: Op) {
         self.head = self.head.checked_add(1).expect("no log has 2^64 ops");
         self.bytes += op.wire_bytes();
@@ -56,29 +58,29 @@ impl Ring {
         self.trim();
     }
 
-    /// Keeps to other limits from now on.
+    /// Replaces the limits, and evicts the oldest ops that exceed them.
     pub(super) fn limit(&mut self, limits: RingLimits) {
         self.limits = limits;
         self.trim();
     }
 
-    /// The number of the last op.
+    /// Returns the sequence number of the last op.
     pub(super) fn head(&self) -> u64 {
         self.head
     }
 
-    /// How much is kept at most.
+    /// Returns the ring's retention limits.
     pub(super) fn limits(&self) -> RingLimits {
         self.limits
     }
 
-    /// The number before that of the oldest op that is still held.
+    /// Returns the sequence number just before the oldest retained op.
     pub(super) fn floor(&self) -> u64 {
         let held = u64::try_from(self.ops.len()).expect("a length fits 64 bits");
         self.head.checked_sub(held).expect("every op that is held was counted")
     }
 
-    /// The ops behind number `seq`, if none of them was forgotten.
+    /// Returns the ops after `seq`, or `None` if any of them has been evicted.
     pub(super) fn after(&self, seq: u64) -> Option<Numbered<'_>> {
         let seq = seq.min(self.head);
         let skipped = usize::try_from(seq.checked_sub(self.floor())?);
