@@ -816,7 +816,7 @@
   find: |-
     self.act(Action::Serves { boot, changes });
             }
-            // A node that catches up no longer waits for its log.
+            // The initial sync no longer needs to wait for this member's log.
   replace: |-
     let _ = changes;
             }

@@ -11,6 +11,7 @@ macro_rules! held {
         /// The size of each collection in the gossip state. No input can push a size above its
         /// bound in [`MOST`](Self::MOST).
         #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+        #[doc(alias = "CollectionSizes")]
         pub struct Held {
             $($(#[$doc])* pub $kind: usize,)*
         }

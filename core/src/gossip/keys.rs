@@ -13,6 +13,7 @@ pub struct Key([u8; 32]);
 /// secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("expected 32 bytes in base64 (44 characters) or in hexadecimal (64 digits)")]
+#[doc(alias = "ParseKeyError")]
 pub struct NoKey;
 
 impl Key {
@@ -52,6 +53,7 @@ impl fmt::Debug for Key {
 /// The cluster's keyring. The first key encrypts, and every key is tried for decryption. With an
 /// empty keyring, nodes communicate in plaintext.
 #[derive(Clone, Default, Debug)]
+#[doc(alias = "Keyring")]
 pub struct Ring(Arc<[Key]>);
 
 impl Ring {

@@ -38,6 +38,7 @@ pub enum Input {
     },
     /// A sync request arrived from another node. The machine responds immediately with
     /// [`Action::Answer`].
+    #[doc(alias = "SyncRequest")]
     Asked {
         /// The request ID.
         ask: AskId,
@@ -45,6 +46,7 @@ pub enum Input {
         bytes: Bytes,
     },
     /// A sync request made by [`Action::Consult`] completed or failed.
+    #[doc(alias = "SyncResponse")]
     Answered {
         /// The request ID.
         ask: AskId,
@@ -81,6 +83,7 @@ pub enum Action {
     },
     /// Send a sync request to another node over TCP, and report the result with
     /// [`Input::Answered`].
+    #[doc(alias = "SyncRequest")]
     Consult {
         /// The request ID.
         ask: AskId,
@@ -93,6 +96,7 @@ pub enum Action {
         bytes: Bytes,
     },
     /// Send the response to a sync request received as [`Input::Asked`].
+    #[doc(alias = "SyncResponse")]
     Answer {
         /// The request ID.
         ask: AskId,
@@ -128,9 +132,11 @@ pub enum Action {
     },
     /// Duplicate node ID: a live process at this address has this node's ID and takes precedence,
     /// so this node must exit.
+    #[doc(alias = "DuplicateNodeId")]
     Namesake(SocketAddr),
     /// A datagram from this address could not be decrypted with this node's keys. Reported at most
     /// once per [`QUIET`](super::QUIET) interval, across all addresses.
+    #[doc(alias = "DecryptionFailed")]
     Unopened(SocketAddr),
     /// This node has left the cluster. This is the last action.
     Left,
@@ -138,6 +144,7 @@ pub enum Action {
 
 /// The unexpected responder at an address where a cluster peer was expected.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "UnexpectedPeer")]
 pub enum Missed {
     /// The address belongs to this node.
     Oneself,
@@ -147,6 +154,7 @@ pub enum Missed {
 
 /// Cumulative gossip counters.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[doc(alias("Counters", "Metrics"))]
 pub struct Counts {
     /// The number of datagrams sent.
     pub sent: u64,
@@ -247,15 +255,15 @@ impl Machine {
     pub fn new(now: Instant, mut settings: Settings, seed: &Seed) -> Self {
         // Cap the generation: other nodes would reject a start time so far in the future.
         settings.generation = settings.generation.min(GENERATION_MAX);
-        assert!(settings.boot != Boot(0), "a boot is never 0");
+        assert!(settings.boot != Boot(0), "the instance ID must not be 0");
         let fits = (1..=CLUSTER_MAX).contains(&settings.cluster.len());
-        assert!(fits, "a cluster's name has 1 to 64 bytes");
+        assert!(fits, "the cluster name must be 1 to 64 bytes long");
         let short = |(_, note): &(u8, Arc<str>)| note.len() <= NOTE_BYTES_MAX;
         let few = settings.notes.len() <= NOTES_MAX && settings.notes.iter().all(short);
-        assert!(few, "notes are at most 8 of at most 64 bytes");
+        assert!(few, "node metadata is limited to 8 entries of 64 bytes each");
         let addr = settings.addr;
         let real = addr.port() != 0 && !addr.ip().is_unspecified() && !addr.ip().is_multicast();
-        assert!(real, "others reach a node at a real address, and {addr} is none");
+        assert!(real, "the advertised address {addr} must have a unicast IP and a nonzero port");
         let mut clock = Monotonic::default();
         clock.advance(now);
         let me = Member {
@@ -437,6 +445,7 @@ impl crate::Machine for Machine {
 }
 
 /// The maximum size in bytes of a sync request or response.
+#[doc(alias = "MAX_SYNC_SIZE")]
 pub const CONSULT_MAX: usize = 1 << 20;
 /// The maximum (least healthy) value of the local health multiplier (Lifeguard's S).
 pub const HEALTH_MAX: u32 = 8;

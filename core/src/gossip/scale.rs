@@ -7,7 +7,7 @@ pub(super) fn log10_milli(n: usize) -> u32 {
         rest /= 10;
         whole += 1_000;
     }
-    let rest = u32::try_from(rest).expect("it is below 10,000");
+    let rest = u32::try_from(rest).expect("the loop reduced the value below 10,000");
     // Interpolate linearly between table entries, which is accurate enough for timeouts.
     let at = STEPS.partition_point(|(from, _)| *from <= rest);
     let Some((low, value)) = at.checked_sub(1).and_then(|at| STEPS.get(at)) else { return 0 };

@@ -22,6 +22,7 @@ pub const SEALED: u8 = 2;
 
 /// Encrypts and decrypts the datagrams of one node instance, with replay protection.
 #[derive(Debug)]
+#[doc(alias("Cipher", "encryption"))]
 pub struct Seal {
     ring: Ring,
     cluster: String,
@@ -33,6 +34,7 @@ pub struct Seal {
 
 /// A decrypted datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "Decrypted")]
 pub struct Opened {
     /// The plaintext.
     pub bytes: Bytes,
@@ -43,6 +45,7 @@ pub struct Opened {
 
 /// A decryption error: the reason why a datagram was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias = "DecryptError")]
 pub enum Unopened {
     /// The datagram failed authentication. It is unencrypted, uses an unknown key, is meant for
     /// another instance or cluster, or was modified in transit.
@@ -76,13 +79,14 @@ impl Seal {
     pub fn seal(&mut self, to: Boot, inside: &[u8]) -> Bytes {
         // At one datagram per nanosecond, the counter lasts for more than 500 years.
         let count = counter(&self.nonce).saturating_add(1);
-        *self.nonce.last_chunk_mut().expect("a nonce ends with a counter") = count.to_be_bytes();
-        let key = self.ring.first().expect("a seal has a key");
+        *self.nonce.last_chunk_mut().expect("the nonce ends with the counter") =
+            count.to_be_bytes();
+        let key = self.ring.first().expect("the keyring is not empty");
         let target = u8::from(to != Boot(0));
         let aad = &self.associated(target, to);
         let sealed = XChaCha20Poly1305::new(&(*key.bytes()).into())
             .encrypt(&XNonce::from(self.nonce), Payload { msg: inside, aad })
-            .expect("a datagram is far shorter than what the cipher takes");
+            .expect("a datagram is far below the cipher's size limit");
         let mut out = BytesMut::with_capacity(sealed.len() + OVERHEAD);
         out.byte(SEALED).byte(target).extend_from_slice(&self.nonce);
         out.extend_from_slice(&sealed);

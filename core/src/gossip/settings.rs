@@ -32,6 +32,7 @@ pub struct Settings {
 
 /// Gossip timing: intervals and timeouts. All nodes of a cluster should use the same values.
 #[derive(Clone, Debug)]
+#[doc(alias("Timing", "Intervals"))]
 pub struct Pace {
     /// The interval between probes. A probe can last longer than this, so probes overlap.
     pub period: Duration,

@@ -74,12 +74,12 @@ mod tests {
         assert_eq!(before, Instant::ZERO + Duration::from_secs(48));
         for by in 2..=4 {
             assert!(suspicion.confirm(Boot(by)));
-            assert!(!suspicion.confirm(Boot(by)), "each counts once");
+            assert!(!suspicion.confirm(Boot(by)), "an accuser counts only once");
             assert!(suspicion.until() < before);
             before = suspicion.until();
         }
         assert_eq!(before, Instant::ZERO + Duration::from_secs(4));
-        assert!(!suspicion.confirm(Boot(5)), "enough is enough");
+        assert!(!suspicion.confirm(Boot(5)), "confirmations beyond K are ignored");
     }
 
     #[test]

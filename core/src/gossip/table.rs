@@ -140,7 +140,11 @@ mod tests {
             assert_eq!(table.len(), tree.len());
         }
         assert!(table.values().eq(tree.values()));
-        assert_eq!(table.values.len(), table.len() + table.free.len(), "no place is lost");
+        assert_eq!(
+            table.values.len(),
+            table.len() + table.free.len(),
+            "every slot is either in use or free"
+        );
         assert!(table.len() > 100);
     }
 

@@ -15,7 +15,7 @@ use core::net::SocketAddr;
 
 /// The error returned when gossip data cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("gossip that cannot be read")]
+#[error("malformed gossip data")]
 pub struct Malformed;
 
 /// A gossip protocol message.
@@ -34,6 +34,7 @@ pub enum Message {
         seq: u64,
     },
     /// Requests an indirect probe: the receiver pings the target for the sender (SWIM's ping-req).
+    #[doc(alias = "PingReq")]
     Relay {
         /// The requester's sequence number, which the `Ack` or `Nack` echoes.
         seq: u64,
@@ -52,8 +53,10 @@ pub enum Message {
     /// A state update for a known member (SWIM's alive, suspect and confirm).
     Standing(Standing),
     /// Requests the `Member` record of an instance.
+    #[doc(alias = "MemberRequest")]
     Who(Boot),
     /// The anti-entropy digest: a hash of the sender's live members and their log heads.
+    #[doc(alias = "Digest")]
     Root(u64),
     /// The incarnation numbers and log heads that the sender has for live members.
     Heads {
@@ -72,6 +75,7 @@ pub enum Message {
         ops: Vec<Op>,
     },
     /// Requests ops from a member's log.
+    #[doc(alias = "OpsRequest")]
     Want {
         /// The instance that owns the log.
         boot: Boot,
@@ -86,6 +90,7 @@ pub enum Message {
         head: u64,
     },
     /// Requests one page of a snapshot of a member's endpoints.
+    #[doc(alias = "PageRequest")]
     PageWant {
         /// The instance that serves the endpoints.
         boot: Boot,
@@ -109,6 +114,7 @@ pub enum Message {
 
 /// A state update: one node's claim about the state of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias = "StateUpdate")]
 pub struct Standing {
     /// The member that the update is about.
     pub boot: Boot,
@@ -157,6 +163,7 @@ pub struct Head {
 
 /// The packet header, which precedes the messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias = "PacketHeader")]
 pub struct Envelope<'a> {
     /// The cluster name.
     pub cluster: &'a str,

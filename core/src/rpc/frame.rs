@@ -196,7 +196,7 @@ impl Header {
     /// Parses the frame header at the start of `bytes` and returns it with its size, or `None` if
     /// it is incomplete. An invalid byte is rejected without waiting for the rest of the header.
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "so the kind is told apart once")]
+    #[expect(clippy::inline_always, reason = "lets the caller branch on the frame type only once")]
     fn read(bytes: &[u8], block_max: usize) -> Result<Option<(Self, usize)>, Reason> {
         let Some((&code, rest)) = bytes.split_first() else { return Ok(None) };
         let kind = Kind::from_code(code)?;

@@ -83,10 +83,13 @@ impl<T: Copy> Machine<T> {
         let ours = Terms::ours(&limits);
         assert!(
             first_windows(&limits) <= limits.tunnel_bytes,
-            "the first windows of all calls, both sides', fit into tunnel_bytes"
+            "the initial windows of both sides' calls must fit in tunnel_bytes"
         );
-        assert!(varint::wide(limits.window_bytes_max) <= hello::CREDIT_MAX, "windows have a limit");
-        assert!(!limits.heartbeat.is_zero(), "a heartbeat takes time");
+        assert!(
+            varint::wide(limits.window_bytes_max) <= hello::CREDIT_MAX,
+            "window_bytes_max must not exceed 2^31"
+        );
+        assert!(!limits.heartbeat.is_zero(), "the heartbeat interval must not be zero");
         let mut clock = Monotonic::default();
         let now = clock.advance(now);
         let mut sender = Sender::new(Arc::clone(&limits));
@@ -209,7 +212,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn open(&mut self, id: StreamId, tag: T, head: &RequestHead, end: bool) {
-        assert_eq!(id, self.next_stream(), "calls are opened in the order of their numbers");
+        assert_eq!(id, self.next_stream(), "calls must be opened in stream ID order");
         let may_open = self.may_open();
         self.local.next += 2;
         let fits = head.fields.len() <= self.theirs.fields;
@@ -271,7 +274,7 @@ impl<T: Copy> Machine<T> {
     pub(crate) fn set_room(&mut self, room: usize) {
         self.sender.set_room(room);
         while let Some(id) = self.sender.next_turn() {
-            let stream = self.streams.get_mut(id).expect("a stream that is gone has no turn");
+            let stream = self.streams.get_mut(id).expect("removed streams leave the send queue");
             self.sender.turn(id, stream);
             if stream.stop_sending && !stream.waits() && !stream.is_over() {
                 self.send_reset(id, STOP_SENDING);

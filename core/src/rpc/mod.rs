@@ -86,6 +86,7 @@ pub enum Input<T> {
         tag: T,
     },
     /// Sends a stream event on a call. Ignored if the call has ended.
+    #[doc(alias = "SendEvent")]
     Say {
         /// The call's stream ID.
         stream: StreamId,
@@ -93,6 +94,7 @@ pub enum Input<T> {
         word: Word,
     },
     /// Sets the number of bytes that the connection can accept now, and frames queued data to fit.
+    #[doc(alias = "WriteCapacity")]
     Room(usize),
     /// Asks the peer to stop opening calls. [`Action::Drained`] follows when its last call has
     /// ended.
@@ -131,6 +133,7 @@ pub enum Action<T> {
     },
     /// A stream event occurred on a call. The parent must wait for a `Credit` event before it sends
     /// data. The first one follows `Open` for a caller and `Opened` for a callee.
+    #[doc(alias = "StreamEvent")]
     Said {
         /// The call's stream ID.
         stream: StreamId,

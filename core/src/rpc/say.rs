@@ -13,14 +13,14 @@ use alloc::boxed::Box;
 impl<T: Copy> Machine<T> {
     pub(super) fn say(&mut self, id: StreamId, word: Word) {
         match word {
-            Word::Request { .. } => panic!("a call is begun by Open"),
+            Word::Request { .. } => panic!("a call must be started with Input::Open"),
             Word::Response { head, end } => self.say_response(id, &head, end),
             Word::Data { bytes, end } => {
                 let Some(stream) = self.streams.get_mut(id) else { return };
                 let open = matches!(stream.outbound, Stage::Body | Stage::Raw);
-                assert!(open, "data comes behind the head and before the end");
+                assert!(open, "data must be sent after the head and before the end of the stream");
                 let left = stream.credit.checked_sub(bytes.len());
-                stream.credit = left.expect("data is said within credit");
+                stream.credit = left.expect("data must not exceed the flow-control credit");
                 self.sender.data(id, stream, bytes, end);
                 if end {
                     self.ended(id);
@@ -30,7 +30,10 @@ impl<T: Copy> Machine<T> {
             }
             Word::Trailers(fields) => {
                 let Some(stream) = self.streams.get_mut(id) else { return };
-                assert!(stream.outbound == Stage::Body, "trailers come behind the body");
+                assert!(
+                    stream.outbound == Stage::Body,
+                    "trailers must follow a body that has not ended"
+                );
                 let few = fields.len() <= self.theirs.fields;
                 if few && self.sender.fits(&fields, self.theirs.block) {
                     self.sender.tail(id, stream, Tail::Trailers(Box::new(fields)));
@@ -48,8 +51,8 @@ impl<T: Copy> Machine<T> {
     fn say_response(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
         self.streams.prefetch_behind(id);
         let Some(stream) = self.streams.get_mut(id) else { return };
-        assert!(stream.outbound == Stage::Head, "one final response answers a call from the peer");
-        let stage = stage_after(head, end).expect("an interim response does not end a call");
+        assert!(stream.outbound == Stage::Head, "only an unanswered inbound call takes a response");
+        let stage = stage_after(head, end).expect("an interim response must not end a call");
         let put = |out: &mut _| block::put_response(out, head);
         let few = head.fields.len() <= self.theirs.fields;
         if few && self.sender.block(Kind::Response, id, end, self.theirs.block, put) {

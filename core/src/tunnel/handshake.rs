@@ -56,6 +56,7 @@ pub enum HandshakeEvent {
 
 impl Refusal {
     /// Returns `true` if `status` is a permanent rejection, which a retry would not change.
+    #[doc(alias = "is_permanent")]
     pub const fn lasts(status: u16) -> bool {
         matches!(status, 400 | 401 | 403)
     }
@@ -126,6 +127,7 @@ impl ClientHandshake {
     }
 
     /// Returns the read capacity: the number of bytes that the handshake can accept now.
+    #[doc(alias = "read_capacity")]
     pub fn room(&self) -> usize {
         self.http.room()
     }
@@ -185,6 +187,7 @@ impl ClientHandshake {
 
     /// Aborts the handshake and returns its outcome: the rejection as read so far, if there is one,
     /// or else a failure with `reason`.
+    #[doc(alias = "abort")]
     pub fn give_up(&mut self, reason: Reason) -> HandshakeEvent {
         self.refusal.take().map_or(HandshakeEvent::Failed(reason), HandshakeEvent::Refused)
     }

@@ -10,7 +10,7 @@ pub(crate) mod stage;
 pub use handshake::{ClientHandshake, HandshakeEvent, Refusal};
 
 /// A deprecated alias of [`ClientHandshake`].
-#[deprecated(note = "it is called ClientHandshake")]
+#[deprecated(note = "renamed to `ClientHandshake`")]
 pub type Shake = ClientHandshake;
 
 #[doc(hidden)]
@@ -129,6 +129,7 @@ impl<T: Copy> Machine<T> {
     /// Flow control bounds body data, but not replies such as pongs, so reading stops if the peer
     /// lets them pile up in the outbox. Locally opened requests raise that limit. Otherwise two
     /// peers with full outboxes could deadlock, each waiting for the other to read.
+    #[doc(alias = "read_capacity")]
     pub fn room(&self) -> usize {
         let asked = self.rpc.opened().saturating_mul(self.rpc.limits.head_bytes);
         let most = self.rpc.limits.outbox_bytes.saturating_mul(4).saturating_add(asked);

@@ -62,7 +62,7 @@ pub(super) fn parse(bytes: &[u8]) -> Option<(usize, Result<Header, Reason>)> {
         Ok(Some((header, len))) => Some((header, len)),
         Err(_reserved_opcode) => None,
     };
-    let used = usize::try_from(cursor.position()).expect("a header is a few bytes long");
+    let used = usize::try_from(cursor.position()).expect("a frame header's size fits in a usize");
     let header = parsed.and_then(|(header, len)| {
         let minimal = header.len(len) == used;
         let plain = !header.rsv1 && !header.rsv2 && !header.rsv3;
@@ -101,9 +101,9 @@ impl Header {
         };
         let mut bytes = [0; HEADER_MAX];
         let mut space = &mut bytes[..];
-        header.format(self.len, &mut space).expect("no header is longer than HEADER_MAX");
+        header.format(self.len, &mut space).expect("a frame header fits in HEADER_MAX bytes");
         let used = HEADER_MAX - space.len();
-        outbox.put(bytes.get(..used).expect("what was used lies within the whole"));
+        outbox.put(bytes.get(..used).expect("the header's size is within the buffer"));
     }
 }
 

@@ -336,7 +336,10 @@ impl crate::Machine for Machine {
             }
             Input::Sent(count) => self.sent(count),
             Input::Ping(payload) => {
-                assert!(payload.len() <= codec::CONTROL_MAX, "a ping has at most 125 bytes");
+                assert!(
+                    payload.len() <= codec::CONTROL_MAX,
+                    "a Ping payload must not exceed 125 bytes"
+                );
                 if self.stage.is_open() {
                     self.control(Control::Ping, payload);
                 }

@@ -62,6 +62,7 @@ pub enum Input {
 pub enum Action {
     /// An unmasked chunk of a data message, delivered as soon as it arrives. A message may be split
     /// into any number of chunks.
+    #[doc(alias = "Chunk")]
     Piece {
         /// The message type.
         kind: Kind,

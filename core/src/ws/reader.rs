@@ -153,7 +153,7 @@ impl Reader {
                 return Err(Reason::ProtocolError);
             }
             (Opcode::Control(frame), _) => {
-                let len = usize::try_from(len).expect("the codec refuses long control frames");
+                let len = usize::try_from(len).expect("the codec rejects oversized control frames");
                 return Ok(Reading::Control { frame, len, key });
             }
         };

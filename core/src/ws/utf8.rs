@@ -37,7 +37,7 @@ impl Utf8 {
     /// Adds one byte to the current character. Returns `false` if the byte is invalid there.
     fn step(&mut self, byte: u8) -> bool {
         let end = usize::from(self.len);
-        *self.begun.get_mut(end).expect("four bytes are a character or none") = byte;
+        *self.begun.get_mut(end).expect("a UTF-8 character has at most four bytes") = byte;
         match core::str::from_utf8(self.begun.get(..=end).unwrap_or_default()) {
             Ok(_) => self.len = 0,
             Err(error) if error.error_len().is_none() => self.len += 1,

@@ -373,7 +373,8 @@ fn numbers_at_the_end_of_all_numbers_are_borne() {
     let ops = [op(2, 1), op(3, 1)];
     let gap = Gap { head: 1, first: u64::MAX };
     assert_eq!(replica.apply(u64::MAX, ops.clone(), &mut Vec::new()), Err(gap));
-    assert_eq!(gap.to_string(), format!("expected op 2 at the latest, came {}", u64::MAX));
+    let expected = format!("gap in the log: expected op 2 or earlier, got {}", u64::MAX);
+    assert_eq!(gap.to_string(), expected);
     assert_eq!(replica.after(u64::MAX).expect("nothing is behind it").count(), 0);
     let mut fetch = fetch(9);
     let last = Page { entries: vec![op(1, 1)], head: u64::MAX, last: true };

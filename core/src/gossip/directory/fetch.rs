@@ -94,16 +94,16 @@ pub enum Step<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum FetchError {
     /// The response does not match the request.
-    #[error("expected an answer to what was asked, came another")]
+    #[error("snapshot response does not match the request")]
     OutOfTurn,
     /// The keys are not strictly increasing, within a page or across pages.
-    #[error("expected keys that rise, came one that does not")]
+    #[error("snapshot keys are not in increasing order")]
     OutOfOrder,
     /// A page contains an endpoint with weight 0.
-    #[error("expected endpoints that are served, came one of weight 0")]
+    #[error("snapshot page contains an endpoint with weight 0")]
     NotServed,
     /// A page has a lower head than the previous page.
-    #[error("expected a head of {before} at least, came {came}")]
+    #[error("snapshot page at op {came} is older than the previous page at op {before}")]
     HeadWentBack {
         /// The head of the previous page.
         before: u64,
@@ -111,10 +111,10 @@ pub enum FetchError {
         came: u64,
     },
     /// The response makes no progress: a non-final page has no entries, or there are no new ops.
-    #[error("expected more entries or ops, came none")]
+    #[error("snapshot response contains no new entries or ops")]
     Empty,
     /// The snapshot has more entries than the limit allows.
-    #[error("expected {limit} entries at most, came more")]
+    #[error("snapshot exceeds the limit of {limit} entries")]
     TooMany {
         /// The maximum number of entries.
         limit: usize,
@@ -123,10 +123,10 @@ pub enum FetchError {
     #[error(transparent)]
     Gap(#[from] Gap),
     /// The peer discarded the ops to replay more often than the restart limit allows.
-    #[error("the peer forgets its ops faster than they can be fetched")]
+    #[error("the peer discards its ops faster than the snapshot can be fetched")]
     Forgotten,
     /// The existing replica is ahead of the fetched snapshot.
-    #[error("expected a head of {held} at least, came {came}")]
+    #[error("snapshot at op {came} is older than the existing replica at op {held}")]
     Older {
         /// The head of the existing replica.
         held: u64,

@@ -13,6 +13,7 @@ use core::ops::Range;
 /// appends an op for each weight that differs from the log. Changes that cancel out between two
 /// commits produce no ops. The caller chooses how often to commit.
 #[derive(Clone, Debug)]
+#[doc(alias = "LogWriter")]
 pub struct Own {
     log: Replica,
     /// The uncommitted weights. Each differs from the endpoint's weight in the log.
@@ -44,7 +45,7 @@ impl Own {
         let pending = core::mem::take(&mut self.pending);
         let ops = pending.into_iter().map(|(endpoint, weight)| Op { endpoint, weight });
         let applied = self.log.follow(first, ops, |_| {});
-        applied.expect("the first number is the next one");
+        applied.expect("the new ops start directly after the head");
         first..self.log.head() + 1
     }
 

@@ -34,7 +34,7 @@ pub struct Page {
 
 /// The error returned when ops are missing between a replica's head and the received ops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("expected op {} at the latest, came {first}", head.saturating_add(1))]
+#[error("gap in the log: expected op {} or earlier, got {first}", head.saturating_add(1))]
 pub struct Gap {
     /// The sequence number of the last op applied.
     pub head: u64,
@@ -44,7 +44,7 @@ pub struct Gap {
 
 /// The error returned when some of the requested ops are no longer retained.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("expected a number of {floor} at least, came {after}")]
+#[error("requested ops after {after}, but only ops after {floor} are retained")]
 pub struct Behind {
     /// The sequence number after which ops were requested.
     pub after: u64,
@@ -117,7 +117,7 @@ impl Replica {
     ///
     /// Unchanged entries keep their name allocations, which are shared with other data structures.
     pub(super) fn catch_up(&mut self, newer: Self, changed: &mut Vec<Op>) {
-        debug_assert!(newer.head() >= self.head(), "a replica never goes back");
+        debug_assert!(newer.head() >= self.head(), "a replica must never move backward");
         let limits = self.ring.limits();
         let start = changed.len();
         differences(&self.state, &newer.state, changed);

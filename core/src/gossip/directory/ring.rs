@@ -52,7 +52,7 @@ impl Ring {
 
     /// Appends the next op, and evicts the oldest ops that exceed the limits.
     pub(super) fn push(&mut self, op: Op) {
-        self.head = self.head.checked_add(1).expect("no log has 2^64 ops");
+        self.head = self.head.checked_add(1).expect("a log has fewer than 2^64 ops");
         self.bytes += op.wire_bytes();
         self.ops.push_back(op);
         self.trim();
@@ -76,15 +76,15 @@ impl Ring {
 
     /// Returns the sequence number just before the oldest retained op.
     pub(super) fn floor(&self) -> u64 {
-        let held = u64::try_from(self.ops.len()).expect("a length fits 64 bits");
-        self.head.checked_sub(held).expect("every op that is held was counted")
+        let held = u64::try_from(self.ops.len()).expect("the ring's length fits in a u64");
+        self.head.checked_sub(held).expect("the head is at least the number of retained ops")
     }
 
     /// Returns the ops after `seq`, or `None` if any of them has been evicted.
     pub(super) fn after(&self, seq: u64) -> Option<Numbered<'_>> {
         let seq = seq.min(self.head);
         let skipped = usize::try_from(seq.checked_sub(self.floor())?);
-        let skipped = skipped.expect("not more than are held");
+        let skipped = skipped.expect("the offset is within the ring");
         Some((seq.saturating_add(1)..=u64::MAX).zip(self.ops.range(skipped..)))
     }
 
