@@ -45,15 +45,15 @@
   killed-by: { tests: [rpc::laws] }
 - name: a-reset-is-not-passed-on
   file: core/src/rpc/receive.rs
-  find: self.tell_reset(id, reset);
+  find: self.deliver_reset(id, reset);
   replace: let _ = reset;
   killed-by: { tests: [rpc::tables] }
 - name: frames-after-a-reset-are-taken
   file: core/src/rpc/receive.rs
   find: |-
-    self.tell_reset(id, reset);
+    self.deliver_reset(id, reset);
                 self.remove(id);
-  replace: self.tell_reset(id, reset);
+  replace: self.deliver_reset(id, reset);
   killed-by: { tests: [rpc::tables] }
 - name: the-end-of-a-data-frame-is-forgotten
   file: core/src/rpc/receive.rs
@@ -99,27 +99,29 @@
   killed-by: { tests: [rpc::life] }
 - name: a-heartbeat-is-not-set-again
   file: core/src/rpc/heartbeat.rs
-  find: self.pulse.beat = self.clock.now() + self.limits.heartbeat.saturating_mul(quarters) / 4;
+  find: |-
+    self.heartbeat.next_ping =
+                self.clock.now() + self.limits.heartbeat.saturating_mul(quarters) / 4;
   replace: ""
   killed-by: { tests: [rpc::calls] }
 - name: a-pong-is-no-sign-of-life
   file: core/src/rpc/receive.rs
   find: |-
     if !bytes.is_empty() {
-                self.heard();
+                self.reset_heartbeat_timeout();
   replace: |-
     if bytes.len() > 16 {
-                self.heard();
+                self.reset_heartbeat_timeout();
   killed-by: { tests: [rpc::life] }
 - name: a-sleeper-is-excused-for-ever
   file: core/src/rpc/machine.rs
-  find: self.pulse.excused = true;
+  find: self.heartbeat.extended = true;
   replace: ""
   killed-by: { tests: [rpc::calls] }
 - name: a-pong-to-an-older-ping-is-taken
   file: core/src/rpc/receive.rs
-  find: if payload == self.pulse.pings.to_be_bytes()
-  replace: if payload.len() == self.pulse.pings.to_be_bytes().len()
+  find: if payload == self.heartbeat.pings.to_be_bytes()
+  replace: if payload.len() == self.heartbeat.pings.to_be_bytes().len()
   killed-by: { tests: [rpc::tables, rpc::calls, rpc::vectors] }
 - name: what-waits-to-be-sent-counts-as-sent
   file: core/src/rpc/send.rs
@@ -130,24 +132,24 @@
   file: core/src/rpc/send.rs
   find: |-
     stream.tail = tail;
-            if !stream.waits() {
+            if !stream.has_queued_data() {
   replace: |-
     stream.tail = tail;
-            if !stream.waits() || stream.waits() {
+            if !stream.has_queued_data() || stream.has_queued_data() {
   killed-by: { tests: [rpc::calls, rpc::laws] }
 - name: a-stream-that-waits-takes-two-turns
   file: core/src/rpc/send.rs
   find: |-
-    if !stream.waits() {
+    if !stream.has_queued_data() {
                 while self.room > 0
   replace: |-
-    if !stream.waits() || self.room == 0 {
+    if !stream.has_queued_data() || self.room == 0 {
                 while self.room > 0
   killed-by: { tests: [rpc::life] }
 - name: a-ping-that-was-answered-still-waits
   file: core/src/rpc/receive.rs
-  find: let Some(sent) = self.pulse.waiting.take()
-  replace: let Some(sent) = self.pulse.waiting
+  find: let Some(sent) = self.heartbeat.ping_sent_at.take()
+  replace: let Some(sent) = self.heartbeat.ping_sent_at
   killed-by: { tests: [rpc::life] }
 - name: a-window-that-grew-is-never-given-back
   file: core/src/rpc/machine.rs
@@ -360,8 +362,8 @@
   killed-by: { tests: [ws::machine, ws::oracle] }
 - name: a-mask-is-used-again
   file: core/src/ws/masking_keys.rs
-  find: "self.drawn += 1;\n        dice.word()"
-  replace: dice.clone().word()
+  find: "self.generated += 1;\n        rng.word()"
+  replace: rng.clone().word()
   killed-by: { tests: [ws::machine] }
 - name: a-mask-starts-over-with-each-piece
   file: core/src/ws/codec.rs
@@ -376,9 +378,9 @@
 - name: a-ping-is-not-answered
   file: core/src/ws/machine.rs
   find: |-
-    self.unanswered = Some(Box::new(payload));
-                    self.answer();
-  replace: self.unanswered = Some(Box::new(payload));
+    self.pending_ping = Some(Box::new(payload));
+                    self.send_pong();
+  replace: self.pending_ping = Some(Box::new(payload));
   killed-by: { tests: [ws::spec, ws::oracle] }
 - name: fragments-do-not-know-of-each-other
   file: core/src/ws/reader.rs
@@ -729,19 +731,19 @@
 - name: an-accusation-is-answered-without-a-higher-incarnation
   file: core/src/gossip/states.rs
   find: |-
-    self.rise_above(incarnation);
-                self.tell_of_myself();
-  replace: self.tell_of_myself();
+    self.raise_incarnation(incarnation);
+                self.broadcast_self();
+  replace: self.broadcast_self();
   killed-by: { tests: [gossip::hostile, gossip::cluster, laws::exhaustive_gossip] }
 - name: whoever-is-held-dead-answers-nobody-whom-it-holds-dead
   file: core/src/gossip/states.rs
-  find: self.say(reply, &Message::Member(self.me.clone()));
+  find: self.append(reply, &Message::Member(self.me.clone()));
   replace: drop(reply.room());
   killed-by: { tests: [gossip::said, simulator::found] }
 - name: a-snapshot-takes-no-ops-behind-it
   file: core/src/gossip/snapshots.rs
-  find: if !came || fetching.fetch.next() == Ok(Step::Done) {
-  replace: if !came {
+  find: if !progressed || fetching.fetch.next() == Ok(Step::Done) {
+  replace: if !progressed {
   killed-by: { tests: [gossip::snapshots] }
 - name: hearsay-counts-as-an-accusation
   file: core/src/gossip/states.rs
@@ -759,22 +761,22 @@
   killed-by: { tests: [simulator::found] }
 - name: whoever-suspects-the-dead-is-not-told-so
   file: core/src/gossip/states.rs
-  find: if !state.is_live() && held >= incarnation {
-  replace: if !state.is_live() && held > incarnation {
+  find: if !state.is_live() && stored >= incarnation {
+  replace: if !state.is_live() && stored > incarnation {
   killed-by: { tests: [gossip::said, simulator::found] }
 - name: a-death-that-one-node-holds-is-believed
   file: core/src/gossip/states.rs
   find: |-
-    State::Dead if self.members.lives(said.boot) => {
-                    self.accuse(said.boot, said.incarnation, said.by);
+    State::Dead if self.members.is_live(claim.boot) => {
+                    self.accuse(claim.boot, claim.incarnation, claim.by);
   replace: |-
-    State::Dead if self.members.lives(said.boot) => {
-                    self.put(said.boot, said.incarnation, said.state);
+    State::Dead if self.members.is_live(claim.boot) => {
+                    self.put(claim.boot, claim.incarnation, claim.state);
   killed-by: { tests: [gossip::said] }
 - name: a-death-that-another-holds-brings-one-back-to-life
   file: core/src/gossip/states.rs
-  find: State::Dead if self.members.lives(said.boot) => {
-  replace: State::Dead if self.members.lives(said.boot) || true => {
+  find: State::Dead if self.members.is_live(claim.boot) => {
+  replace: State::Dead if self.members.is_live(claim.boot) || true => {
   killed-by: { tests: [gossip::said, laws::exhaustive_gossip] }
 - name: a-refutation-does-not-end-a-suspicion
   file: core/src/gossip/members.rs
@@ -788,12 +790,12 @@
   killed-by: { tests: [gossip::hostile, laws::exhaustive_gossip, gossip::cluster] }
 - name: a-floor-is-not-kept
   file: core/src/gossip/members.rs
-  find: self.bar(known.member);
+  find: self.add_tombstone(known.member);
   replace: drop(known);
   killed-by: { tests: [gossip::hostile, gossip::cluster, laws::exhaustive_gossip] }
 - name: a-stranger-that-is-gone-leaves-no-floor
   file: core/src/gossip/members.rs
-  find: self.bar(member.clone());
+  find: self.add_tombstone(member.clone());
   replace: ""
   killed-by: { tests: [gossip::hostile, laws::exhaustive_gossip, gossip::cluster] }
 - name: a-replica-skips-an-op-that-is-missing
@@ -824,33 +826,33 @@
 - name: only-the-prober-can-reach-a-member
   file: core/src/gossip/probe.rs
   find: |-
-    if helps {
-                self.ask_for_help(boot);
+    if start_indirect {
+                self.probe_indirectly(boot);
   replace: |-
-    if helps && pings && !pings {
-                self.ask_for_help(boot);
+    if start_indirect && pings && !pings {
+                self.probe_indirectly(boot);
   killed-by: { tests: [gossip::cluster, gossip::hostile] }
 - name: who-has-slept-blames-others
   file: core/src/gossip/machine.rs
-  find: late.filter(|late| *late >= LATE)
-  replace: late.filter(|late| *late >= LATE * 10_000)
+  find: late.filter(|late| *late >= STALL_THRESHOLD)
+  replace: late.filter(|late| *late >= STALL_THRESHOLD * 10_000)
   killed-by: { tests: [gossip::said] }
 - name: the-dead-are-never-asked-again
   file: core/src/gossip/join.rs
   find: |-
-    self.ping(boot, addr, Why::Contact);
-                self.consult_ping(boot, addr);
+    self.ping(boot, addr, PingPurpose::Contact);
+                self.ping_over_tcp(boot, addr);
   replace: let _ = (addr, boot);
   killed-by: { tests: [gossip::said] }
 - name: a-namesake-that-lives-is-not-told
   file: core/src/gossip/join.rs
-  find: return self.act(Action::Namesake(from.addr.unwrap_or(doubt.addr)));
-  replace: drop(doubt);
+  find: return self.act(Action::Namesake(from.addr.unwrap_or(duplicate.addr)));
+  replace: drop(duplicate);
   killed-by: { tests: [gossip::cluster, gossip::join] }
 - name: a-last-word-is-not-waited-for
   file: core/src/gossip/join.rs
-  find: if farewell.to.is_empty() || farewell.until <= now {
-  replace: if farewell.said > 0 || farewell.until <= now {
+  find: if leaving.to.is_empty() || leaving.until <= now {
+  replace: if leaving.attempts > 0 || leaving.until <= now {
   killed-by: { tests: [gossip::cluster, laws::exhaustive_gossip] }
 - name: a-node-does-not-say-that-it-drains
   file: core/src/gossip/join.rs
@@ -859,7 +861,7 @@
   killed-by: { tests: [gossip::said] }
 - name: nodes-never-compare-what-they-know
   file: core/src/gossip/compare.rs
-  find: self.tell(boot, addr, &[Message::Root(hash)]);
+  find: self.send_messages(boot, addr, &[Message::Root(hash)]);
   replace: let _ = (hash, addr);
   killed-by: { tests: [gossip::cluster] }
 - name: a-comparison-does-not-see-how-far-logs-are
@@ -879,8 +881,8 @@
   killed-by: { tests: [gossip::said] }
 - name: others-may-say-that-a-member-has-left
   file: core/src/gossip/states.rs
-  find: State::Alive | State::Leaving | State::Left if said.by == said.boot => {
-  replace: State::Alive | State::Leaving | State::Left if said.by == said.boot || said.state == State::Left => {
+  find: State::Alive | State::Leaving | State::Left if claim.by == claim.boot => {
+  replace: State::Alive | State::Leaving | State::Left if claim.by == claim.boot || claim.state == State::Left => {
   killed-by: { tests: [gossip::said] }
 - name: a-change-of-ones-own-never-becomes-an-op
   file: core/src/gossip/replicas.rs
@@ -889,8 +891,8 @@
   killed-by: { tests: [gossip::cluster] }
 - name: what-an-answer-had-no-room-for-is-not-wanted-of-who-gave-it
   file: core/src/gossip/catch_up.rs
-  find: if came && !self.is_ready() {
-  replace: if !came && !self.is_ready() {
+  find: if progressed && !self.is_ready() {
+  replace: if !progressed && !self.is_ready() {
   killed-by: { tests: [gossip::join] }
 - name: ops-that-got-lost-are-not-asked-for-again
   file: core/src/gossip/replicas.rs
@@ -899,7 +901,7 @@
   killed-by: { tests: [gossip::said] }
 - name: what-was-asked-for-in-vain-is-not-missing
   file: core/src/gossip/replicas.rs
-  find: self.replicas.vain.insert(boot);
+  find: self.replicas.exhausted.insert(boot);
   replace: ""
   killed-by: { tests: [gossip::said] }
 - name: anybody-says-how-far-a-log-has-come
@@ -909,23 +911,23 @@
   killed-by: { tests: [gossip::said] }
 - name: a-generation-that-no-clock-says-is-believed
   file: core/src/gossip/hear.rs
-  find: Message::Member(member) if member.generation > self.horizon() => {
+  find: Message::Member(member) if member.generation > self.max_generation() => {
   replace: Message::Member(member) if member.generation == u64::MAX => {
   killed-by: { tests: [gossip::hostile] }
 - name: a-name-is-taken-for-ever
   file: core/src/gossip/hear.rs
-  find: self.settings.generation.max(PRESENT).saturating_add(up);
-  replace: self.settings.generation.max(PRESENT).saturating_add(up.min(1));
+  find: self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up);
+  replace: self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up.min(1));
   killed-by: { tests: [gossip::hostile] }
 - name: a-node-compares-as-often-as-anybody-wants
   file: core/src/gossip/compare.rs
-  find: let few = !reply.is_datagram() || self.costly_answers < COSTLY_ANSWERS;
-  replace: let few = !reply.is_datagram() || self.costly_answers < u32::MAX;
+  find: let few = !reply.is_datagram() || self.full_scans < FULL_SCANS_MAX;
+  replace: let few = !reply.is_datagram() || self.full_scans < u32::MAX;
   killed-by: { tests: [gossip::hostile] }
 - name: what-is-not-answered-counts-as-answered
   file: core/src/gossip/compare.rs
-  find: if !few || reply.costly == 0 {
-  replace: if !few || reply.costly == 0 { self.costly_answers += u32::from(reply.is_datagram());
+  find: if !few || reply.scans_left == 0 {
+  replace: if !few || reply.scans_left == 0 { self.full_scans += u32::from(reply.is_datagram());
   killed-by: { tests: [gossip::hostile] }
 
 # Calls between nodes
@@ -977,7 +979,7 @@
 - name: credit-that-comes-while-data-waits-is-lost
   file: core/src/rpc/receive.rs
   find: if stream.outbound == Stage::Ended {
-  replace: if stream.outbound == Stage::Ended || stream.waits() {
+  replace: if stream.outbound == Stage::Ended || stream.has_queued_data() {
   killed-by: { seeds: { count: 1000, calm: false } }
 - name: a-close-does-not-wait-for-what-lies-before-it
   file: core/src/ws/machine.rs

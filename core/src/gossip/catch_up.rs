@@ -4,7 +4,7 @@
 //! reach those heads. A member that is still syncing marks its response with `Joining`. Such
 //! responses are used only if no ready member is found, as when all nodes start at once.
 
-use super::consult::Consult;
+use super::consult::SyncPurpose;
 use super::hear::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine};
 use super::wire::{Message, Messages};
@@ -17,7 +17,7 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) enum Stage {
     /// The node is searching for a member that has finished its own initial sync.
-    Asking(Asking),
+    Searching(Searching),
     /// The node is waiting for each replica to reach the given head.
     CatchingUp(BTreeMap<Boot, u64>),
     Ready,
@@ -25,7 +25,7 @@ pub(super) enum Stage {
 
 /// The state of the search for a ready member to sync from.
 #[derive(Default, Debug)]
-pub(super) struct Asking {
+pub(super) struct Searching {
     /// When the first join request was sent.
     since: Option<Instant>,
     /// The number of join requests in flight.
@@ -40,74 +40,74 @@ pub(super) struct Asking {
 
 impl Default for Stage {
     fn default() -> Self {
-        Self::Asking(Asking::default())
+        Self::Searching(Searching::default())
     }
 }
 
 impl Machine {
     /// Sends a join request to a member that answered a discovery ping, unless one is in flight or
     /// the member was already tried.
-    pub(super) fn met(&mut self, from: Source) {
-        let Stage::Asking(asking) = &self.join.stage else { return };
-        if asking.open == 0 && !asking.tried.contains(&from.boot) {
-            self.ask_to_join(from.boot);
+    pub(super) fn join_through(&mut self, from: Source) {
+        let Stage::Searching(search) = &self.join.stage else { return };
+        if search.open == 0 && !search.tried.contains(&from.boot) {
+            self.send_join(from.boot);
         }
     }
 
-    fn ask_to_join(&mut self, boot: Boot) {
+    fn send_join(&mut self, boot: Boot) {
         if self.members.get(boot).is_none() {
             return;
         }
-        let asked = self.consult_heads(boot, Consult::Join).is_some();
-        let Stage::Asking(asking) = &mut self.join.stage else { return };
-        asking.since.get_or_insert(self.clock.now());
-        asking.tried.insert(boot);
-        asking.open += usize::from(asked);
+        let asked = self.sync_heads(boot, SyncPurpose::Join).is_some();
+        let Stage::Searching(search) = &mut self.join.stage else { return };
+        search.since.get_or_insert(self.clock.now());
+        search.tried.insert(boot);
+        search.open += usize::from(asked);
     }
 
     /// Sends a join request to a random untried live member. Returns `false` if there is none or
     /// the limit of attempts is reached.
-    fn ask_another(&mut self) -> bool {
-        let Stage::Asking(asking) = &self.join.stage else { return false };
-        if asking.tried.len() >= TRIED_MAX {
+    fn try_next_member(&mut self) -> bool {
+        let Stage::Searching(search) = &self.join.stage else { return false };
+        if search.tried.len() >= TRIED_MAX {
             return false;
         }
-        let fit = |known: &super::members::Known| !asking.tried.contains(&known.member.boot);
-        let Some(boot) = self.members.some(&mut self.dice, 1, fit).pop() else { return false };
-        self.ask_to_join(boot);
+        let fit = |known: &super::members::Known| !search.tried.contains(&known.member.boot);
+        let Some(boot) = self.members.sample(&mut self.rng, 1, fit).pop() else { return false };
+        self.send_join(boot);
         true
     }
 
     /// Retries the join at each contact interval, even if earlier join requests are still in
     /// flight.
-    pub(super) fn ask_again(&mut self) {
-        let Stage::Asking(asking) = &self.join.stage else { return };
+    pub(super) fn retry_join(&mut self) {
+        let Stage::Searching(search) = &self.join.stage else { return };
         // Allow a few concurrent join requests, so that one slow member does not delay startup.
-        if asking.open >= ASKED_AT_ONCE {
+        if search.open >= JOINS_MAX {
             return;
         }
-        if !self.look_whether_together()
-            && let Stage::Asking(asking) = &mut self.join.stage
+        if !self.check_cold_start()
+            && let Stage::Searching(search) = &mut self.join.stage
         {
-            if asking.open == 0 {
-                asking.tried.clear();
-                asking.joining.clear();
+            if search.open == 0 {
+                search.tried.clear();
+                search.joining.clear();
             }
-            self.ask_another();
+            self.try_next_member();
         }
     }
 
     /// Handles a failed join request by trying another member.
     pub(super) fn join_failed(&mut self) {
-        let Stage::Asking(asking) = &mut self.join.stage else { return };
-        asking.open = asking.open.saturating_sub(1);
-        self.ask_another();
+        let Stage::Searching(search) = &mut self.join.stage else { return };
+        search.open = search.open.saturating_sub(1);
+        self.try_next_member();
     }
 
     /// Handles the response to a join request, whose log heads become the initial sync's targets.
-    pub(super) fn told(&mut self, from: Boot, messages: Messages<'_>) {
-        let Stage::Asking(asking) = &mut self.join.stage else { return };
-        asking.open = asking.open.saturating_sub(1);
+    pub(super) fn handle_join_response(&mut self, from: Boot, messages: Messages<'_>) {
+        let Stage::Searching(search) = &mut self.join.stage else { return };
+        search.open = search.open.saturating_sub(1);
         let (mut goals, mut joining) = (BTreeMap::new(), false);
         for message in messages.filter_map(Result::ok) {
             if let Message::Heads { heads, .. } = message {
@@ -118,65 +118,70 @@ impl Machine {
         }
         if !joining {
             self.join.stage = Stage::CatchingUp(goals);
-            return self.look_whether_ready();
+            return self.check_ready();
         }
-        asking.joining.insert(from);
+        search.joining.insert(from);
         for (boot, goal) in goals {
-            let held = asking.goals.entry(boot).or_default();
+            let held = search.goals.entry(boot).or_default();
             *held = goal.max(*held);
         }
-        if !self.ask_another() {
-            self.look_whether_together();
+        if !self.try_next_member() {
+            self.check_cold_start();
         }
     }
 
     /// Prepares to handle a sync response during the initial sync, by allowing all missing ops to
     /// be requested again. Returns the number of missing ops, or `None` outside the initial sync.
-    pub(super) fn begin_to_catch_up(&mut self, why: Consult) -> Option<u64> {
-        let joins = matches!(why, Consult::Join | Consult::More(_));
+    pub(super) fn prepare_catch_up(&mut self, why: SyncPurpose) -> Option<u64> {
+        let joins = matches!(why, SyncPurpose::Join | SyncPurpose::FollowUp(_));
         if !joins || self.is_ready() {
             return None;
         }
-        self.replicas.ask_anew();
+        self.replicas.clear_request_deadlines();
         // The number of missing ops is unknown before the first response.
-        Some(if why == Consult::Join { u64::MAX } else { self.replicas.lag().ops })
+        Some(if why == SyncPurpose::Join { u64::MAX } else { self.replicas.lag().ops })
     }
 
     /// Requests all ops that are still missing from the responding member, if its response reduced
     /// the number of missing ops below `before`. Returns `true` if it did.
-    pub(super) fn want_the_rest(&mut self, before: Option<u64>, reply: &mut PacketBuilder) -> bool {
-        let came = before.is_some_and(|before| self.replicas.lag().ops < before);
-        if came && !self.is_ready() {
-            for want in self.replicas.missing(self.now(), self.wait_for_ops(reply.to)) {
-                self.say(reply, &want);
+    pub(super) fn request_remaining_ops(
+        &mut self,
+        before: Option<u64>,
+        reply: &mut PacketBuilder,
+    ) -> bool {
+        let progressed = before.is_some_and(|before| self.replicas.lag().ops < before);
+        if progressed && !self.is_ready() {
+            for want in self.replicas.missing(self.now(), self.ops_timeout(reply.to)) {
+                self.append(reply, &want);
             }
         }
-        came
+        progressed
     }
 
     /// Detects a cold start of the cluster: enough members report that they are also joining, and
     /// no ready member was found in time. If so, syncs to those members' heads and returns `true`.
-    fn look_whether_together(&mut self) -> bool {
+    fn check_cold_start(&mut self) -> bool {
         let now = self.now();
-        let Stage::Asking(asking) = &mut self.join.stage else { return false };
+        let Stage::Searching(search) = &mut self.join.stage else { return false };
         let live = &self.members.live;
-        let asked = live.iter().filter(|boot| asking.joining.contains(boot)).count();
+        let asked = live.iter().filter(|boot| search.joining.contains(boot)).count();
         let enough = asked > 0 && asked >= live.len().min(TRIED_MAX);
-        let long = asking.since.is_some_and(|since| since + TOGETHER <= now);
+        let long = search.since.is_some_and(|since| since + COLD_START_WAIT <= now);
         if !enough || !long {
             return false;
         }
-        self.join.stage = Stage::CatchingUp(core::mem::take(&mut asking.goals));
-        self.look_whether_ready();
+        self.join.stage = Stage::CatchingUp(core::mem::take(&mut search.goals));
+        self.check_ready();
         true
     }
 
     /// Marks this node as ready if the replicas of all live members have reached their target
     /// heads.
-    pub(super) fn look_whether_ready(&mut self) {
+    pub(super) fn check_ready(&mut self) {
         let Stage::CatchingUp(goals) = &self.join.stage else { return };
         let behind = |(boot, goal): (&Boot, &u64)| {
-            self.members.lives(*boot) && self.replicas.head(*boot).is_some_and(|head| head < *goal)
+            self.members.is_live(*boot)
+                && self.replicas.head(*boot).is_some_and(|head| head < *goal)
         };
         if !goals.iter().any(behind) {
             self.ready(true);
@@ -184,7 +189,7 @@ impl Machine {
     }
 
     /// Marks this node as ready when the initial sync times out.
-    pub(super) fn stop_waiting(&mut self) {
+    pub(super) fn expire_initial_sync(&mut self) {
         if !self.is_ready() {
             self.ready(false);
         }
@@ -192,7 +197,7 @@ impl Machine {
 
     pub(super) fn ready(&mut self, complete: bool) {
         self.join.stage = Stage::Ready;
-        self.agenda.forget(Key::Ready);
+        self.timers.forget(Key::Ready);
         self.act(Action::Ready { complete });
     }
 }
@@ -201,6 +206,6 @@ impl Machine {
 /// suffice to assume a cold start of the cluster.
 const TRIED_MAX: usize = 8;
 /// The maximum number of concurrent join requests.
-const ASKED_AT_ONCE: usize = 3;
+const JOINS_MAX: usize = 3;
 /// How long a node searches for a ready member before it assumes a cold start of the cluster.
-const TOGETHER: Duration = Duration::from_secs(2);
+const COLD_START_WAIT: Duration = Duration::from_secs(2);

@@ -10,7 +10,7 @@ use core::net::SocketAddr;
 
 /// The purpose of a sync request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Consult {
+pub(super) enum SyncPurpose {
     /// Checks that a member is alive, or compares state with it for anti-entropy.
     Compare,
     /// Fetches a member's state for the initial sync.
@@ -20,118 +20,123 @@ pub(super) enum Consult {
     /// Finds out which instance is at an address.
     Identify,
     /// Announces that this node is leaving.
-    Farewell,
+    Leave,
     /// Follows up on a sync response. Holds the number of further follow-ups allowed.
-    More(u8),
+    FollowUp(u8),
 }
 
 /// A sync request in flight.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Open {
-    of: Boot,
+pub(super) struct PendingSync {
+    peer: Boot,
     addr: SocketAddr,
-    why: Consult,
+    purpose: SyncPurpose,
 }
 
 impl Machine {
     /// Sends a packet to a member as a sync request. Returns `None` if the member is unknown or too
     /// many requests are in flight.
-    pub(super) fn consult(&mut self, packet: PacketBuilder, why: Consult) -> Option<AskId> {
-        let of = packet.to;
-        let addr = self.members.get(of)?.member.addr;
-        self.consult_at(packet, addr, why)
+    pub(super) fn send_sync(
+        &mut self,
+        packet: PacketBuilder,
+        purpose: SyncPurpose,
+    ) -> Option<AskId> {
+        let peer = packet.to;
+        let addr = self.members.get(peer)?.member.addr;
+        self.send_sync_to(packet, addr, purpose)
     }
 
-    fn consult_at(
+    fn send_sync_to(
         &mut self,
         packet: PacketBuilder,
         addr: SocketAddr,
-        why: Consult,
+        purpose: SyncPurpose,
     ) -> Option<AskId> {
-        if self.consults.len() >= CONSULTS {
+        if self.syncs.len() >= SYNCS_MAX {
             return None;
         }
-        self.asked += 1;
-        let (ask, to) = (AskId(self.asked), packet.to);
-        self.consults.insert(ask, Open { of: to, addr, why });
-        self.after(Key::Consult(ask), self.settings.pace.consult);
+        self.last_sync_id += 1;
+        let (ask, to) = (AskId(self.last_sync_id), packet.to);
+        self.syncs.insert(ask, PendingSync { peer: to, addr, purpose });
+        self.after(Key::SyncTimeout(ask), self.settings.pace.consult);
         let bytes = packet.into_bytes();
         self.act(Action::Consult { ask, to, addr, bytes });
         Some(ask)
     }
 
     /// Pings a member over TCP, in case UDP is blocked.
-    pub(super) fn consult_ping(&mut self, boot: Boot, addr: SocketAddr) -> Option<AskId> {
+    pub(super) fn ping_over_tcp(&mut self, boot: Boot, addr: SocketAddr) -> Option<AskId> {
         let mut packet = self.packet(boot, None);
         // The sequence number is unused, because any response proves that the member is alive.
-        self.say(&mut packet, &Message::Ping { seq: 0, target: boot });
-        self.add_news(&mut packet);
-        self.consult_at(packet, addr, Consult::Compare)
+        self.append(&mut packet, &Message::Ping { seq: 0, target: boot });
+        self.piggyback_updates(&mut packet);
+        self.send_sync_to(packet, addr, SyncPurpose::Compare)
     }
 
     /// Sends a discovery ping to an address over TCP. This works when UDP is blocked, and a failed
     /// handshake reveals mismatched cluster keys.
-    pub(super) fn consult_anyone(&mut self, addr: SocketAddr) {
+    pub(super) fn identify_over_tcp(&mut self, addr: SocketAddr) {
         let mut packet = self.packet(Boot(0), None);
-        self.say(&mut packet, &Message::Member(self.me.clone()));
-        self.say(&mut packet, &Message::Ping { seq: 0, target: Boot(0) });
-        self.consult_at(packet, addr, Consult::Identify);
+        self.append(&mut packet, &Message::Member(self.me.clone()));
+        self.append(&mut packet, &Message::Ping { seq: 0, target: Boot(0) });
+        self.send_sync_to(packet, addr, SyncPurpose::Identify);
     }
 
     /// Handles an incoming sync request. Always responds, so that the requester need not time out.
-    pub(super) fn consulted(&mut self, ask: AskId, bytes: &[u8]) {
+    pub(super) fn handle_sync_request(&mut self, ask: AskId, bytes: &[u8]) {
         // A requester from another cluster gets only the header, which has this cluster's name.
         let mut reply = self.packet(Boot(0), None);
-        if let Some((boot, messages)) = self.open(bytes) {
+        if let Some((boot, messages)) = self.parse_packet(bytes) {
             reply = self.packet(boot, None);
-            self.hear(Source { boot, addr: None, ours: true }, messages, &mut reply);
-            self.add_news(&mut reply);
+            self.handle_messages(Source { boot, addr: None, ours: true }, messages, &mut reply);
+            self.piggyback_updates(&mut reply);
         }
         self.act(Action::Answer { ask, bytes: reply.into_bytes() });
     }
 
     /// Handles the response to a sync request, or its failure if `answer` is `None`.
-    pub(super) fn answered(&mut self, ask: AskId, answer: Option<&Bytes>) {
-        let Some(Open { of, addr, why }) = self.consults.remove(&ask) else { return };
-        self.agenda.forget(Key::Consult(ask));
-        if let (Consult::Identify, Some(bytes)) = (why, answer) {
-            self.look_who_answers(addr, bytes);
+    pub(super) fn handle_sync_response(&mut self, ask: AskId, answer: Option<&Bytes>) {
+        let Some(PendingSync { peer, addr, purpose }) = self.syncs.remove(&ask) else { return };
+        self.timers.forget(Key::SyncTimeout(ask));
+        if let (SyncPurpose::Identify, Some(bytes)) = (purpose, answer) {
+            self.check_responder(addr, bytes);
         }
-        let meant = |boot: Boot| boot == of || why == Consult::Identify;
+        let is_expected = |boot: Boot| boot == peer || purpose == SyncPurpose::Identify;
         // Treat an empty response as a failure: a node of this cluster always sends a header.
-        let said = answer.filter(|bytes| !bytes.is_empty());
-        let answer = said.and_then(|bytes| self.open(bytes)).filter(|(boot, _)| meant(*boot));
-        if let Consult::Fetch(boot) = why {
+        let body = answer.filter(|bytes| !bytes.is_empty());
+        let answer =
+            body.and_then(|bytes| self.parse_packet(bytes)).filter(|(boot, _)| is_expected(*boot));
+        if let SyncPurpose::Fetch(boot) = purpose {
             let messages = answer.into_iter().flat_map(|(_, messages)| messages);
-            return self.fetch_heard(ask, boot, messages.filter_map(Result::ok));
+            return self.handle_fetch_response(ask, boot, messages.filter_map(Result::ok));
         }
-        let Some((of, messages)) = answer else {
-            if why == Consult::Join {
+        let Some((peer, messages)) = answer else {
+            if purpose == SyncPurpose::Join {
                 self.join_failed();
             }
             return;
         };
-        if why == Consult::Farewell {
-            return self.heard_farewell(of);
+        if purpose == SyncPurpose::Leave {
+            return self.handle_leave_ack(peer);
         }
-        self.reached_by_consultation(of, ask);
-        let told = (why == Consult::Join).then(|| messages.clone());
-        let source = Source { boot: of, addr: None, ours: true };
-        let mut reply = self.packet(of, None);
-        let missing = self.begin_to_catch_up(why);
-        self.hear(source, messages, &mut reply);
-        if let Some(messages) = told {
-            self.told(of, messages);
+        self.probe_succeeded_over_tcp(peer, ask);
+        let join_messages = (purpose == SyncPurpose::Join).then(|| messages.clone());
+        let source = Source { boot: peer, addr: None, ours: true };
+        let mut reply = self.packet(peer, None);
+        let missing = self.prepare_catch_up(purpose);
+        self.handle_messages(source, messages, &mut reply);
+        if let Some(messages) = join_messages {
+            self.handle_join_response(peer, messages);
         }
-        if why == Consult::Identify {
-            self.found(source);
+        if purpose == SyncPurpose::Identify {
+            self.handle_contact_ack(source);
         }
-        let came = self.want_the_rest(missing, &mut reply);
-        self.go_on(reply, why, came);
+        let progressed = self.request_remaining_ops(missing, &mut reply);
+        self.follow_up(reply, purpose, progressed);
     }
 
     /// Reports [`Action::Missed`] if a sync response came from another cluster or from this node.
-    fn look_who_answers(&mut self, addr: SocketAddr, bytes: &[u8]) {
+    fn check_responder(&mut self, addr: SocketAddr, bytes: &[u8]) {
         let Ok((envelope, _)) = wire::open(bytes) else { return };
         let why = if envelope.cluster != self.settings.cluster {
             Missed::Stranger(envelope.cluster.into())
@@ -145,22 +150,22 @@ impl Machine {
 
     /// Sends a nonempty `reply` as a follow-up sync request, up to a limited number of times. A
     /// response that advanced the initial sync does not count toward the limit.
-    fn go_on(&mut self, reply: PacketBuilder, why: Consult, came: bool) {
-        let times = match why {
-            Consult::More(times) if came => times.saturating_add(1),
-            Consult::Compare | Consult::Join | Consult::Identify => FOLLOW_UPS,
-            Consult::More(times) => times,
-            Consult::Fetch(_) | Consult::Farewell => 0,
+    fn follow_up(&mut self, reply: PacketBuilder, purpose: SyncPurpose, progressed: bool) {
+        let times = match purpose {
+            SyncPurpose::FollowUp(times) if progressed => times.saturating_add(1),
+            SyncPurpose::Compare | SyncPurpose::Join | SyncPurpose::Identify => FOLLOW_UPS,
+            SyncPurpose::FollowUp(times) => times,
+            SyncPurpose::Fetch(_) | SyncPurpose::Leave => 0,
         };
         if let Some(left) = times.checked_sub(1)
             && !reply.is_empty()
         {
-            self.consult(reply, Consult::More(left));
+            self.send_sync(reply, SyncPurpose::FollowUp(left));
         }
     }
 }
 
 /// The maximum number of sync requests in flight.
-pub(super) const CONSULTS: usize = 64;
+pub(super) const SYNCS_MAX: usize = 64;
 /// The maximum number of follow-ups to one sync request.
 const FOLLOW_UPS: u8 = 4;

@@ -2,7 +2,7 @@
 
 use super::directory::Op;
 use super::member::{Member, NOTE_BYTES_MAX, NOTES_MAX, NodeId, State};
-use super::wire::{Malformed, RISING_MAX};
+use super::wire::{COUNTER_MAX, Malformed};
 use crate::id::Boot;
 use crate::routing::EndpointId;
 use crate::varint::{self, Cursor};
@@ -61,19 +61,19 @@ pub(super) fn long(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
     octets(from).map(u64::from_be_bytes)
 }
 
-pub(super) fn whoever(from: &mut Cursor<'_>) -> Result<Boot, Malformed> {
+pub(super) fn boot_or_any(from: &mut Cursor<'_>) -> Result<Boot, Malformed> {
     long(from).map(Boot)
 }
 
 pub(super) fn boot(from: &mut Cursor<'_>) -> Result<Boot, Malformed> {
-    let boot = whoever(from)?;
+    let boot = boot_or_any(from)?;
     if boot == Boot(0) { Err(Malformed) } else { Ok(boot) }
 }
 
 /// Reads a monotonic counter, and rejects values so large that incrementing could overflow.
-pub(super) fn rising(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
+pub(super) fn counter(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
     let number = from.number()?;
-    if number < RISING_MAX { Ok(number) } else { Err(Malformed) }
+    if number < COUNTER_MAX { Ok(number) } else { Err(Malformed) }
 }
 
 pub(super) fn state(from: &mut Cursor<'_>) -> Result<State, Malformed> {
@@ -113,8 +113,8 @@ fn octets<const N: usize>(from: &mut Cursor<'_>) -> Result<[u8; N], Malformed> {
 pub(super) fn member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
     let mut member = Member {
         boot: boot(from)?,
-        generation: rising(from)?,
-        incarnation: rising(from)?,
+        generation: counter(from)?,
+        incarnation: counter(from)?,
         state: state(from)?,
         addr: address(from)?,
         versions: (from.byte()?, from.byte()?),

@@ -3,7 +3,7 @@
 use super::machine::{Action, Machine};
 use super::member::State;
 use super::seal::{self, Opened, Unopened};
-use super::wire::{self, Envelope, Message, Messages, RISING_MAX, Standing};
+use super::wire::{self, COUNTER_MAX, Envelope, Message, Messages, Standing};
 use crate::host::DATAGRAM_MAX;
 use crate::id::Boot;
 use crate::varint::wide;
@@ -39,7 +39,7 @@ pub(super) struct PacketBuilder {
     /// The number of additional datagrams that this builder may send.
     pub(super) left: usize,
     /// The remaining number of responses in this packet that may scan all members.
-    pub(super) costly: u8,
+    pub(super) scans_left: u8,
 }
 
 impl PacketBuilder {
@@ -68,23 +68,27 @@ impl PacketBuilder {
 }
 
 impl Machine {
-    pub(super) fn datagram(&mut self, from: SocketAddr, bytes: Bytes) {
+    pub(super) fn handle_datagram(&mut self, from: SocketAddr, bytes: Bytes) {
         let length = bytes.len();
         let Some((bytes, ours)) = self.unseal(from, bytes) else { return };
-        let opened = if self.seal.is_some() { self.inside(&bytes) } else { self.open(&bytes) };
+        let opened = if self.seal.is_some() {
+            self.parse_decrypted(&bytes)
+        } else {
+            self.parse_packet(&bytes)
+        };
         let Some((boot, messages)) = opened else { return };
         self.counts.received += 1;
         self.counts.received_bytes += wide(length);
         let source = Source { boot, addr: Some(from), ours };
         let mut reply = self.packet(boot, Some(from));
         if self.members.get(boot).is_some_and(|known| known.member.addr == from) {
-            self.probes.heard(boot);
+            self.probes.record_sender(boot);
         } else {
             // The source address may be spoofed, so reply with at most one datagram to limit
             // amplification.
             reply.left = 0;
         }
-        self.hear(source, messages, &mut reply);
+        self.handle_messages(source, messages, &mut reply);
         self.send(reply);
     }
 
@@ -109,7 +113,7 @@ impl Machine {
     }
 
     /// Parses a decrypted datagram into its sender and messages. Drops this node's own datagrams.
-    fn inside<'b>(&mut self, bytes: &'b [u8]) -> Option<(Boot, Messages<'b>)> {
+    fn parse_decrypted<'b>(&mut self, bytes: &'b [u8]) -> Option<(Boot, Messages<'b>)> {
         let Ok((from, messages)) = wire::inside(bytes) else {
             self.counts.malformed += 1;
             return None;
@@ -118,7 +122,7 @@ impl Machine {
     }
 
     /// Parses an unencrypted packet into its sender and messages. Drops packets of other clusters.
-    pub(super) fn open<'b>(&mut self, bytes: &'b [u8]) -> Option<(Boot, Messages<'b>)> {
+    pub(super) fn parse_packet<'b>(&mut self, bytes: &'b [u8]) -> Option<(Boot, Messages<'b>)> {
         match wire::open(bytes) {
             Ok((envelope, _)) if envelope.cluster != self.settings.cluster => {
                 self.counts.strange += 1;
@@ -135,26 +139,31 @@ impl Machine {
     }
 
     /// Handles each message of a packet, and appends any responses to `reply`.
-    pub(super) fn hear(&mut self, from: Source, messages: Messages<'_>, reply: &mut PacketBuilder) {
+    pub(super) fn handle_messages(
+        &mut self,
+        from: Source,
+        messages: Messages<'_>,
+        reply: &mut PacketBuilder,
+    ) {
         for message in messages {
             // The previous message may have acknowledged the leave announcement and stopped this
             // node.
-            if self.is_over() {
+            if self.has_left() {
                 return;
             }
             match message {
-                Ok(message) => self.heard(from, message, reply),
+                Ok(message) => self.handle_message(from, message, reply),
                 Err(_) => self.counts.malformed += 1,
             }
         }
     }
 
-    fn heard(&mut self, from: Source, message: Message, reply: &mut PacketBuilder) {
+    fn handle_message(&mut self, from: Source, message: Message, reply: &mut PacketBuilder) {
         // A datagram that is not addressed to this instance may be a replay of one sent to a
         // previous instance. Accept only messages that are safe to replay: a `Ping`, or a claim
         // about this node, which it can refute.
         let harmless = matches!(message, Message::Ping { .. })
-            || matches!(&message, Message::Standing(said) if said.boot == self.me.boot);
+            || matches!(&message, Message::Standing(claim) if claim.boot == self.me.boot);
         if !from.ours && !harmless {
             return;
         }
@@ -163,22 +172,24 @@ impl Machine {
             // prevent amplification attacks.
             Message::Root(_) | Message::Heads { .. } | Message::Want { .. }
                 if from.addr.is_some() && self.members.get(from.boot).is_none() => {}
-            Message::Ping { seq, target } => self.pinged(from, seq, target, reply),
-            Message::Ack { seq } => self.acked(from, seq),
-            Message::Relay { seq, target, addr } => self.relay(from, seq, target, addr),
-            Message::Nack { seq } => self.nacked(from, seq),
-            Message::Member(member) if member.generation > self.horizon() => {
+            Message::Ping { seq, target } => self.handle_ping(from, seq, target, reply),
+            Message::Ack { seq } => self.handle_ack(from, seq),
+            Message::Relay { seq, target, addr } => self.handle_ping_req(from, seq, target, addr),
+            Message::Nack { seq } => self.handle_nack(from, seq),
+            Message::Member(member) if member.generation > self.max_generation() => {
                 self.counts.malformed += 1;
             }
-            Message::Member(member) => self.heard_member(from, &member, reply),
-            Message::Standing(standing) => self.heard_standing(from, standing, reply),
-            Message::Who(boot) => self.tell_who(boot, reply),
-            Message::Root(hash) => self.compared(from, hash, reply),
-            Message::Heads { scope, heads } => self.heard_heads(from, scope, &heads, reply),
-            Message::Ops { boot, first, ops } => self.heard_ops(from, boot, first, ops, reply),
-            Message::Want { boot, after } => self.wanted(boot, after, reply),
+            Message::Member(member) => self.handle_member(from, &member, reply),
+            Message::Standing(standing) => self.handle_state_update(from, standing, reply),
+            Message::Who(boot) => self.handle_member_request(boot, reply),
+            Message::Root(hash) => self.handle_digest(from, hash, reply),
+            Message::Heads { scope, heads } => self.handle_heads(from, scope, &heads, reply),
+            Message::Ops { boot, first, ops } => self.handle_ops(from, boot, first, ops, reply),
+            Message::Want { boot, after } => self.handle_ops_request(boot, after, reply),
             Message::Behind { boot, head } => self.fetch(from.boot, boot, head),
-            Message::PageWant { boot, after } => self.page_wanted(boot, after.as_ref(), reply),
+            Message::PageWant { boot, after } => {
+                self.handle_page_request(boot, after.as_ref(), reply);
+            }
             // These messages are valid only in a sync response, whose handler processes them
             // separately.
             Message::Page { .. } | Message::Joining => {}
@@ -188,33 +199,33 @@ impl Machine {
     /// Returns the highest generation that this node accepts. The limit grows with uptime: a node
     /// that finds a higher generation under its own ID adopts that generation plus one, and every
     /// node that accepted the former must also accept the latter.
-    pub(super) fn horizon(&self) -> u64 {
+    pub(super) fn max_generation(&self) -> u64 {
         let up = self.now().since(self.booted).as_millis();
         let up = u64::try_from(up).unwrap_or(u64::MAX);
-        let now = self.settings.generation.max(PRESENT).saturating_add(up);
-        now.saturating_add(LEAD).min(RISING_MAX - 2)
+        let now = self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up);
+        now.saturating_add(CLOCK_SKEW_MAX).min(COUNTER_MAX - 2)
     }
 
-    fn pinged(&mut self, from: Source, seq: u64, target: Boot, reply: &mut PacketBuilder) {
+    fn handle_ping(&mut self, from: Source, seq: u64, target: Boot, reply: &mut PacketBuilder) {
         let ours = target == self.me.boot;
         let known = self.members.get(from.boot).is_some();
         if !ours || !known {
-            self.say(reply, &Message::Member(self.me.clone()));
+            self.append(reply, &Message::Member(self.me.clone()));
         }
         if ours || target == Boot(0) {
-            self.say(reply, &Message::Ack { seq });
+            self.append(reply, &Message::Ack { seq });
         }
         if !known {
-            self.say(reply, &Message::Who(from.boot));
+            self.append(reply, &Message::Who(from.boot));
         }
     }
 
-    fn tell_who(&mut self, boot: Boot, reply: &mut PacketBuilder) {
+    fn handle_member_request(&mut self, boot: Boot, reply: &mut PacketBuilder) {
         let known = self.members.get(boot).map(|known| &known.member);
         let live = known.filter(|member| member.state.is_live());
         let member = if boot == self.me.boot { Some(&self.me) } else { live };
         if let Some(member) = member.cloned() {
-            self.say(reply, &Message::Member(member));
+            self.append(reply, &Message::Member(member));
         }
     }
 
@@ -233,22 +244,23 @@ impl Machine {
             Some(_) => DATAGRAM_MAX,
             None => super::CONSULT_MAX,
         };
-        let (recipient, start, left, costly) = (to, bytes.len(), REPLY_DATAGRAMS, COSTLY);
-        PacketBuilder { to, recipient, addr, bytes, max, start, left, costly }
+        let (recipient, start, left, scans_left) =
+            (to, bytes.len(), REPLY_DATAGRAMS, FULL_SCANS_PER_PACKET);
+        PacketBuilder { to, recipient, addr, bytes, max, start, left, scans_left }
     }
 
     /// Sends `messages` to one node over UDP.
-    pub(super) fn tell(&mut self, to: Boot, addr: SocketAddr, messages: &[Message]) {
+    pub(super) fn send_messages(&mut self, to: Boot, addr: SocketAddr, messages: &[Message]) {
         let mut packet = self.packet(to, Some(addr));
         for message in messages {
-            self.say(&mut packet, message);
+            self.append(&mut packet, message);
         }
         self.send(packet);
     }
 
     /// Appends a message to a packet. If a datagram is full, sends it and starts another. A message
     /// that still does not fit is dropped, which the protocol treats as packet loss.
-    pub(super) fn say(&mut self, packet: &mut PacketBuilder, message: &Message) {
+    pub(super) fn append(&mut self, packet: &mut PacketBuilder, message: &Message) {
         let before = packet.bytes.len();
         message.put(&mut packet.bytes);
         if packet.bytes.len() <= packet.max {
@@ -272,14 +284,14 @@ impl Machine {
     /// Sends the packet's last datagram, with piggybacked membership updates, unless it is empty.
     pub(super) fn send(&mut self, packet: PacketBuilder) {
         if !packet.is_empty() {
-            self.send_news(packet);
+            self.send_with_updates(packet);
         }
     }
 
     /// Piggybacks membership updates on a datagram and sends it, even if it has no other messages.
-    pub(super) fn send_news(&mut self, mut packet: PacketBuilder) {
+    pub(super) fn send_with_updates(&mut self, mut packet: PacketBuilder) {
         let Some(addr) = packet.addr else { return };
-        self.add_news(&mut packet);
+        self.piggyback_updates(&mut packet);
         if !packet.is_empty() {
             self.send_datagram(addr, packet.recipient, packet.bytes);
         }
@@ -288,20 +300,20 @@ impl Machine {
     /// Piggybacks membership updates on a packet. A recipient that is recorded as suspect, dead or
     /// departed gets that claim first, so that it can refute it (Lifeguard's buddy system). Only
     /// live recipients get the queued rumors.
-    pub(super) fn add_news(&mut self, packet: &mut PacketBuilder) {
-        let held = self.members.last_of_boot(packet.to);
-        if let Some(held) = held.filter(|held| held.state >= State::Suspect) {
+    pub(super) fn piggyback_updates(&mut self, packet: &mut PacketBuilder) {
+        let stored = self.members.record_of_instance(packet.to);
+        if let Some(stored) = stored.filter(|stored| stored.state >= State::Suspect) {
             let (boot, by) = (packet.to, self.me.boot);
-            let said = Standing { boot, incarnation: held.incarnation, state: held.state, by };
+            let claim = Standing { boot, incarnation: stored.incarnation, state: stored.state, by };
             let before = packet.bytes.len();
-            Message::Standing(said).put(&mut packet.bytes);
+            Message::Standing(claim).put(&mut packet.bytes);
             if packet.bytes.len() > packet.max {
                 packet.bytes.truncate(before);
             }
         }
-        if self.members.lives(packet.to) && !self.rumours.is_empty() {
-            let (times, room) = (self.times(), packet.room().min(RUMOURS_BYTES));
-            self.rumours.tell(self.clock.now(), &mut packet.bytes, room, times);
+        if self.members.is_live(packet.to) && !self.rumours.is_empty() {
+            let (times, room) = (self.retransmit_limit(), packet.room().min(RUMOURS_BYTES));
+            self.rumours.piggyback(self.clock.now(), &mut packet.bytes, room, times);
         }
     }
 
@@ -318,17 +330,17 @@ impl Machine {
     /// Returns how many times each update is transmitted. The count grows with the logarithm of the
     /// cluster size (SWIM, section 4.1) and is at least eight. With four transmissions among nine
     /// nodes, one update in a hundred would miss a node.
-    pub(super) fn times(&self) -> u64 {
-        4 * super::scale::decades(self.size()).max(2)
+    pub(super) fn retransmit_limit(&self) -> u64 {
+        4 * super::scale::decimal_digits(self.size()).max(2)
     }
 }
 
 /// The start of 2026, in milliseconds since the Unix epoch. A clock that reads earlier is wrong.
-const PRESENT: u64 = 1_767_225_600_000;
+const EARLIEST_CLOCK: u64 = 1_767_225_600_000;
 /// How far another node's clock may be ahead: thirty years, in milliseconds.
-const LEAD: u64 = 946_728_000_000;
+const CLOCK_SKEW_MAX: u64 = 946_728_000_000;
 /// The highest generation with which a node starts, regardless of its clock. Every node accepts it.
-pub const GENERATION_MAX: u64 = PRESENT + LEAD;
+pub const GENERATION_MAX: u64 = EARLIEST_CLOCK + CLOCK_SKEW_MAX;
 /// The minimum interval between two [`Action::Unopened`] reports of undecryptable datagrams.
 pub const QUIET: Duration = Duration::from_mins(1);
 /// The initial capacity of a packet buffer, in bytes: slightly more than a ping or an ack needs.
@@ -336,6 +348,6 @@ const PACKET_BYTES: usize = 96;
 /// The maximum number of datagrams in a reply, not counting the first.
 const REPLY_DATAGRAMS: usize = 16;
 /// The maximum number of responses per packet that may scan all members.
-const COSTLY: u8 = 2;
+const FULL_SCANS_PER_PACKET: u8 = 2;
 /// The maximum bytes of rumors piggybacked on a packet. The largest `Member` message fits.
 const RUMOURS_BYTES: usize = 660;

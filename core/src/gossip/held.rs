@@ -42,7 +42,7 @@ held! { node:
     /// Members in the `Dead` or `Left` state.
     gone <= members::GONE_MAX, node.members.gone.len();
     /// Tombstones: the last records of node IDs that were removed from the member table.
-    floors <= members::FLOORS_MAX, node.members.floors.len();
+    floors <= members::TOMBSTONES_MAX, node.members.tombstones.len();
     /// Membership updates queued for dissemination.
     rumours <= rumours::RUMOURS_MAX, node.rumours.all.len();
     /// Replicas of other members' logs.
@@ -52,27 +52,27 @@ held! { node:
     /// Snapshot fetches waiting for a free slot.
     waiting <= members::MEMBERS_MAX, node.replicas.waiting.len();
     /// Sync requests in flight.
-    consults <= consult::CONSULTS, node.consults.len();
+    consults <= consult::SYNCS_MAX, node.syncs.len();
     /// Probes in progress.
-    probes <= probe::PROBES_MAX, node.probes.open.len();
+    probes <= probe::PROBES_MAX, node.probes.active.len();
     /// Entries in the round-robin probe order.
     order <= probe::ORDER_MAX, node.probes.order.len();
     /// Pings and ping-reqs that may still be acknowledged.
-    questions <= probe::ASKED_MAX, node.probes.asked.len();
+    questions <= probe::PENDING_MAX, node.probes.pending.len();
     /// Unacknowledged pings sent on behalf of other members. These also count in `questions`.
     relays <= probe::RELAYS_MAX, node.probes.relays.len();
     /// Entries in the list of members that most recently sent this node a datagram.
-    heard <= probe::HEARD_MAX, node.probes.heard.len();
+    heard <= probe::RECENT_SENDERS_MAX, node.probes.recent_senders.len();
     /// Dead members queued for a ping because another node reports them alive.
-    doubtful <= join::DOUBTFUL_MAX, node.join.doubtful.len();
+    doubtful <= join::DISPUTED_MAX, node.join.disputed_deaths.len();
     /// Log heads and logs with new ops that are queued for dissemination.
-    news <= 2 * (members::MEMBERS_MAX + 1), node.spread.fresh.len() + node.spread.heads.len();
+    news <= 2 * (members::MEMBERS_MAX + 1), node.spread.unpushed.len() + node.spread.heads.len();
     /// Senders that have an anti-replay window.
     senders <= SENDERS_MAX, node.seal.as_ref().map_or(0, |seal| seal.senders.all.len());
     /// Timers: nine for the whole node, and one per probe, ping-req, sync request and member.
     timers
-        <= 9 + probe::PROBES_MAX + probe::RELAYS_MAX + consult::CONSULTS + members::MEMBERS_MAX,
-        node.agenda.len();
+        <= 9 + probe::PROBES_MAX + probe::RELAYS_MAX + consult::SYNCS_MAX + members::MEMBERS_MAX,
+        node.timers.len();
 }
 
 impl Held {

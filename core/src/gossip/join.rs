@@ -1,12 +1,12 @@
 //! Seed discovery, partition healing, duplicate node ID detection, and graceful leave.
 
 use super::catch_up::Stage;
-use super::consult::Consult;
+use super::consult::SyncPurpose;
 use super::hear::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine};
 use super::member::{Member, State};
-use super::members::draw;
-use super::probe::Why;
+use super::members::random_index;
+use super::probe::PingPurpose;
 use super::wire::Message;
 use crate::id::Boot;
 use alloc::collections::VecDeque;
@@ -20,17 +20,17 @@ pub(super) struct Join {
     seeds: Vec<SocketAddr>,
     pub(super) stage: Stage,
     /// The liveness check of another instance that has this node's ID and outranks this instance.
-    doubt: Option<Doubt>,
+    duplicate: Option<DuplicateCheck>,
     /// Whether a live duplicate was confirmed. This node must then exit, and starts no more checks.
-    outdone: bool,
+    superseded: bool,
     /// The members to ping because this node considers them dead but another node reports them
     /// alive.
-    pub(super) doubtful: VecDeque<(Boot, SocketAddr)>,
-    farewell: Option<Farewell>,
+    pub(super) disputed_deaths: VecDeque<(Boot, SocketAddr)>,
+    leaving: Option<Leaving>,
 }
 
 #[derive(Debug)]
-struct Doubt {
+struct DuplicateCheck {
     boot: Boot,
     generation: u64,
     addr: SocketAddr,
@@ -40,12 +40,12 @@ struct Doubt {
 
 /// The progress of this node's leave announcement.
 #[derive(Debug)]
-struct Farewell {
+struct Leaving {
     until: crate::time::Instant,
     /// The members that have not yet acknowledged the announcement.
     to: Vec<Boot>,
     /// The number of times that the announcement was sent.
-    said: u8,
+    attempts: u8,
     over: bool,
 }
 
@@ -56,8 +56,8 @@ impl Machine {
     }
 
     /// Returns `true` once this node has finished leaving the cluster.
-    pub(super) const fn is_over(&self) -> bool {
-        matches!(self.join.farewell, Some(Farewell { over: true, .. }))
+    pub(super) const fn has_left(&self) -> bool {
+        matches!(self.join.leaving, Some(Leaving { over: true, .. }))
     }
 
     /// Replaces the seed addresses and pings the new ones. A node without seeds starts a new
@@ -65,12 +65,12 @@ impl Machine {
     pub(super) fn set_seeds(&mut self, mut seeds: Vec<SocketAddr>) {
         seeds.truncate(SEEDS_MAX);
         let old = core::mem::replace(&mut self.join.seeds, seeds);
-        if self.join.seeds.is_empty() && matches!(self.join.stage, Stage::Asking(_)) {
+        if self.join.seeds.is_empty() && matches!(self.join.stage, Stage::Searching(_)) {
             return self.ready(true);
         }
-        let new: Vec<_> = self.seeds_out_there().into_iter().filter(|s| !old.contains(s)).collect();
+        let new: Vec<_> = self.unjoined_seeds().into_iter().filter(|s| !old.contains(s)).collect();
         for seed in new {
-            self.ping(Boot(0), seed, Why::Contact);
+            self.ping(Boot(0), seed, PingPurpose::Contact);
         }
     }
 
@@ -82,71 +82,72 @@ impl Machine {
         let soon = !self.is_ready() || alone && !self.join.seeds.is_empty();
         let span = self.settings.pace.contact;
         // Add jitter, so that nodes that start together do not retry in lockstep.
-        let next = if soon { span.min(SOON) } else { span / 2 + self.part_of(span) };
+        let next = if soon { span.min(JOIN_RETRY) } else { span / 2 + self.jitter(span) };
         self.after(Key::Contact, next);
-        let seeds = self.seeds_out_there();
+        let seeds = self.unjoined_seeds();
         // While no peer is known, ping several seeds at once, as any of them may be the only one
         // up.
         let count = if alone { SEEDS_AT_ONCE.min(seeds.len()) } else { 1 };
-        let at = draw(&mut self.dice, seeds.len());
+        let at = random_index(&mut self.rng, seeds.len());
         for seed in seeds.iter().cycle().skip(at).take(count) {
-            self.ping(Boot(0), *seed, Why::Contact);
+            self.ping(Boot(0), *seed, PingPurpose::Contact);
         }
         if let Some(seed) = seeds.get(at) {
-            self.consult_anyone(*seed);
+            self.identify_over_tcp(*seed);
         }
-        if let Some(known) = self.members.some_dead(&mut self.dice) {
+        if let Some(known) = self.members.random_dead(&mut self.rng) {
             let (addr, boot) = (known.member.addr, known.member.boot);
-            self.ping(boot, addr, Why::Contact);
-            self.consult_ping(boot, addr);
+            self.ping(boot, addr, PingPurpose::Contact);
+            self.ping_over_tcp(boot, addr);
         }
-        self.ask_again();
+        self.retry_join();
     }
 
     /// Returns the seed addresses that belong neither to this node nor to a live member.
-    fn seeds_out_there(&self) -> Vec<SocketAddr> {
+    fn unjoined_seeds(&self) -> Vec<SocketAddr> {
         let live = |addr: &SocketAddr| {
-            *addr == self.me.addr || self.members.living().any(|known| known.member.addr == *addr)
+            *addr == self.me.addr
+                || self.members.live_members().any(|known| known.member.addr == *addr)
         };
         self.join.seeds.iter().filter(|seed| !live(seed)).copied().collect()
     }
 
     /// Queues a ping to a dead member that another node reports alive. If the member is alive, it
     /// will refute its death.
-    pub(super) fn doubt_death(&mut self, boot: Boot, addr: SocketAddr) {
-        let known = self.join.doubtful.iter().any(|(doubted, _)| *doubted == boot);
-        if !known && self.join.doubtful.len() < DOUBTFUL_MAX {
-            self.join.doubtful.push_back((boot, addr));
-            self.want_round();
+    pub(super) fn dispute_death(&mut self, boot: Boot, addr: SocketAddr) {
+        let known = self.join.disputed_deaths.iter().any(|(disputed, _)| *disputed == boot);
+        if !known && self.join.disputed_deaths.len() < DISPUTED_MAX {
+            self.join.disputed_deaths.push_back((boot, addr));
+            self.schedule_round();
         }
     }
 
     /// Pings a batch of the dead members that other nodes report alive. Returns `true` if more
     /// remain.
-    pub(super) fn ask_the_dead(&mut self) -> bool {
-        for _ in 0..DOUBTFUL_AT_ONCE {
-            let Some((boot, addr)) = self.join.doubtful.pop_front() else { break };
-            if !self.members.lives(boot) {
-                self.ping(boot, addr, Why::Contact);
+    pub(super) fn ping_disputed(&mut self) -> bool {
+        for _ in 0..DISPUTED_PER_ROUND {
+            let Some((boot, addr)) = self.join.disputed_deaths.pop_front() else { break };
+            if !self.members.is_live(boot) {
+                self.ping(boot, addr, PingPurpose::Contact);
             }
         }
-        !self.join.doubtful.is_empty()
+        !self.join.disputed_deaths.is_empty()
     }
 
     /// Handles a response to a discovery ping. If the responder is the suspected duplicate of this
     /// node, reports the node ID conflict.
-    pub(super) fn found(&mut self, from: Source) {
-        let namesake = |doubt: &mut Doubt| doubt.boot == from.boot;
-        if let Some(doubt) = self.join.doubt.take_if(namesake) {
-            self.agenda.forget(Key::Namesake);
-            self.join.outdone = true;
-            return self.act(Action::Namesake(from.addr.unwrap_or(doubt.addr)));
+    pub(super) fn handle_contact_ack(&mut self, from: Source) {
+        let is_duplicate = |duplicate: &mut DuplicateCheck| duplicate.boot == from.boot;
+        if let Some(duplicate) = self.join.duplicate.take_if(is_duplicate) {
+            self.timers.forget(Key::DuplicateCheck);
+            self.join.superseded = true;
+            return self.act(Action::Namesake(from.addr.unwrap_or(duplicate.addr)));
         }
-        self.met(from);
+        self.join_through(from);
     }
 
     /// Handles the record of another instance that has this node's ID.
-    pub(super) fn heard_of_namesake(
+    pub(super) fn handle_duplicate_id(
         &mut self,
         from: Source,
         member: &Member,
@@ -154,40 +155,41 @@ impl Machine {
     ) {
         let (boot, generation, addr) = (member.boot, member.generation, member.addr);
         if (generation, boot) > (self.me.generation, self.me.boot) {
-            if self.join.doubt.is_none() && !self.join.outdone {
-                self.join.doubt = Some(Doubt { boot, generation, addr, left: DOUBTS });
-                self.ask_namesake();
+            if self.join.duplicate.is_none() && !self.join.superseded {
+                self.join.duplicate =
+                    Some(DuplicateCheck { boot, generation, addr, left: DUPLICATE_ATTEMPTS });
+                self.ping_duplicate();
             }
         } else if from.boot == boot {
             // The outranked duplicate is alive. Send it this node's record, so that it exits.
-            self.say(reply, &Message::Member(self.me.clone()));
+            self.append(reply, &Message::Member(self.me.clone()));
         }
     }
 
-    fn ask_namesake(&mut self) {
-        let Some(doubt) = &mut self.join.doubt else { return };
-        doubt.left = doubt.left.saturating_sub(1);
-        let (addr, boot) = (doubt.addr, doubt.boot);
-        self.ping(boot, addr, Why::Contact);
-        self.consult_anyone(addr);
-        self.after(Key::Namesake, DOUBT_EVERY);
+    fn ping_duplicate(&mut self) {
+        let Some(duplicate) = &mut self.join.duplicate else { return };
+        duplicate.left = duplicate.left.saturating_sub(1);
+        let (addr, boot) = (duplicate.addr, duplicate.boot);
+        self.ping(boot, addr, PingPurpose::Contact);
+        self.identify_over_tcp(addr);
+        self.after(Key::DuplicateCheck, DUPLICATE_INTERVAL);
     }
 
     /// Contacts a silent duplicate of this node again. After the last attempt, takes over the node
     /// ID with a higher generation.
-    pub(super) fn end_of_doubt(&mut self) {
-        let Some(doubt) = &self.join.doubt else { return };
-        if doubt.left > 0 {
-            return self.ask_namesake();
+    pub(super) fn step_duplicate_check(&mut self) {
+        let Some(duplicate) = &self.join.duplicate else { return };
+        if duplicate.left > 0 {
+            return self.ping_duplicate();
         }
         // The duplicate never responded, so it was a previous instance of this node, and the clock
         // has moved backward since.
-        let generation = doubt.generation;
-        self.join.doubt = None;
+        let generation = duplicate.generation;
+        self.join.duplicate = None;
         if generation >= self.me.generation {
-            // Every node that accepted that generation accepts the next one by now. See `horizon`.
+            // Every node that accepted that generation accepts the next one by now. See `max_generation`.
             self.me.generation = generation.saturating_add(1);
-            self.tell_of_myself();
+            self.broadcast_self();
         }
     }
 
@@ -195,74 +197,74 @@ impl Machine {
     pub(super) fn drain(&mut self) {
         if self.me.state == State::Alive {
             self.me.state = State::Leaving;
-            self.rise_above(self.me.incarnation);
-            self.tell_of_myself();
+            self.raise_incarnation(self.me.incarnation);
+            self.broadcast_self();
         }
     }
 
     /// Starts a graceful leave: announces the `Left` state and waits for a few acknowledgments.
     pub(super) fn leave(&mut self) {
-        if self.join.farewell.is_some() {
+        if self.join.leaving.is_some() {
             return;
         }
         self.me.state = State::Left;
-        self.rise_above(self.me.incarnation);
-        self.tell_of_myself();
-        let to = self.members.some(&mut self.dice, FAREWELLS, |_| true);
+        self.raise_incarnation(self.me.incarnation);
+        self.broadcast_self();
+        let to = self.members.sample(&mut self.rng, LEAVE_ACKS, |_| true);
         let until = self.now() + self.settings.pace.leave;
-        self.join.farewell = Some(Farewell { until, to, said: 0, over: false });
-        self.say_left();
+        self.join.leaving = Some(Leaving { until, to, attempts: 0, over: false });
+        self.announce_leave();
     }
 
-    pub(super) fn say_left(&mut self) {
+    pub(super) fn announce_leave(&mut self) {
         let now = self.now();
-        let Some(farewell) = &mut self.join.farewell else { return };
-        if farewell.to.is_empty() || farewell.until <= now {
-            farewell.over = true;
+        let Some(leaving) = &mut self.join.leaving else { return };
+        if leaving.to.is_empty() || leaving.until <= now {
+            leaving.over = true;
             return self.actions.push_back(Action::Left);
         }
-        farewell.said = farewell.said.saturating_add(1);
-        let (said, to) = (farewell.said, farewell.to.clone());
+        leaving.attempts = leaving.attempts.saturating_add(1);
+        let (attempts, to) = (leaving.attempts, leaving.to.clone());
         for boot in to {
             let Some(known) = self.members.get(boot) else { continue };
-            let (addr, deaf) = (known.member.addr, known.is_deaf());
-            if !deaf {
-                self.ping(boot, addr, Why::Leave);
+            let (addr, tcp_only) = (known.member.addr, known.is_tcp_only());
+            if !tcp_only {
+                self.ping(boot, addr, PingPurpose::Leave);
             }
             // Also send the announcement over TCP, in case UDP is blocked.
-            if said == if deaf { 1 } else { FAREWELL_CONSULTED } {
+            if attempts == if tcp_only { 1 } else { LEAVE_TCP_ATTEMPT } {
                 let mut packet = self.packet(boot, None);
-                self.say(&mut packet, &Message::Member(self.me.clone()));
-                self.consult(packet, Consult::Farewell);
+                self.append(&mut packet, &Message::Member(self.me.clone()));
+                self.send_sync(packet, SyncPurpose::Leave);
             }
         }
-        self.after(Key::Leave, FAREWELL_EVERY);
+        self.after(Key::Leave, LEAVE_INTERVAL);
     }
 
     /// Records that a member acknowledged this node's leave announcement.
-    pub(super) fn heard_farewell(&mut self, boot: Boot) {
-        let Some(farewell) = &mut self.join.farewell else { return };
-        farewell.to.retain(|to| *to != boot);
-        if farewell.to.is_empty() {
-            self.say_left();
+    pub(super) fn handle_leave_ack(&mut self, boot: Boot) {
+        let Some(leaving) = &mut self.join.leaving else { return };
+        leaving.to.retain(|to| *to != boot);
+        if leaving.to.is_empty() {
+            self.announce_leave();
         }
     }
 }
 
 /// The interval between contact attempts while a node is not ready or has found no peer.
-pub(super) const SOON: Duration = Duration::from_secs(1);
+pub(super) const JOIN_RETRY: Duration = Duration::from_secs(1);
 /// The maximum number of seed addresses, and the number pinged at once while no peer is known.
 const SEEDS_MAX: usize = 256;
 const SEEDS_AT_ONCE: usize = 16;
 /// The maximum number of dead members queued for a ping, and the number pinged per gossip round.
-pub(super) const DOUBTFUL_MAX: usize = 1_024;
-const DOUBTFUL_AT_ONCE: usize = 16;
+pub(super) const DISPUTED_MAX: usize = 1_024;
+const DISPUTED_PER_ROUND: usize = 16;
 /// The interval between attempts to contact an instance with a duplicate node ID, and the number of
 /// attempts.
-const DOUBT_EVERY: Duration = Duration::from_secs(1);
-const DOUBTS: u8 = 3;
+const DUPLICATE_INTERVAL: Duration = Duration::from_secs(1);
+const DUPLICATE_ATTEMPTS: u8 = 3;
 /// The number of members that must acknowledge the leave announcement, and its retry interval.
-const FAREWELLS: usize = 3;
-const FAREWELL_EVERY: Duration = Duration::from_millis(200);
+const LEAVE_ACKS: usize = 3;
+const LEAVE_INTERVAL: Duration = Duration::from_millis(200);
 /// The attempt at which the leave announcement is also sent over TCP.
-const FAREWELL_CONSULTED: u8 = 3;
+const LEAVE_TCP_ATTEMPT: u8 = 3;

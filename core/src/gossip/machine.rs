@@ -2,7 +2,7 @@
 
 use super::directory::{Op, Own, Replica, RingLimits};
 use super::hear::GENERATION_MAX;
-use super::join::{Join, SOON};
+use super::join::{JOIN_RETRY, Join};
 use super::member::{Member, NOTE_BYTES_MAX, NOTES_MAX, State};
 use super::members::Members;
 use super::probe::Probes;
@@ -205,9 +205,9 @@ pub(super) enum Key {
     /// Times out the initial sync.
     Ready,
     /// Times out a sync request.
-    Consult(AskId),
+    SyncTimeout(AskId),
     /// Retries or ends the liveness check of another instance that has this node's ID.
-    Namesake,
+    DuplicateCheck,
     /// Retransmits the leave announcement, or times it out.
     Leave,
 }
@@ -222,9 +222,9 @@ pub struct Machine {
     /// Rate-limits the reports of datagrams that failed decryption.
     pub(super) unopened: Throttle,
     pub(super) me: Member,
-    pub(super) dice: Dice,
+    pub(super) rng: Dice,
     pub(super) clock: Monotonic,
-    pub(super) agenda: Agenda<Key>,
+    pub(super) timers: Agenda<Key>,
     pub(super) actions: VecDeque<Action>,
     pub(super) counts: Counts,
     pub(super) members: Members,
@@ -236,16 +236,16 @@ pub struct Machine {
     pub(super) own: Own,
     pub(super) replicas: Replicas,
     pub(super) spread: Spread,
-    pub(super) consults: BTreeMap<AskId, super::consult::Open>,
-    pub(super) asked: u64,
+    pub(super) syncs: BTreeMap<AskId, super::consult::PendingSync>,
+    pub(super) last_sync_id: u64,
     pub(super) join: Join,
     /// The cached anti-entropy digest, or `None` if the state changed since it was computed.
-    pub(super) root: Option<u64>,
+    pub(super) digest: Option<u64>,
     /// When a digest mismatch last made this node start a full sync.
-    pub(super) compared: Instant,
+    pub(super) last_full_sync: Instant,
     /// The number of datagram responses that scanned all members since this node's last
     /// anti-entropy comparison.
-    pub(super) costly_answers: u32,
+    pub(super) full_scans: u32,
     /// When this state machine was created.
     pub(super) booted: Instant,
 }
@@ -281,9 +281,9 @@ impl Machine {
             seal: Seal::new(keys, cluster, *boot, seed),
             unopened: Throttle::default(),
             me,
-            dice: seed.fork("gossip").roll(),
+            rng: seed.fork("gossip").roll(),
             clock,
-            agenda: Agenda::new(),
+            timers: Agenda::new(),
             actions: VecDeque::new(),
             counts: Counts::default(),
             members: Members::default(),
@@ -293,27 +293,27 @@ impl Machine {
             own: Own::new(RingLimits::default()),
             replicas: Replicas::default(),
             spread: Spread::new(now),
-            consults: BTreeMap::new(),
-            asked: 0,
+            syncs: BTreeMap::new(),
+            last_sync_id: 0,
             join: Join::default(),
-            root: None,
-            compared: now,
-            costly_answers: 0,
+            digest: None,
+            last_full_sync: now,
+            full_scans: 0,
             booted: now,
             settings,
         };
         let Pace { contact, catch_up, .. } = machine.settings.pace;
         // Add jitter, so that nodes that start together do not contact seeds in lockstep.
-        let part = machine.part_of(contact.min(SOON));
+        let part = machine.jitter(contact.min(JOIN_RETRY));
         machine.after(Key::Contact, part);
         machine.after(Key::Ready, catch_up);
         machine
     }
 
     /// Returns a random nonzero duration of at most `span`, for jitter.
-    pub(super) fn part_of(&mut self, span: Duration) -> Duration {
+    pub(super) fn jitter(&mut self, span: Duration) -> Duration {
         let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
-        Duration::from_nanos(self.dice.below(nanos).saturating_add(1))
+        Duration::from_nanos(self.rng.below(nanos).saturating_add(1))
     }
 
     pub(super) fn now(&self) -> Instant {
@@ -328,12 +328,12 @@ impl Machine {
     /// Sets the timer `key` to fire at `at`, or now if `at` has passed. A deadline in the past
     /// would be mistaken for a stall of this node.
     pub(super) fn at(&mut self, key: Key, at: Instant) {
-        self.agenda.want(key, Some(at.max(self.now())));
+        self.timers.want(key, Some(at.max(self.now())));
     }
 
     /// Queues an action, unless this node has already left the cluster.
     pub(super) fn act(&mut self, action: Action) {
-        if !self.is_over() {
+        if !self.has_left() {
             self.actions.push_back(action);
         }
     }
@@ -379,17 +379,17 @@ impl Machine {
         match key {
             Key::Period => self.next_probe(),
             Key::Probe(boot) => self.step_probe(boot),
-            Key::Relay(seq) => self.give_up_relay(seq),
-            Key::Suspicion(boot) => self.end_suspicion(boot),
+            Key::Relay(seq) => self.expire_ping_req(seq),
+            Key::Suspicion(boot) => self.expire_suspicion(boot),
             Key::Round => self.round(),
             Key::Push => self.push(),
             Key::Commit => self.commit(),
             Key::Compare => self.compare(),
             Key::Contact => self.contact(),
-            Key::Ready => self.stop_waiting(),
-            Key::Consult(ask) => self.answered(ask, None),
-            Key::Namesake => self.end_of_doubt(),
-            Key::Leave => self.say_left(),
+            Key::Ready => self.expire_initial_sync(),
+            Key::SyncTimeout(ask) => self.handle_sync_response(ask, None),
+            Key::DuplicateCheck => self.step_duplicate_check(),
+            Key::Leave => self.announce_leave(),
         }
     }
 
@@ -397,14 +397,14 @@ impl Machine {
     /// own stall does not make other members suspect.
     fn wake(&mut self, now: Instant) {
         let now = self.clock.advance(now);
-        if self.is_over() {
+        if self.has_left() {
             return;
         }
-        let late = self.agenda.deadline().map(|due| now.since(due));
-        if let Some(late) = late.filter(|late| *late >= LATE) {
-            self.woke_late(late);
+        let late = self.timers.deadline().map(|due| now.since(due));
+        if let Some(late) = late.filter(|late| *late >= STALL_THRESHOLD) {
+            self.handle_stall(late);
         }
-        while let Some(key) = self.agenda.pop(now).filter(|_| !self.is_over()) {
+        while let Some(key) = self.timers.pop(now).filter(|_| !self.has_left()) {
             self.fire(key);
         }
     }
@@ -416,16 +416,16 @@ impl crate::Machine for Machine {
 
     fn handle(&mut self, now: Instant, input: Input) {
         self.wake(now);
-        if self.is_over() {
+        if self.has_left() {
             return;
         }
         match input {
-            Input::Datagram { from, bytes } => self.datagram(from, bytes.freeze()),
-            Input::Asked { ask, bytes } => self.consulted(ask, &bytes),
-            Input::Answered { ask, answer } => self.answered(ask, answer.as_ref()),
+            Input::Datagram { from, bytes } => self.handle_datagram(from, bytes.freeze()),
+            Input::Asked { ask, bytes } => self.handle_sync_request(ask, &bytes),
+            Input::Answered { ask, answer } => self.handle_sync_response(ask, answer.as_ref()),
             Input::Seeds(seeds) => self.set_seeds(seeds),
             Input::Serve { endpoint, upstreams } => self.serve(&endpoint, upstreams),
-            Input::LinkLost(boot) => self.probe_at_once(boot),
+            Input::LinkLost(boot) => self.start_probe(boot),
             Input::Drain => self.drain(),
             Input::Leave => self.leave(),
         }
@@ -440,7 +440,7 @@ impl crate::Machine for Machine {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        if self.is_over() { None } else { self.agenda.deadline() }
+        if self.has_left() { None } else { self.timers.deadline() }
     }
 }
 
@@ -450,4 +450,4 @@ pub const CONSULT_MAX: usize = 1 << 20;
 /// The maximum (least healthy) value of the local health multiplier (Lifeguard's S).
 pub const HEALTH_MAX: u32 = 8;
 /// The timer delay from which this node assumes that it was suspended or starved of CPU time.
-const LATE: Duration = Duration::from_millis(200);
+const STALL_THRESHOLD: Duration = Duration::from_millis(200);

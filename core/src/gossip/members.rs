@@ -26,11 +26,11 @@ pub(super) struct Members {
     /// The dead and departed members, oldest first.
     pub(super) gone: VecDeque<Boot>,
     /// The tombstones, by node ID.
-    pub(super) floors: BTreeMap<NodeId, Member>,
+    pub(super) tombstones: BTreeMap<NodeId, Member>,
     /// An index from a tombstone's instance ID to its node ID.
-    barred: BTreeMap<Boot, NodeId>,
+    tombstone_ids: BTreeMap<Boot, NodeId>,
     /// The node IDs that have a tombstone, oldest first, for eviction.
-    floored: VecDeque<NodeId>,
+    tombstone_order: VecDeque<NodeId>,
     /// The number of live members in the `Suspect` state.
     suspects: usize,
     /// A change counter, used to list the most recently changed members first.
@@ -46,7 +46,7 @@ pub(super) struct Known {
     /// The smoothed round-trip time.
     pub(super) rtt: Option<Duration>,
     /// The number of consecutive probes that succeeded over TCP but not over UDP.
-    pub(super) missed: u32,
+    pub(super) udp_misses: u32,
     /// When the member entered its current state.
     pub(super) since: Instant,
     /// The value of the table's change counter when this member last changed.
@@ -57,19 +57,21 @@ pub(super) struct Known {
 
 impl Known {
     /// Returns `true` if the member appears to be reachable only over TCP, not over UDP.
-    pub(super) const fn is_deaf(&self) -> bool {
-        self.missed >= DEAF
+    pub(super) const fn is_tcp_only(&self) -> bool {
+        self.udp_misses >= TCP_ONLY_AFTER
     }
 }
 
 impl Members {
     /// Merges a member record that is not in the `Suspect` state. Returns whether the record was
     /// accepted as new, and the live instance with the same node ID that it replaced, if any.
-    pub(super) fn hear(&mut self, now: Instant, member: &Member) -> (bool, Option<Member>) {
+    pub(super) fn merge(&mut self, now: Instant, member: &Member) -> (bool, Option<Member>) {
         let boot = member.boot;
         // An instance never changes its node ID, so reject a record that claims otherwise.
         let renamed = self.known.get(boot).is_some_and(|known| known.member.id != member.id);
-        if renamed || self.held_of(member).is_some_and(|held| held.rank() >= member.rank()) {
+        if renamed
+            || self.stored_record(member).is_some_and(|stored| stored.rank() >= member.rank())
+        {
             return (false, None);
         }
         let old = self.names.get(&member.id).filter(|old| **old != boot);
@@ -81,7 +83,7 @@ impl Members {
         if !self.known.contains(boot) {
             if !member.state.is_live() {
                 // Store only a tombstone for an unknown member that is already dead or has left.
-                self.bar(member.clone());
+                self.add_tombstone(member.clone());
                 return (false, replaced);
             }
             if self.known.len() >= MEMBERS_MAX {
@@ -93,14 +95,14 @@ impl Members {
                 member: member.clone(),
                 suspicion: None,
                 rtt: None,
-                missed: 0,
+                udp_misses: 0,
                 since: now,
                 changed: 0,
                 at: None,
             };
             self.known.insert(boot, known);
         }
-        self.change(now, member.clone());
+        self.update_record(now, member.clone());
         (true, replaced)
     }
 
@@ -118,12 +120,12 @@ impl Members {
         if (incarnation, state) <= (member.incarnation, before) {
             return None;
         }
-        self.change(now, Member { incarnation, state, ..member.clone() });
+        self.update_record(now, Member { incarnation, state, ..member.clone() });
         Some(before)
     }
 
     /// Replaces the record of a known member, and updates the lists of live and dead members.
-    fn change(&mut self, now: Instant, member: Member) {
+    fn update_record(&mut self, now: Instant, member: Member) {
         let (boot, state) = (member.boot, member.state);
         let Some(known) = self.known.get_mut(boot) else { return };
         let before = core::mem::replace(&mut known.member, member).state;
@@ -142,7 +144,7 @@ impl Members {
             self.live.push(boot);
             self.gone.retain(|gone| *gone != boot);
         } else if !state.is_live() && known.at.is_some() {
-            self.unlist(boot);
+            self.remove_from_live(boot);
             self.gone.push_back(boot);
         }
         if self.gone.len() > GONE_MAX
@@ -153,7 +155,7 @@ impl Members {
     }
 
     /// Removes a member from the list of live members.
-    fn unlist(&mut self, boot: Boot) {
+    fn remove_from_live(&mut self, boot: Boot) {
         let Some(at) = self.known.get_mut(boot).and_then(|known| known.at.take()) else { return };
         self.live.swap_remove(at);
         if let Some(moved) = self.live.get(at)
@@ -165,27 +167,27 @@ impl Members {
 
     /// Removes a member from the table and leaves a tombstone.
     fn drop_record(&mut self, boot: Boot) {
-        self.unlist(boot);
+        self.remove_from_live(boot);
         self.gone.retain(|gone| *gone != boot);
         let Some(known) = self.known.remove(boot) else { return };
         self.suspects -= usize::from(known.member.state == State::Suspect);
         self.names.remove(&known.member.id);
-        self.bar(known.member);
+        self.add_tombstone(known.member);
     }
 
     /// Stores `member` as the tombstone of its node ID, evicting the oldest tombstone if necessary.
-    fn bar(&mut self, member: Member) {
+    fn add_tombstone(&mut self, member: Member) {
         let (id, boot) = (member.id.clone(), member.boot);
-        match self.floors.insert(id.clone(), member) {
-            Some(old) => drop(self.barred.remove(&old.boot)),
-            None => self.floored.push_back(id.clone()),
+        match self.tombstones.insert(id.clone(), member) {
+            Some(old) => drop(self.tombstone_ids.remove(&old.boot)),
+            None => self.tombstone_order.push_back(id.clone()),
         }
-        self.barred.insert(boot, id);
-        if self.floored.len() > FLOORS_MAX
-            && let Some(oldest) = self.floored.pop_front()
-            && let Some(old) = self.floors.remove(&oldest)
+        self.tombstone_ids.insert(boot, id);
+        if self.tombstone_order.len() > TOMBSTONES_MAX
+            && let Some(oldest) = self.tombstone_order.pop_front()
+            && let Some(old) = self.tombstones.remove(&oldest)
         {
-            self.barred.remove(&old.boot);
+            self.tombstone_ids.remove(&old.boot);
         }
     }
 
@@ -193,21 +195,21 @@ impl Members {
     pub(super) fn last_of(&self, id: &NodeId) -> Option<&Member> {
         // A record in the table always outranks the tombstone of its node ID.
         let known = self.names.get(id).and_then(|boot| self.known.get(*boot));
-        known.map(|known| &known.member).or_else(|| self.floors.get(id))
+        known.map(|known| &known.member).or_else(|| self.tombstones.get(id))
     }
 
     /// Returns the highest-ranked stored record that has the same node ID as the given record.
-    pub(super) fn held_of(&self, said: &Member) -> Option<&Member> {
+    pub(super) fn stored_record(&self, claim: &Member) -> Option<&Member> {
         // Fast path: most messages are about a known instance, and a lookup by instance ID is
         // cheaper than one by node ID.
-        let known = self.known.get(said.boot).filter(|known| known.member.id == said.id);
-        known.map(|known| &known.member).or_else(|| self.last_of(&said.id))
+        let known = self.known.get(claim.boot).filter(|known| known.member.id == claim.id);
+        known.map(|known| &known.member).or_else(|| self.last_of(&claim.id))
     }
 
     /// Returns the latest record of an instance, which may be a tombstone.
-    pub(super) fn last_of_boot(&self, boot: Boot) -> Option<&Member> {
+    pub(super) fn record_of_instance(&self, boot: Boot) -> Option<&Member> {
         let known = self.known.get(boot).map(|known| &known.member);
-        known.or_else(|| self.floors.get(self.barred.get(&boot)?))
+        known.or_else(|| self.tombstones.get(self.tombstone_ids.get(&boot)?))
     }
 
     /// Replaces members that have been dead or departed for at least `kept` with tombstones.
@@ -224,7 +226,7 @@ impl Members {
     }
 
     /// Returns `true` if `boot` is a live member.
-    pub(super) fn lives(&self, boot: Boot) -> bool {
+    pub(super) fn is_live(&self, boot: Boot) -> bool {
         self.known.get(boot).is_some_and(|known| known.member.state.is_live())
     }
 
@@ -238,61 +240,61 @@ impl Members {
     }
 
     /// Returns an iterator over the live members.
-    pub(super) fn living(&self) -> impl Iterator<Item = &Known> {
+    pub(super) fn live_members(&self) -> impl Iterator<Item = &Known> {
         self.live.iter().filter_map(|boot| self.known.get(*boot))
     }
 
     /// Returns the number of live members that are not suspected.
-    pub(super) fn trusted(&self) -> usize {
+    pub(super) fn unsuspected(&self) -> usize {
         self.live.len().saturating_sub(self.suspects)
     }
 
     /// Returns a random member in the `Dead` state. Members that left gracefully are excluded.
-    pub(super) fn some_dead(&self, dice: &mut Dice) -> Option<&Known> {
+    pub(super) fn random_dead(&self, rng: &mut Dice) -> Option<&Known> {
         let gone = self.gone.iter().filter_map(|boot| self.known.get(*boot));
         let dead: Vec<&Known> = gone.filter(|k| k.member.state == State::Dead).collect();
-        dead.get(draw(dice, dead.len())).copied()
+        dead.get(random_index(rng, dead.len())).copied()
     }
 
     /// Returns up to `count` distinct random live members that satisfy `fit`.
-    pub(super) fn some(
+    pub(super) fn sample(
         &self,
-        dice: &mut Dice,
+        rng: &mut Dice,
         count: usize,
         fit: impl Fn(&Known) -> bool,
     ) -> Vec<Boot> {
-        let mut some = Vec::new();
+        let mut chosen = Vec::new();
         let bound = self.live.len();
         // Try random sampling first. If too few members match, scan the list from a random offset.
         for _ in 0..count * 3 {
-            if some.len() == count || bound == 0 {
-                return some;
+            if chosen.len() == count || bound == 0 {
+                return chosen;
             }
-            self.add_if_fit(draw(dice, bound), &mut some, &fit);
+            self.add_if_fit(random_index(rng, bound), &mut chosen, &fit);
         }
-        let from = draw(dice, bound);
+        let from = random_index(rng, bound);
         for at in (from..bound).chain(0..from) {
-            if some.len() == count {
+            if chosen.len() == count {
                 break;
             }
-            self.add_if_fit(at, &mut some, &fit);
+            self.add_if_fit(at, &mut chosen, &fit);
         }
-        some
+        chosen
     }
 
-    fn add_if_fit(&self, at: usize, some: &mut Vec<Boot>, fit: &impl Fn(&Known) -> bool) {
+    fn add_if_fit(&self, at: usize, chosen: &mut Vec<Boot>, fit: &impl Fn(&Known) -> bool) {
         if let Some(boot) = self.live.get(at)
-            && !some.contains(boot)
+            && !chosen.contains(boot)
             && self.known.get(*boot).is_some_and(fit)
         {
-            some.push(*boot);
+            chosen.push(*boot);
         }
     }
 }
 
 /// Returns a random index below `places`, or 0 if `places` is 0.
-pub(super) fn draw(dice: &mut Dice, places: usize) -> usize {
-    narrow(dice.below(wide(places)))
+pub(super) fn random_index(rng: &mut Dice, places: usize) -> usize {
+    narrow(rng.below(wide(places)))
 }
 
 /// The maximum size of the membership table.
@@ -300,7 +302,7 @@ pub(super) const MEMBERS_MAX: usize = 8_192;
 /// The maximum number of dead or departed members in the membership table.
 pub(super) const GONE_MAX: usize = 1_024;
 /// The maximum number of tombstones.
-pub(super) const FLOORS_MAX: usize = 8_192;
+pub(super) const TOMBSTONES_MAX: usize = 8_192;
 /// The number of consecutive probes that succeed only over TCP before a member is treated as
 /// unreachable over UDP.
-const DEAF: u32 = 2;
+const TCP_ONLY_AFTER: u32 = 2;

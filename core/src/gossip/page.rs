@@ -20,7 +20,7 @@ pub(super) fn put(out: &mut BytesMut, entries: &[Op]) {
         // A name has at most 128 bytes and is longer than the prefix it shares with its
         // predecessor, so the prefix length fits in seven bits.
         let shared = u8::try_from(same).unwrap_or(MARK - 1).min(MARK - 1);
-        if entry.weight == USUAL {
+        if entry.weight == DEFAULT_WEIGHT {
             out.put_u8(shared);
         } else {
             out.put_u8(shared | MARK);
@@ -43,8 +43,8 @@ pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
     while !from.is_empty() {
         let mark = from.byte()?;
         let shared = usize::from(mark & !MARK);
-        let weight = if mark & MARK == 0 { USUAL } else { from.byte()? };
-        if mark & MARK != 0 && weight == USUAL {
+        let weight = if mark & MARK == 0 { DEFAULT_WEIGHT } else { from.byte()? };
+        if mark & MARK != 0 && weight == DEFAULT_WEIGHT {
             return Err(Malformed);
         }
         rest.clear();
@@ -75,4 +75,4 @@ pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
 /// last byte.
 const MARK: u8 = 0x80;
 /// The default weight, which is omitted from the encoding.
-const USUAL: u8 = 1;
+const DEFAULT_WEIGHT: u8 = 1;

@@ -2,7 +2,7 @@
 
 use super::hear::Source;
 use super::machine::{Key, Machine};
-use super::members::{Known, draw};
+use super::members::{Known, random_index};
 use super::settings::Pace;
 use super::wire::Message;
 use crate::id::{AskId, Boot};
@@ -18,13 +18,13 @@ pub(super) struct Probes {
     /// The shuffled round-robin probe order. Members before index `next` were probed in this pass.
     pub(super) order: Vec<Boot>,
     next: usize,
-    pub(super) open: BTreeMap<Boot, Probe>,
+    pub(super) active: BTreeMap<Boot, Probe>,
     /// The unacknowledged pings and ping-reqs, by sequence number.
-    pub(super) asked: BTreeMap<u64, Asked>,
+    pub(super) pending: BTreeMap<u64, PendingPing>,
     /// The sequence numbers of the pings sent on behalf of other members.
     pub(super) relays: BTreeSet<u64>,
     /// The members that most recently sent this node a datagram, newest first.
-    pub(super) heard: VecDeque<Boot>,
+    pub(super) recent_senders: VecDeque<Boot>,
     serial: u64,
 }
 
@@ -34,32 +34,32 @@ pub(super) struct Probe {
     since: Instant,
     pings: u32,
     /// When to start indirect probing, or `None` once it has started.
-    help: Option<Instant>,
+    indirect_at: Option<Instant>,
     helpers: usize,
     nacks: u32,
     until: Instant,
-    consult: Option<AskId>,
+    tcp_ping: Option<AskId>,
 }
 
 /// A ping or ping-req that awaits its `Ack`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asked {
+pub(super) struct PendingPing {
     /// The instance that must send the `Ack`. `Boot(0)` accepts any sender.
-    of: Boot,
+    responder: Boot,
     at: Instant,
-    why: Why,
+    purpose: PingPurpose,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Why {
+pub(super) enum PingPurpose {
     /// A direct probe of a member.
     Probe,
     /// An indirect probe of the given member through a helper (SWIM's ping-req).
-    Via(Boot),
+    Indirect(Boot),
     /// An indirect probe of the given member for which the helper has already sent a `Nack`.
-    Refused(Boot),
+    Nacked(Boot),
     /// A ping sent on behalf of another member, in response to its ping-req.
-    For { asker: Boot, addr: SocketAddr, seq: u64 },
+    OnBehalf { requester: Boot, addr: SocketAddr, seq: u64 },
     /// A discovery ping, which finds out which instance is at an address.
     Contact,
     /// A ping that carries this node's leave announcement, so that the `Ack` confirms delivery.
@@ -76,28 +76,28 @@ impl Probe {
 impl Probes {
     /// Records that a member sent a datagram, which makes it a preferred helper for indirect
     /// probes.
-    pub(super) fn heard(&mut self, boot: Boot) {
-        self.heard.retain(|other| *other != boot);
-        self.heard.truncate(HEARD_MAX - 1);
-        self.heard.push_front(boot);
+    pub(super) fn record_sender(&mut self, boot: Boot) {
+        self.recent_senders.retain(|other| *other != boot);
+        self.recent_senders.truncate(RECENT_SENDERS_MAX - 1);
+        self.recent_senders.push_front(boot);
     }
 
     pub(super) fn forget(&mut self, boot: Boot) {
-        self.open.remove(&boot);
-        self.heard.retain(|other| *other != boot);
+        self.active.remove(&boot);
+        self.recent_senders.retain(|other| *other != boot);
     }
 
     /// Records an outgoing ping or ping-req and returns its sequence number.
-    fn ask(&mut self, at: Instant, of: Boot, why: Why) -> u64 {
+    fn register(&mut self, at: Instant, responder: Boot, purpose: PingPurpose) -> u64 {
         // Evict expired and excess entries. Sequence numbers increase, so the oldest entry is
         // first.
-        while let Some((_, oldest)) = self.asked.first_key_value()
-            && (oldest.at + ASKED_KEPT <= at || self.asked.len() >= ASKED_MAX)
+        while let Some((_, oldest)) = self.pending.first_key_value()
+            && (oldest.at + PENDING_TTL <= at || self.pending.len() >= PENDING_MAX)
         {
-            self.asked.pop_first();
+            self.pending.pop_first();
         }
         self.serial += 1;
-        self.asked.insert(self.serial, Asked { of, at, why });
+        self.pending.insert(self.serial, PendingPing { responder, at, purpose });
         self.serial
     }
 }
@@ -113,8 +113,8 @@ impl Machine {
         for _ in 0..2 {
             while let Some(boot) = self.probes.order.get(self.probes.next).copied() {
                 self.probes.next += 1;
-                if self.members.lives(boot) {
-                    return self.probe_at_once(boot);
+                if self.members.is_live(boot) {
+                    return self.start_probe(boot);
                 }
             }
             self.shuffle();
@@ -136,31 +136,31 @@ impl Machine {
         }
         let left = order.get(*next..).unwrap_or_default();
         if !left.contains(&boot) {
-            let at = *next + draw(&mut self.dice, left.len() + 1);
+            let at = *next + random_index(&mut self.rng, left.len() + 1);
             order.insert(at, boot);
         }
     }
 
     /// Cancels all probes in progress without suspecting their targets.
-    pub(super) fn void_probes(&mut self) {
-        for boot in core::mem::take(&mut self.probes.open).into_keys() {
-            self.agenda.forget(Key::Probe(boot));
+    pub(super) fn cancel_probes(&mut self) {
+        for boot in core::mem::take(&mut self.probes.active).into_keys() {
+            self.timers.forget(Key::Probe(boot));
         }
     }
 
     fn shuffle(&mut self) {
         let mut order = self.members.live.clone();
         for at in (1..order.len()).rev() {
-            order.swap(at, draw(&mut self.dice, at + 1));
+            order.swap(at, random_index(&mut self.rng, at + 1));
         }
         (self.probes.order, self.probes.next) = (order, 0);
     }
 
     /// Starts a probe of a live member, unless one is in progress or the probe limit is reached.
-    pub(super) fn probe_at_once(&mut self, boot: Boot) {
+    pub(super) fn start_probe(&mut self, boot: Boot) {
         let Some(known) = self.members.get(boot) else { return };
-        let full = self.probes.open.len() >= PROBES_MAX;
-        if !known.member.state.is_live() || self.probes.open.contains_key(&boot) || full {
+        let full = self.probes.active.len() >= PROBES_MAX;
+        if !known.member.state.is_live() || self.probes.active.contains_key(&boot) || full {
             return;
         }
         let wait = known.rtt.map_or(WAIT_MAX, |rtt| rtt * 4).clamp(WAIT_MIN, WAIT_MAX);
@@ -170,13 +170,13 @@ impl Machine {
         let probe = Probe {
             since: now,
             pings: 0,
-            help: Some(now + wait * scale),
+            indirect_at: Some(now + wait * scale),
             helpers: 0,
             nacks: 0,
             until: now + span * scale,
-            consult: None,
+            tcp_ping: None,
         };
-        self.probes.open.insert(boot, probe);
+        self.probes.active.insert(boot, probe);
         self.step_probe(boot);
     }
 
@@ -184,56 +184,58 @@ impl Machine {
     /// timeout.
     pub(super) fn step_probe(&mut self, boot: Boot) {
         let now = self.now();
-        let Some(probe) = self.probes.open.get_mut(&boot) else { return };
+        let Some(probe) = self.probes.active.get_mut(&boot) else { return };
         if probe.until <= now {
             return self.probe_failed(boot);
         }
         let pings = probe.next_ping().is_some_and(|at| at <= now);
         probe.pings += u32::from(pings);
-        let helps = probe.help.take_if(|at| *at <= now).is_some();
-        let due = probe.next_ping().into_iter().chain(probe.help).fold(probe.until, Instant::min);
+        let start_indirect = probe.indirect_at.take_if(|at| *at <= now).is_some();
+        let due =
+            probe.next_ping().into_iter().chain(probe.indirect_at).fold(probe.until, Instant::min);
         self.at(Key::Probe(boot), due);
         if pings && let Some(known) = self.members.get(boot) {
             let addr = known.member.addr;
-            self.ping(boot, addr, Why::Probe);
+            self.ping(boot, addr, PingPurpose::Probe);
         }
-        if helps {
-            self.ask_for_help(boot);
+        if start_indirect {
+            self.probe_indirectly(boot);
         }
     }
 
     /// Sends a ping to `target` at `addr` and returns its sequence number.
-    pub(super) fn ping(&mut self, target: Boot, addr: SocketAddr, why: Why) -> u64 {
-        let seq = self.probes.ask(self.clock.now(), target, why);
+    pub(super) fn ping(&mut self, target: Boot, addr: SocketAddr, purpose: PingPurpose) -> u64 {
+        let seq = self.probes.register(self.clock.now(), target, purpose);
         let mut packet = self.packet(target, Some(addr));
-        let contact = matches!(why, Why::Contact);
+        let contact = matches!(purpose, PingPurpose::Contact);
         if contact {
             packet.recipient = Boot(0);
         }
         // With encryption, a discovery ping omits this node's record: receivers ignore records in
         // datagrams that are not addressed to their instance.
-        if matches!(why, Why::Leave) || (contact && self.seal.is_none()) {
-            self.say(&mut packet, &Message::Member(self.me.clone()));
+        if matches!(purpose, PingPurpose::Leave) || (contact && self.seal.is_none()) {
+            self.append(&mut packet, &Message::Member(self.me.clone()));
         }
-        self.say(&mut packet, &Message::Ping { seq, target });
+        self.append(&mut packet, &Message::Ping { seq, target });
         self.send(packet);
         seq
     }
 
     /// Starts indirect probing: sends ping-reqs to helpers, and also pings the target over TCP.
-    fn ask_for_help(&mut self, target: Boot) {
+    fn probe_indirectly(&mut self, target: Boot) {
         let Some(known) = self.members.get(target) else { return };
         let addr = known.member.addr;
         let helpers = self.helpers(target);
         for helper in &helpers {
             let Some(known) = self.members.get(*helper) else { continue };
             let to = known.member.addr;
-            let seq = self.probes.ask(self.clock.now(), *helper, Why::Via(target));
-            self.tell(*helper, to, &[Message::Relay { seq, target, addr }]);
+            let seq =
+                self.probes.register(self.clock.now(), *helper, PingPurpose::Indirect(target));
+            self.send_messages(*helper, to, &[Message::Relay { seq, target, addr }]);
         }
-        let consult = self.consult_ping(target, addr);
-        if let Some(probe) = self.probes.open.get_mut(&target) {
-            (probe.helpers, probe.consult) = (helpers.len(), consult);
+        let tcp_ping = self.ping_over_tcp(target, addr);
+        if let Some(probe) = self.probes.active.get_mut(&target) {
+            (probe.helpers, probe.tcp_ping) = (helpers.len(), tcp_ping);
         }
     }
 
@@ -244,23 +246,29 @@ impl Machine {
         let fit = |known: &Known| {
             known.member.boot != target
                 && known.member.state.is_live()
-                && !known.is_deaf()
+                && !known.is_tcp_only()
                 && known.suspicion.is_none()
         };
-        let heard = self.probes.heard.iter().copied();
-        let fits = heard.filter(|boot| self.members.get(*boot).is_some_and(fit));
+        let recent_senders = self.probes.recent_senders.iter().copied();
+        let fits = recent_senders.filter(|boot| self.members.get(*boot).is_some_and(fit));
         let mut helpers: Vec<Boot> = fits.take(HELPERS).collect();
         let missing = HELPERS - helpers.len();
         if missing > 0 {
             let rest = |known: &Known| fit(known) && !helpers.contains(&known.member.boot);
-            let more = self.members.some(&mut self.dice, missing, rest);
+            let more = self.members.sample(&mut self.rng, missing, rest);
             helpers.extend(more);
         }
         helpers
     }
 
     /// Handles a ping-req by pinging `target` on the sender's behalf.
-    pub(super) fn relay(&mut self, from: Source, seq: u64, target: Boot, addr: SocketAddr) {
+    pub(super) fn handle_ping_req(
+        &mut self,
+        from: Source,
+        seq: u64,
+        target: Boot,
+        addr: SocketAddr,
+    ) {
         let Some(back) = from.addr else { return };
         // Accept ping-reqs only from members, and only a limited number at a time, so that this
         // node cannot be used to flood an arbitrary address.
@@ -268,82 +276,91 @@ impl Machine {
         if full || self.members.get(from.boot).is_none() {
             return;
         }
-        let own = self.ping(target, addr, Why::For { asker: from.boot, addr: back, seq });
+        let own = self.ping(
+            target,
+            addr,
+            PingPurpose::OnBehalf { requester: from.boot, addr: back, seq },
+        );
         self.probes.relays.insert(own);
         self.after(Key::Relay(own), RELAY_WAIT);
     }
 
-    pub(super) fn give_up_relay(&mut self, own: u64) {
+    pub(super) fn expire_ping_req(&mut self, own: u64) {
         self.probes.relays.remove(&own);
-        let asked = self.probes.asked.get(&own).map(|asked| asked.why);
-        if let Some(Why::For { asker, addr, seq }) = asked {
-            self.tell(asker, addr, &[Message::Nack { seq }]);
+        let ping = self.probes.pending.get(&own).map(|ping| ping.purpose);
+        if let Some(PingPurpose::OnBehalf { requester, addr, seq }) = ping {
+            self.send_messages(requester, addr, &[Message::Nack { seq }]);
         }
     }
 
-    pub(super) fn nacked(&mut self, from: Source, seq: u64) {
-        let Some(asked) = self.probes.asked.get_mut(&seq) else { return };
-        let Asked { of, why: Why::Via(target), .. } = *asked else { return };
-        if of == from.boot
-            && let Some(probe) = self.probes.open.get_mut(&target)
+    pub(super) fn handle_nack(&mut self, from: Source, seq: u64) {
+        let Some(ping) = self.probes.pending.get_mut(&seq) else { return };
+        let PendingPing { responder, purpose: PingPurpose::Indirect(target), .. } = *ping else {
+            return;
+        };
+        if responder == from.boot
+            && let Some(probe) = self.probes.active.get_mut(&target)
         {
             // Count at most one `Nack` per ping-req.
-            asked.why = Why::Refused(target);
+            ping.purpose = PingPurpose::Nacked(target);
             probe.nacks += 1;
         }
     }
 
-    pub(super) fn acked(&mut self, from: Source, seq: u64) {
-        let Some(asked) = self.probes.asked.get(&seq).copied() else { return };
-        if asked.of != from.boot && asked.of != Boot(0) {
+    pub(super) fn handle_ack(&mut self, from: Source, seq: u64) {
+        let Some(ping) = self.probes.pending.get(&seq).copied() else { return };
+        if ping.responder != from.boot && ping.responder != Boot(0) {
             return;
         }
-        self.probes.asked.remove(&seq);
+        self.probes.pending.remove(&seq);
         // Sample the RTT only from this node's own direct pings. An indirect probe includes a
         // second round trip, and a relayed ping may target a non-member.
-        let direct = matches!(asked.why, Why::Probe | Why::Contact | Why::Leave);
+        let direct =
+            matches!(ping.purpose, PingPurpose::Probe | PingPurpose::Contact | PingPurpose::Leave);
         if direct
             && from.addr.is_some()
             && let Some(known) = self.members.get_mut(from.boot)
         {
-            known.missed = 0;
-            let took = self.clock.now().since(asked.at);
+            known.udp_misses = 0;
+            let took = self.clock.now().since(ping.at);
             known.rtt = Some(known.rtt.map_or(took, |rtt| (rtt * 7 + took) / 8));
         }
-        match asked.why {
-            Why::Probe => self.reached(from.boot),
-            Why::Via(target) | Why::Refused(target) => self.reached(target),
-            Why::For { asker, addr, seq: theirs } => {
-                self.probes.relays.remove(&seq);
-                self.agenda.forget(Key::Relay(seq));
-                self.tell(asker, addr, &[Message::Ack { seq: theirs }]);
+        match ping.purpose {
+            PingPurpose::Probe => self.probe_succeeded(from.boot),
+            PingPurpose::Indirect(target) | PingPurpose::Nacked(target) => {
+                self.probe_succeeded(target);
             }
-            Why::Contact => self.found(from),
-            Why::Leave => self.heard_farewell(from.boot),
+            PingPurpose::OnBehalf { requester, addr, seq: theirs } => {
+                self.probes.relays.remove(&seq);
+                self.timers.forget(Key::Relay(seq));
+                self.send_messages(requester, addr, &[Message::Ack { seq: theirs }]);
+            }
+            PingPurpose::Contact => self.handle_contact_ack(from),
+            PingPurpose::Leave => self.handle_leave_ack(from.boot),
         }
     }
 
     /// Completes the probe of a member successfully, which improves this node's local health.
-    fn reached(&mut self, boot: Boot) {
-        if self.probes.open.remove(&boot).is_some() {
-            self.agenda.forget(Key::Probe(boot));
+    fn probe_succeeded(&mut self, boot: Boot) {
+        if self.probes.active.remove(&boot).is_some() {
+            self.timers.forget(Key::Probe(boot));
             self.raise_health();
         }
     }
 
     /// Completes a probe that succeeded only over TCP. Repeated occurrences mark the member as
     /// unreachable over UDP.
-    pub(super) fn reached_by_consultation(&mut self, boot: Boot, ask: AskId) {
-        if self.probes.open.get(&boot).is_some_and(|probe| probe.consult == Some(ask)) {
+    pub(super) fn probe_succeeded_over_tcp(&mut self, boot: Boot, ask: AskId) {
+        if self.probes.active.get(&boot).is_some_and(|probe| probe.tcp_ping == Some(ask)) {
             if let Some(known) = self.members.get_mut(boot) {
-                known.missed = known.missed.saturating_add(1);
+                known.udp_misses = known.udp_misses.saturating_add(1);
             }
-            self.reached(boot);
+            self.probe_succeeded(boot);
         }
     }
 
     fn probe_failed(&mut self, boot: Boot) {
-        let Some(probe) = self.probes.open.remove(&boot) else { return };
+        let Some(probe) = self.probes.active.remove(&boot) else { return };
         // A `Nack` proves that responses reach this node, so the fault lies with the target
         // (Lifeguard). One is enough, because the other helpers may be dead too.
         if probe.nacks > 0 {
@@ -356,7 +373,7 @@ impl Machine {
         if let Some(addr) = self.members.get(boot).map(|known| known.member.addr)
             && self.seal.is_some()
         {
-            self.ping(boot, addr, Why::Contact);
+            self.ping(boot, addr, PingPurpose::Contact);
         }
         self.suspect(boot);
     }
@@ -371,7 +388,7 @@ const WAIT_MAX: Duration = Duration::from_millis(300);
 /// The number of helpers per indirect probe (SWIM's k), and the number of recent senders that are
 /// kept as candidates.
 const HELPERS: usize = 3;
-pub(super) const HEARD_MAX: usize = 16;
+pub(super) const RECENT_SENDERS_MAX: usize = 16;
 /// How long a helper waits for the target's `Ack` before it sends a `Nack`.
 const RELAY_WAIT: Duration = Duration::from_millis(100);
 /// The maximum number of concurrent probes.
@@ -381,5 +398,5 @@ pub(super) const ORDER_MAX: usize = 2 * super::members::MEMBERS_MAX;
 /// The maximum number of concurrent pings on behalf of other members.
 pub(super) const RELAYS_MAX: usize = 64;
 /// The maximum number of unacknowledged pings and ping-reqs, and how long each is kept.
-pub(super) const ASKED_MAX: usize = 4_096;
-const ASKED_KEPT: Duration = Duration::from_secs(10);
+pub(super) const PENDING_MAX: usize = 4_096;
+const PENDING_TTL: Duration = Duration::from_secs(10);

@@ -24,7 +24,7 @@ pub(super) struct Replicas {
     behind: BTreeSet<Boot>,
     /// The replicas that are behind but have exhausted their retries. Requests resume when a peer
     /// advertises a newer head again.
-    vain: BTreeSet<Boot>,
+    exhausted: BTreeSet<Boot>,
     /// The snapshot fetches in progress, by log owner.
     pub(super) fetches: BTreeMap<Boot, Fetching>,
     /// The queued snapshot fetches, by log owner, each with the member to fetch from and its head.
@@ -35,21 +35,21 @@ pub(super) struct Replicas {
 pub(super) struct Entry {
     pub(super) replica: Replica,
     /// The deadline of the outstanding request for ops, if any.
-    pub(super) wanted: Option<Instant>,
+    pub(super) request_deadline: Option<Instant>,
     /// The target head: the highest head that a peer has advertised for this log.
     goal: u64,
     /// The number of retries since the replica last advanced.
-    vain: u32,
+    stalled_retries: u32,
     /// The number of retries since the replica last reached its target head.
-    asked: u32,
+    retries: u32,
 }
 
 impl Default for Replicas {
     fn default() -> Self {
         let entries_max = FetchLimits::ENTRIES;
-        let (behind, vain) = (BTreeSet::new(), BTreeSet::new());
+        let (behind, exhausted) = (BTreeSet::new(), BTreeSet::new());
         let (fetches, waiting) = (BTreeMap::new(), BTreeMap::new());
-        Self { entries_max, all: Table::default(), behind, vain, fetches, waiting }
+        Self { entries_max, all: Table::default(), behind, exhausted, fetches, waiting }
     }
 }
 
@@ -57,7 +57,8 @@ impl Replicas {
     pub(super) fn add(&mut self, boot: Boot) {
         if !self.all.contains(boot) {
             let replica = Replica::new(RingLimits::default());
-            let entry = Entry { replica, wanted: None, goal: 0, vain: 0, asked: 0 };
+            let entry =
+                Entry { replica, request_deadline: None, goal: 0, stalled_retries: 0, retries: 0 };
             self.all.insert(boot, entry);
         }
     }
@@ -66,7 +67,7 @@ impl Replicas {
     pub(super) fn remove(&mut self, boot: Boot) -> Vec<Op> {
         self.fetches.remove(&boot);
         self.waiting.remove(&boot);
-        self.reached(boot);
+        self.mark_caught_up(boot);
         let Some(entry) = self.all.remove(boot) else { return Vec::new() };
         let state = entry.replica.into_state();
         state.into_keys().map(|endpoint| Op { endpoint, weight: 0 }).collect()
@@ -77,15 +78,15 @@ impl Replicas {
     }
 
     /// Marks a replica as no longer behind.
-    fn reached(&mut self, boot: Boot) {
+    fn mark_caught_up(&mut self, boot: Boot) {
         self.behind.remove(&boot);
-        self.vain.remove(&boot);
+        self.exhausted.remove(&boot);
     }
 
     /// Resets the target head of a replica that has exhausted its retries. Called when the log's
     /// owner confirms the local head, which proves that the advertised higher head was wrong.
     pub(super) fn settle(&mut self, boot: Boot) {
-        if self.vain.remove(&boot)
+        if self.exhausted.remove(&boot)
             && let Some(entry) = self.all.get_mut(boot)
         {
             entry.goal = entry.replica.head();
@@ -94,7 +95,7 @@ impl Replicas {
 
     /// Returns the known replication lag over all replicas.
     pub(super) fn lag(&self) -> Lag {
-        let behind = self.behind.iter().chain(&self.vain);
+        let behind = self.behind.iter().chain(&self.exhausted);
         let behind = behind.filter_map(|boot| self.all.get(*boot));
         let missing = behind.map(|entry| entry.goal.saturating_sub(entry.replica.head()));
         missing.filter(|ops| *ops > 0).fold(Lag::default(), |lag, ops| Lag {
@@ -105,10 +106,10 @@ impl Replicas {
 
     /// Clears the deadlines of outstanding requests for ops, so that they can be retried
     /// immediately.
-    pub(super) fn ask_anew(&mut self) {
+    pub(super) fn clear_request_deadlines(&mut self) {
         for boot in &self.behind {
             if let Some(entry) = self.all.get_mut(*boot) {
-                entry.wanted = None;
+                entry.request_deadline = None;
             }
         }
     }
@@ -117,7 +118,7 @@ impl Replicas {
     pub(super) fn missing(&mut self, now: Instant, within: Duration) -> Vec<Message> {
         let (fetches, waiting, all) = (&self.fetches, &self.waiting, &mut self.all);
         let ops = |boot: &&Boot| !fetches.contains_key(*boot) && !waiting.contains_key(*boot);
-        let ask = |boot: &Boot| all.get_mut(*boot)?.ask(now, *boot, within);
+        let ask = |boot: &Boot| all.get_mut(*boot)?.request_ops(now, *boot, within);
         self.behind.iter().filter(ops).filter_map(ask).collect()
     }
 
@@ -130,17 +131,17 @@ impl Replicas {
 impl Entry {
     /// Returns a `Want` for the missing ops and sets its timeout to `within`. Returns `None` while
     /// an earlier request is outstanding.
-    fn ask(&mut self, now: Instant, boot: Boot, within: Duration) -> Option<Message> {
-        if self.wanted.is_some_and(|until| now < until) {
+    fn request_ops(&mut self, now: Instant, boot: Boot, within: Duration) -> Option<Message> {
+        if self.request_deadline.is_some_and(|until| now < until) {
             return None;
         }
-        self.wanted = Some(now + within);
+        self.request_deadline = Some(now + within);
         Some(Message::Want { boot, after: self.replica.head() })
     }
 }
 
 impl Machine {
-    pub(super) fn heard_ops(
+    pub(super) fn handle_ops(
         &mut self,
         from: Source,
         boot: Boot,
@@ -159,12 +160,12 @@ impl Machine {
         }
         if entry.replica.head() > before {
             // The replica advanced, so the next request for ops may be sent immediately.
-            (entry.wanted, entry.vain) = (None, 0);
-            self.grown(boot, before, changes);
+            (entry.request_deadline, entry.stalled_retries) = (None, 0);
+            self.replica_advanced(boot, before, changes);
             // Ops applied without a gap make a snapshot unnecessary. Cancel the fetch, unless the
             // ops came from the member that serves the snapshot.
-            let fresh = self.replicas.fetches.get(&boot).is_some_and(|f| f.from == from.boot);
-            if !fresh && self.replicas.fetches.remove(&boot).is_some() {
+            let from_source = self.replicas.fetches.get(&boot).is_some_and(|f| f.from == from.boot);
+            if !from_source && self.replicas.fetches.remove(&boot).is_some() {
                 self.fetch_next();
             }
         }
@@ -172,64 +173,65 @@ impl Machine {
 
     /// Handles a replica that advanced past sequence number `before`: disseminates the new ops and
     /// reports the changed endpoints.
-    pub(super) fn grown(&mut self, boot: Boot, before: u64, changes: Vec<Op>) {
+    pub(super) fn replica_advanced(&mut self, boot: Boot, before: u64, changes: Vec<Op>) {
         if let Some(entry) = self.replicas.all.get_mut(boot)
             && entry.replica.head() >= entry.goal
         {
-            entry.asked = 0;
-            self.replicas.reached(boot);
+            entry.retries = 0;
+            self.replicas.mark_caught_up(boot);
         }
-        self.root = None;
+        self.digest = None;
         self.spread_ops(boot, before);
         if !changes.is_empty() {
             self.act(Action::Serves { boot, changes });
         }
-        self.look_whether_ready();
+        self.check_ready();
     }
 
     /// Raises a replica's target head to `goal` and requests the missing ops, unless a request is
     /// already outstanding.
     pub(super) fn want(&mut self, boot: Boot, goal: u64, reply: &mut PacketBuilder) {
         let now = self.clock.now();
-        let within = self.wait_for_ops(reply.to);
+        let within = self.ops_timeout(reply.to);
         let Some(entry) = self.replicas.all.get_mut(boot) else { return };
         entry.goal = entry.goal.max(goal);
-        self.replicas.vain.remove(&boot);
+        self.replicas.exhausted.remove(&boot);
         self.replicas.behind.insert(boot);
-        if let Some(message) = entry.ask(now, boot, within) {
-            self.say(reply, &message);
+        if let Some(message) = entry.request_ops(now, boot, within) {
+            self.append(reply, &message);
         }
-        self.want_round();
+        self.schedule_round();
     }
 
     /// Returns the timeout for a request for ops that is sent to `from`.
-    pub(super) fn wait_for_ops(&self, from: Boot) -> Duration {
+    pub(super) fn ops_timeout(&self, from: Boot) -> Duration {
         let rtt = self.members.get(from).and_then(|known| known.rtt);
         rtt.map_or(WANT_MAX, |rtt| rtt * 4).clamp(WANT_MIN, WANT_MAX)
     }
 
     /// Retries timed-out requests for ops with a random member. Returns `true` if any replica still
     /// needs ops.
-    pub(super) fn want_again(&mut self) -> bool {
+    pub(super) fn retry_op_requests(&mut self) -> bool {
         let now = self.now();
-        let Some(to) = self.members.some(&mut self.dice, 1, |known| !known.is_deaf()).pop() else {
+        let Some(to) = self.members.sample(&mut self.rng, 1, |known| !known.is_tcp_only()).pop()
+        else {
             // No member is reachable over UDP, so anti-entropy over TCP requests the ops.
             return !self.replicas.behind.is_empty();
         };
-        let within = self.wait_for_ops(to);
+        let within = self.ops_timeout(to);
         let behind: Vec<Boot> = self.replicas.behind.iter().take(WANTS).copied().collect();
         let mut wants = Vec::new();
         for boot in behind {
             let Some(entry) = self.replicas.all.get_mut(boot) else { continue };
-            let want = entry.ask(now, boot, within);
-            entry.vain += u32::from(want.is_some());
-            entry.asked += u32::from(want.is_some());
-            if entry.vain > VAIN_MAX || entry.asked > ASKED_MAX {
+            let want = entry.request_ops(now, boot, within);
+            entry.stalled_retries += u32::from(want.is_some());
+            entry.retries += u32::from(want.is_some());
+            if entry.stalled_retries > STALLED_RETRIES_MAX || entry.retries > RETRIES_MAX {
                 // Stop retrying, even if the log has grown meanwhile. The advertised head may have
                 // been wrong, and a correct one will be advertised again.
-                (entry.vain, entry.asked) = (0, 0);
+                (entry.stalled_retries, entry.retries) = (0, 0);
                 self.replicas.behind.remove(&boot);
-                self.replicas.vain.insert(boot);
+                self.replicas.exhausted.insert(boot);
             }
             wants.extend(want);
         }
@@ -237,14 +239,14 @@ impl Machine {
             && let Some(known) = self.members.get(to)
         {
             let addr = known.member.addr;
-            self.tell(to, addr, &wants);
+            self.send_messages(to, addr, &wants);
         }
         !self.replicas.behind.is_empty()
     }
 
-    pub(super) fn wanted(&mut self, boot: Boot, after: u64, reply: &mut PacketBuilder) {
+    pub(super) fn handle_ops_request(&mut self, boot: Boot, after: u64, reply: &mut PacketBuilder) {
         for message in self.ops_after(boot, after, reply.budget()) {
-            self.say(reply, &message);
+            self.append(reply, &message);
         }
     }
 
@@ -288,7 +290,7 @@ impl Machine {
         self.spread.committed = self.now();
         let ops = self.own.commit();
         if !ops.is_empty() {
-            self.root = None;
+            self.digest = None;
             self.spread_ops(self.me.boot, ops.start.saturating_sub(1));
         }
     }
@@ -298,10 +300,10 @@ impl Machine {
 const WANT_MIN: Duration = Duration::from_millis(50);
 const WANT_MAX: Duration = Duration::from_millis(200);
 /// The maximum number of retries of a request for ops while the replica does not advance.
-const VAIN_MAX: u32 = 16;
+const STALLED_RETRIES_MAX: u32 = 16;
 /// The maximum total number of retries to reach a target head. This is more than a transfer of all
 /// retained ops needs.
-const ASKED_MAX: u32 = 64;
+const RETRIES_MAX: u32 = 64;
 /// The maximum number of logs whose ops are requested again in one gossip round.
 const WANTS: usize = 64;
 /// The maximum bytes of ops in one message.
@@ -328,12 +330,12 @@ mod tests {
         let mut machine = Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
         machine.replicas.entries_max = 10;
         let (boot, id) = (Boot(2), NodeId::parse(b"node-2").unwrap());
-        machine.learn(&Member { boot, id, ..machine.me.clone() });
+        machine.merge_member(&Member { boot, id, ..machine.me.clone() });
         for first in 1..100 {
             let mut reply = machine.packet(boot, None);
             let endpoint = alloc::format!("endpoint-{first}").parse().unwrap();
             let ops = alloc::vec![Op { endpoint, weight: 1 }];
-            machine.heard_ops(
+            machine.handle_ops(
                 Source { boot, addr: None, ours: true },
                 boot,
                 first,

@@ -39,8 +39,8 @@ impl Rumours {
     /// Queues an update about a member. A `Member` message replaces all queued updates about that
     /// member, whereas `Standing` messages from different accusers accumulate.
     pub(super) fn put(&mut self, now: Instant, about: Boot, message: &Message) {
-        let accuser = if let Message::Standing(said) = message { Some(said.by) } else { None };
-        let dead = matches!(message, Message::Member(said) if said.state == State::Dead);
+        let accuser = if let Message::Standing(update) = message { Some(update.by) } else { None };
+        let dead = matches!(message, Message::Member(update) if update.state == State::Dead);
         let key = (about, accuser);
         match accuser {
             Some(_) => {
@@ -53,13 +53,13 @@ impl Rumours {
         message.put(&mut bytes);
         self.serial += 1;
         let serial = u64::MAX - self.serial;
-        let until = dead.then(|| now + DEATH_TOLD);
+        let until = dead.then(|| now + DEATH_RUMOR_TTL);
         self.order.insert((0, serial, key));
         self.all.insert(key, Rumour { bytes: bytes.to_vec(), sent: 0, serial, until });
         if self.all.len() > RUMOURS_MAX
-            && let Some((_, _, most_told)) = self.order.last().copied()
+            && let Some((_, _, most_sent)) = self.order.last().copied()
         {
-            self.remove(most_told);
+            self.remove(most_sent);
         }
     }
 
@@ -79,9 +79,9 @@ impl Rumours {
 
     /// Appends up to `room` bytes of rumors to `out`. Removes rumors that have expired or have been
     /// sent `times` times.
-    pub(super) fn tell(&mut self, now: Instant, out: &mut BytesMut, room: usize, times: u64) {
+    pub(super) fn piggyback(&mut self, now: Instant, out: &mut BytesMut, room: usize, times: u64) {
         let end = out.len().saturating_add(room);
-        let mut told = Vec::new();
+        let mut sent_keys = Vec::new();
         let mut stale = Vec::new();
         let mut misses = 0;
         for (_, _, key) in &self.order {
@@ -90,10 +90,10 @@ impl Rumours {
                 stale.push(*key);
             } else if out.len() + rumour.bytes.len() <= end {
                 out.extend_from_slice(&rumour.bytes);
-                told.push(*key);
+                sent_keys.push(*key);
             } else {
                 misses += 1;
-                if end - out.len() < SHORTEST || misses == MISSES_MAX {
+                if end - out.len() < RUMOR_BYTES_MIN || misses == MISSES_MAX {
                     break;
                 }
             }
@@ -101,7 +101,7 @@ impl Rumours {
         for key in stale {
             self.remove(key);
         }
-        for key in told {
+        for key in sent_keys {
             let Some(rumour) = self.all.get_mut(&key) else { continue };
             self.order.remove(&(rumour.sent, rumour.serial, key));
             rumour.sent += 1;
@@ -116,11 +116,11 @@ impl Rumours {
 
 /// How long a member's death is gossiped. After that, only partitioned nodes would not have the
 /// update, and they would apply it to members that have since recovered.
-const DEATH_TOLD: Duration = Duration::from_secs(5);
+const DEATH_RUMOR_TTL: Duration = Duration::from_secs(5);
 /// The maximum number of queued rumors.
 pub(super) const RUMOURS_MAX: usize = 16_384;
 /// The number of rumors that may fail to fit before a datagram counts as full. This avoids scanning
 /// the whole queue for each datagram.
 const MISSES_MAX: u32 = 8;
 /// The size in bytes of the smallest rumor, a `Standing` with a small incarnation number.
-const SHORTEST: usize = 20;
+const RUMOR_BYTES_MIN: usize = 20;

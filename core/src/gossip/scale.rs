@@ -16,7 +16,7 @@ pub(super) fn log10_milli(n: usize) -> u32 {
 }
 
 /// Returns the number of decimal digits in `n`: ceil(log10(n + 1)), and at least 1.
-pub(super) fn decades(n: usize) -> u64 {
+pub(super) fn decimal_digits(n: usize) -> u64 {
     n.checked_ilog10().map_or(1, |below| u64::from(below) + 1)
 }
 
@@ -74,7 +74,7 @@ mod tests {
     fn decades_are_rounded_up() {
         let cases = [(0, 1), (1, 1), (9, 1), (10, 2), (99, 2), (100, 3), (999, 3), (1_000, 4)];
         for (n, expected) in cases {
-            assert_eq!(decades(n), expected, "{n}");
+            assert_eq!(decimal_digits(n), expected, "{n}");
         }
     }
 }

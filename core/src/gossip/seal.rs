@@ -65,10 +65,10 @@ impl Seal {
         if ring.is_empty() {
             return None;
         }
-        let mut dice = seed.fork("seal").roll();
+        let mut rng = seed.fork("seal").roll();
         let mut nonce = [0; PREFIX + COUNTER];
         for chunk in nonce.chunks_exact_mut(8).take(PREFIX / 8) {
-            chunk.copy_from_slice(&dice.long().to_be_bytes());
+            chunk.copy_from_slice(&rng.long().to_be_bytes());
         }
         let (ring, cluster) = (ring.clone(), String::from(cluster));
         Some(Self { ring, cluster, me, nonce, senders: Senders::default() })
@@ -109,7 +109,7 @@ impl Seal {
                 .ok()
         };
         let bytes = self.ring.iter().find_map(open).ok_or(strange)?;
-        self.senders.note(prefix, count);
+        self.senders.record(prefix, count);
         Ok(Opened { bytes: bytes.into(), ours })
     }
 
@@ -153,7 +153,7 @@ pub(super) struct Window {
     /// A bitmap of the counters received within the window, indexed by counter modulo `WINDOW`.
     seen: [u64; WORDS],
     /// The logical time of the sender's last datagram, for LRU eviction.
-    heard: u64,
+    last_used: u64,
 }
 
 impl Senders {
@@ -163,28 +163,28 @@ impl Senders {
 
     /// Records a decrypted datagram. If the table is full, evicts the least recently active sender.
     /// Replays from an evicted sender cost CPU time but are harmless, as messages are idempotent.
-    fn note(&mut self, sender: u128, count: u64) {
+    fn record(&mut self, sender: u128, count: u64) {
         self.opened = self.opened.saturating_add(1);
         if self.all.len() >= SENDERS_MAX && !self.all.contains_key(&sender) {
-            let silent = self.all.iter().min_by_key(|(_, window)| window.heard);
-            if let Some(silent) = silent.map(|(sender, _)| *sender) {
-                self.all.remove(&silent);
+            let oldest = self.all.iter().min_by_key(|(_, window)| window.last_used);
+            if let Some(oldest) = oldest.map(|(sender, _)| *sender) {
+                self.all.remove(&oldest);
             }
         }
         let window = self.all.entry(sender).or_default();
-        window.heard = self.opened;
-        window.note(count);
+        window.last_used = self.opened;
+        window.record(count);
     }
 }
 
 impl Window {
     fn is_new(&self, count: u64) -> bool {
-        let (word, bit) = place(count);
+        let (word, bit) = bit_position(count);
         let seen = self.seen.get(word).is_some_and(|word| word & bit != 0);
         self.top.checked_sub(count).is_none_or(|behind| behind < WINDOW && !seen)
     }
 
-    fn note(&mut self, count: u64) {
+    fn record(&mut self, count: u64) {
         if let Some(ahead) = count.checked_sub(self.top) {
             // Clear the bits of the counters that slide out of the window.
             for skipped in 1..=ahead.min(WINDOW) {
@@ -196,7 +196,7 @@ impl Window {
     }
 
     fn set(&mut self, count: u64, to: bool) {
-        let (word, bit) = place(count);
+        let (word, bit) = bit_position(count);
         if let Some(word) = self.seen.get_mut(word) {
             *word = if to { *word | bit } else { *word & !bit };
         }
@@ -204,7 +204,7 @@ impl Window {
 }
 
 /// Returns the word index and bit mask of a counter in the anti-replay bitmap.
-fn place(count: u64) -> (usize, u64) {
+fn bit_position(count: u64) -> (usize, u64) {
     let at = count % WINDOW;
     (usize::try_from(at / 64).unwrap_or(0), 1 << (at % 64))
 }
@@ -230,13 +230,13 @@ mod tests {
         let mut window = Window::default();
         for count in [1, 3, 2, 700, 1_500, 1_499, 40_000, 39_000] {
             assert!(window.is_new(count), "{count}");
-            window.note(count);
+            window.record(count);
             assert!(!window.is_new(count), "{count}");
         }
         for (count, new) in [(39_001, true), (38_977, true), (38_976, false), (1, false)] {
             assert_eq!(window.is_new(count), new, "{count}");
         }
-        window.note(u64::MAX);
+        window.record(u64::MAX);
         assert!(window.is_new(u64::MAX - 1_023) && !window.is_new(u64::MAX - 1_024));
     }
 
@@ -244,10 +244,10 @@ mod tests {
     fn senders_are_bounded_and_the_silent_make_room() {
         let mut senders = Senders::default();
         for sender in (0..).take(SENDERS_MAX) {
-            senders.note(sender, 1);
+            senders.record(sender, 1);
         }
-        senders.note(0, 2);
-        senders.note(u128::MAX, 1);
+        senders.record(0, 2);
+        senders.record(u128::MAX, 1);
         assert_eq!(senders.all.len(), SENDERS_MAX);
         assert!(senders.is_new(1, 1) && !senders.is_new(0, 1));
     }

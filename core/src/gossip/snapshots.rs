@@ -1,6 +1,6 @@
 //! Snapshot transfer, for replicas that are too far behind to catch up from retained ops.
 
-use super::consult::Consult;
+use super::consult::SyncPurpose;
 use super::directory::{Fetch, FetchLimits, Page, Step};
 use super::hear::PacketBuilder;
 use super::machine::Machine;
@@ -20,7 +20,7 @@ pub(super) struct Fetching {
 }
 
 impl Machine {
-    pub(super) fn page_wanted(
+    pub(super) fn handle_page_request(
         &mut self,
         boot: Boot,
         after: Option<&EndpointId>,
@@ -32,7 +32,7 @@ impl Machine {
         let Some(replica) = self.directory(boot) else { return };
         let page = replica.page(after, PAGE_BYTES.min(reply.room().saturating_sub(64)));
         let (head, last) = (page.head, page.last);
-        self.say(reply, &Message::Page { boot, head, last, entries: page.entries });
+        self.append(reply, &Message::Page { boot, head, last, entries: page.entries });
     }
 
     /// Starts or queues a snapshot fetch of `boot`'s log from `from`, which no longer has the ops
@@ -48,7 +48,7 @@ impl Machine {
         }
         let fetch = Fetch::new(FetchLimits::default());
         self.replicas.fetches.insert(boot, Fetching { fetch, from, ask: None });
-        self.fetch_on(boot);
+        self.continue_fetch(boot);
     }
 
     /// Starts queued snapshot fetches while there are free slots.
@@ -60,21 +60,21 @@ impl Machine {
     }
 
     /// Requests the next part of a snapshot, or installs the snapshot if it is complete.
-    fn fetch_on(&mut self, boot: Boot) {
+    fn continue_fetch(&mut self, boot: Boot) {
         let Some(Fetching { fetch, from, .. }) = self.replicas.fetches.get(&boot) else { return };
         let from = *from;
         let message = match fetch.next() {
             Ok(Step::Page { after }) => Message::PageWant { boot, after: after.cloned() },
             Ok(Step::Ops { after }) => Message::Want { boot, after },
-            Ok(Step::Done) => return self.fetched(boot),
+            Ok(Step::Done) => return self.install_snapshot(boot),
             Err(_) => {
                 self.replicas.fetches.remove(&boot);
                 return;
             }
         };
         let mut packet = self.packet(from, None);
-        self.say(&mut packet, &message);
-        match self.consult(packet, Consult::Fetch(boot)) {
+        self.append(&mut packet, &message);
+        match self.send_sync(packet, SyncPurpose::Fetch(boot)) {
             None => drop(self.replicas.fetches.remove(&boot)),
             ask => {
                 if let Some(fetching) = self.replicas.fetches.get_mut(&boot) {
@@ -85,7 +85,7 @@ impl Machine {
     }
 
     /// Handles the response to a snapshot request. A response without usable data aborts the fetch.
-    pub(super) fn fetch_heard(
+    pub(super) fn handle_fetch_response(
         &mut self,
         ask: AskId,
         boot: Boot,
@@ -95,7 +95,7 @@ impl Machine {
         if fetching.ask != Some(ask) {
             return;
         }
-        let mut came = false;
+        let mut progressed = false;
         for message in messages {
             let fetch = &mut fetching.fetch;
             let result = if let Message::Page { boot: of, head, last, entries } = message {
@@ -108,30 +108,30 @@ impl Machine {
                 None
             };
             let Some(result) = result else { continue };
-            came = result.is_ok();
+            progressed = result.is_ok();
             // Stop once the snapshot is complete. Newer ops arrive through normal dissemination.
-            if !came || fetching.fetch.next() == Ok(Step::Done) {
+            if !progressed || fetching.fetch.next() == Ok(Step::Done) {
                 break;
             }
         }
-        if came {
-            self.fetch_on(boot);
+        if progressed {
+            self.continue_fetch(boot);
         } else {
             self.replicas.fetches.remove(&boot);
         }
         self.fetch_next();
     }
 
-    fn fetched(&mut self, boot: Boot) {
+    fn install_snapshot(&mut self, boot: Boot) {
         let Some(Fetching { fetch, .. }) = self.replicas.fetches.remove(&boot) else { return };
         let Some(entry) = self.replicas.all.get_mut(boot) else { return };
         let before = entry.replica.head();
         let mut changes = Vec::new();
         if fetch.finish(&mut entry.replica, &mut changes).is_ok() {
-            entry.wanted = None;
+            entry.request_deadline = None;
             let head = entry.replica.head();
             // Announce only the new head. Members that are behind fetch their own snapshot.
-            self.grown(boot, before.max(head), changes);
+            self.replica_advanced(boot, before.max(head), changes);
         }
     }
 }

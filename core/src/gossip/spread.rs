@@ -13,9 +13,9 @@ use alloc::vec::Vec;
 #[derive(Debug)]
 pub(super) struct Spread {
     /// The logs with ops not yet pushed, each with the sequence number that precedes those ops.
-    pub(super) fresh: BTreeMap<Boot, u64>,
+    pub(super) unpushed: BTreeMap<Boot, u64>,
     /// The logs whose new heads are announced in gossip rounds.
-    pub(super) heads: BTreeMap<Boot, News>,
+    pub(super) heads: BTreeMap<Boot, Announcement>,
     /// The logs in `heads`, ordered from the oldest announcement to the newest.
     order: BTreeMap<u64, Boot>,
     serial: u64,
@@ -23,12 +23,12 @@ pub(super) struct Spread {
     /// When local endpoint changes were last committed to this node's log.
     pub(super) committed: Instant,
     /// The time of the last gossip round, and of the next round if one is scheduled.
-    rounded: Instant,
+    last_round: Instant,
     round: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct News {
+pub(super) struct Announcement {
     at: u64,
     /// The number of remaining rounds in which the head is announced.
     left: u64,
@@ -39,19 +39,19 @@ pub(super) struct News {
 impl Spread {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            fresh: BTreeMap::new(),
+            unpushed: BTreeMap::new(),
             heads: BTreeMap::new(),
             order: BTreeMap::new(),
             serial: 0,
             pushed: now,
             committed: now,
-            rounded: now,
+            last_round: now,
             round: None,
         }
     }
 
     pub(super) fn forget(&mut self, boot: Boot) {
-        self.fresh.remove(&boot);
+        self.unpushed.remove(&boot);
         self.forget_head(boot);
     }
 
@@ -64,13 +64,13 @@ impl Spread {
     fn announce(&mut self, boot: Boot, left: u64, before: u64) {
         self.forget_head(boot);
         self.serial += 1;
-        self.heads.insert(boot, News { at: self.serial, left, before });
+        self.heads.insert(boot, Announcement { at: self.serial, left, before });
         self.order.insert(self.serial, boot);
     }
 
     /// Returns the logs whose heads are announced in a round, most recently changed first.
     fn newest(&self) -> Vec<Boot> {
-        let most = HEADS_OF_MESSAGE * NEWS_MESSAGES;
+        let most = HEADS_PER_MESSAGE * HEADS_MESSAGES_MAX;
         self.order.values().rev().take(most).copied().collect()
     }
 }
@@ -79,27 +79,27 @@ impl Machine {
     /// Schedules the dissemination of a log's new head and of its ops after sequence number
     /// `before`.
     pub(super) fn spread_ops(&mut self, boot: Boot, before: u64) {
-        self.spread.announce(boot, self.times(), before);
-        self.want_round();
+        self.spread.announce(boot, self.retransmit_limit(), before);
+        self.schedule_round();
         if self.directory(boot).is_some_and(|replica| replica.head() > before) {
-            self.spread.fresh.entry(boot).or_insert(before);
+            self.spread.unpushed.entry(boot).or_insert(before);
             self.at(Key::Push, self.spread.pushed + self.settings.pace.push);
         }
     }
 
     /// Schedules a gossip round after a random delay, unless one is already scheduled.
-    pub(super) fn want_round(&mut self) {
+    pub(super) fn schedule_round(&mut self) {
         if self.spread.round.is_none() {
-            let at = self.now() + self.part_of(self.settings.pace.round);
+            let at = self.now() + self.jitter(self.settings.pace.round);
             self.set_round(at);
         }
     }
 
     /// Moves the next gossip round earlier after a membership change, which would otherwise wait
     /// for most of an interval at every hop. The minimum interval between rounds still applies.
-    pub(super) fn hasten_round(&mut self) {
-        let due = self.spread.rounded + self.settings.pace.round;
-        let at = due.max(self.now() + self.part_of(self.settings.pace.push));
+    pub(super) fn expedite_round(&mut self) {
+        let due = self.spread.last_round + self.settings.pace.round;
+        let at = due.max(self.now() + self.jitter(self.settings.pace.push));
         if self.spread.round.is_none_or(|round| at < round) {
             self.set_round(at);
         }
@@ -112,14 +112,14 @@ impl Machine {
 
     /// Runs a gossip round: sends pending updates to a few random members.
     pub(super) fn round(&mut self) {
-        (self.spread.rounded, self.spread.round) = (self.now(), None);
-        let some = self.members.some(&mut self.dice, FANOUT, |known| !known.is_deaf());
-        for boot in &some {
+        (self.spread.last_round, self.spread.round) = (self.now(), None);
+        let targets = self.members.sample(&mut self.rng, FANOUT, |known| !known.is_tcp_only());
+        for boot in &targets {
             let Some(known) = self.members.get(*boot) else { continue };
             let addr = known.member.addr;
             let mut packet = self.packet(*boot, Some(addr));
-            self.say_news(&mut packet);
-            self.send_news(packet);
+            self.append_log_updates(&mut packet);
+            self.send_with_updates(packet);
         }
         for boot in self.spread.newest() {
             let Some(news) = self.spread.heads.get_mut(&boot) else { continue };
@@ -128,9 +128,9 @@ impl Machine {
                 self.spread.forget_head(boot);
             }
         }
-        let more = self.ask_the_dead() | self.want_again();
+        let more = self.ping_disputed() | self.retry_op_requests();
         // Rumors alone do not schedule another round while no member can receive them.
-        let news = !some.is_empty() && !self.rumours.is_empty();
+        let news = !targets.is_empty() && !self.rumours.is_empty();
         if more || news || !self.spread.heads.is_empty() {
             self.set_round(self.now() + self.settings.pace.round);
         }
@@ -138,11 +138,11 @@ impl Machine {
 
     /// Appends the recently changed log heads, newest first, and their latest ops if those are
     /// small.
-    fn say_news(&mut self, packet: &mut PacketBuilder) {
+    fn append_log_updates(&mut self, packet: &mut PacketBuilder) {
         let newest = self.spread.newest();
         let news: Vec<Head> = newest.into_iter().filter_map(|boot| self.head_of(boot)).collect();
-        for heads in news.chunks(HEADS_OF_MESSAGE) {
-            self.say(packet, &Message::Heads { scope: Scope::Some, heads: heads.to_vec() });
+        for heads in news.chunks(HEADS_PER_MESSAGE) {
+            self.append(packet, &Message::Heads { scope: Scope::Some, heads: heads.to_vec() });
         }
         // Including the ops saves the receiver a request and a response, either of which may be
         // lost.
@@ -154,7 +154,7 @@ impl Machine {
                 let bytes: usize = ops.iter().map(Op::wire_bytes).sum();
                 let Some(rest) = left.checked_sub(bytes + OPS_HEADER) else { return };
                 left = rest;
-                self.say(packet, &message);
+                self.append(packet, &message);
             }
         }
     }
@@ -163,18 +163,18 @@ impl Machine {
     /// head from gossip rounds and request the ops.
     pub(super) fn push(&mut self) {
         let now = self.now();
-        let since = now.since(self.spread.pushed).min(PUSH_SAVED);
+        let since = now.since(self.spread.pushed).min(PUSH_BURST);
         self.spread.pushed = now;
-        let fresh = core::mem::take(&mut self.spread.fresh);
-        let some = self.members.some(&mut self.dice, FANOUT, |known| !known.is_deaf());
-        if some.is_empty() {
+        let unpushed = core::mem::take(&mut self.spread.unpushed);
+        let targets = self.members.sample(&mut self.rng, FANOUT, |known| !known.is_tcp_only());
+        if targets.is_empty() {
             return;
         }
         let millis = usize::try_from(since.as_millis()).unwrap_or(0);
-        let budget = self.settings.pace.push_bytes.saturating_mul(millis) / 1_000 / some.len();
+        let budget = self.settings.pace.push_bytes.saturating_mul(millis) / 1_000 / targets.len();
         let mut left = budget.max(crate::host::DATAGRAM_MAX);
         let mut messages = Vec::new();
-        for (boot, after) in fresh {
+        for (boot, after) in unpushed {
             for message in self.ops_after(boot, after, left) {
                 if let Message::Ops { ops, .. } = &message {
                     let bytes: usize = ops.iter().map(Op::wire_bytes).sum();
@@ -186,13 +186,13 @@ impl Machine {
                 break;
             }
         }
-        for boot in some {
+        for boot in targets {
             let Some(known) = self.members.get(boot) else { continue };
             let addr = known.member.addr;
             let mut packet = self.packet(boot, Some(addr));
             packet.left = PUSH_DATAGRAMS;
             for message in &messages {
-                self.say(&mut packet, message);
+                self.append(&mut packet, message);
             }
             self.send(packet);
         }
@@ -202,11 +202,11 @@ impl Machine {
 /// The number of members that receive each gossip round or push.
 const FANOUT: usize = 3;
 /// The maximum number of heads per message. At up to 24 bytes each, they fit in one datagram.
-pub(super) const HEADS_OF_MESSAGE: usize = 46;
+pub(super) const HEADS_PER_MESSAGE: usize = 46;
 /// The maximum number of `Heads` messages per recipient in one round.
-const NEWS_MESSAGES: usize = 6;
+const HEADS_MESSAGES_MAX: usize = 6;
 /// The burst size of the push rate limit: unused budget accumulates for at most this long.
-const PUSH_SAVED: core::time::Duration = core::time::Duration::from_millis(100);
+const PUSH_BURST: core::time::Duration = core::time::Duration::from_millis(100);
 /// The overhead of an `Ops` message in bytes: type, length, instance ID and sequence number.
 const OPS_HEADER: usize = 20;
 /// The maximum bytes of ops per recipient in one round. They ride in a datagram that is sent

@@ -3,15 +3,15 @@
 use super::hear::{PacketBuilder, Source};
 use super::machine::{Action, HEALTH_MAX, Key, Machine};
 use super::member::{Member, State};
-use super::members::draw;
+use super::members::random_index;
 use super::suspicion::{CONFIRMATIONS, Suspicion};
-use super::wire::{Message, RISING_MAX, Standing};
+use super::wire::{COUNTER_MAX, Message, Standing};
 use crate::id::Boot;
 use alloc::boxed::Box;
 use core::time::Duration;
 
 impl Machine {
-    pub(super) fn heard_member(
+    pub(super) fn handle_member(
         &mut self,
         from: Source,
         member: &Member,
@@ -21,80 +21,80 @@ impl Machine {
             return self.refute(from, member.incarnation, member.state, reply);
         }
         if member.id == self.me.id {
-            return self.heard_of_namesake(from, member, reply);
+            return self.handle_duplicate_id(from, member, reply);
         }
-        self.contradict(from, member, reply);
+        self.handle_stale_alive(from, member, reply);
         if member.state == State::Suspect {
             self.confirm_gone(member.boot, member.incarnation, reply);
             let alive = Member { state: State::Alive, ..member.clone() };
-            self.learn(&alive);
+            self.merge_member(&alive);
             // A `Member` message does not name the accuser. Use the suspect's own instance ID, so
             // that all forwarded copies count as a single accusation.
             return self.accuse(member.boot, member.incarnation, member.boot);
         }
-        self.learn(member);
+        self.merge_member(member);
     }
 
     /// Handles a claim that a member is alive when a stored record or tombstone outranks that
     /// claim.
-    fn contradict(&mut self, from: Source, member: &Member, reply: &mut PacketBuilder) {
-        let Some(held) = self.members.held_of(member) else { return };
-        let refused = member.state.is_live() && held.rank() > member.rank();
-        let (own, same) = (from.boot == member.boot, held.boot == member.boot);
+    fn handle_stale_alive(&mut self, from: Source, member: &Member, reply: &mut PacketBuilder) {
+        let Some(stored) = self.members.stored_record(member) else { return };
+        let refused = member.state.is_live() && stored.rank() > member.rank();
+        let (own, same) = (from.boot == member.boot, stored.boot == member.boot);
         if refused && own && !same {
             // The sender's clock moved backward, or its node ID is a duplicate. Send it the
             // higher-ranked record, so that it can determine which.
-            let held = held.clone();
-            self.say(reply, &Message::Member(held));
+            let stored = stored.clone();
+            self.append(reply, &Message::Member(stored));
         } else if refused && !own && same && self.members.get(member.boot).is_none() {
-            self.doubt_death(member.boot, member.addr);
+            self.dispute_death(member.boot, member.addr);
         }
     }
 
     /// Merges another node's record into the membership table, and announces any resulting change.
-    pub(super) fn learn(&mut self, member: &Member) {
+    pub(super) fn merge_member(&mut self, member: &Member) {
         let before = self.members.get(member.boot).map(|known| known.member.state);
-        let (news, replaced) = self.members.hear(self.clock.now(), member);
+        let (changed, replaced) = self.members.merge(self.clock.now(), member);
         if let Some(old) = replaced {
             let before = Some(old.state);
-            self.drop_served(old.boot);
+            self.drop_member_state(old.boot);
             self.rumours.forget(old.boot);
             let member = Member { state: State::Left, ..old };
             self.act(Action::Member { member, before });
         }
-        if news {
+        if changed {
             self.announce_change(member.boot, before);
         }
     }
 
-    pub(super) fn heard_standing(
+    pub(super) fn handle_state_update(
         &mut self,
         from: Source,
-        said: Standing,
+        claim: Standing,
         reply: &mut PacketBuilder,
     ) {
-        if said.boot == self.me.boot {
-            return self.refute(from, said.incarnation, said.state, reply);
+        if claim.boot == self.me.boot {
+            return self.refute(from, claim.incarnation, claim.state, reply);
         }
-        if said.state == State::Suspect {
-            self.confirm_gone(said.boot, said.incarnation, reply);
+        if claim.state == State::Suspect {
+            self.confirm_gone(claim.boot, claim.incarnation, reply);
         }
-        if self.members.get(said.boot).is_none() {
-            if said.state.is_live() && said.boot != from.boot {
-                self.say(reply, &Message::Who(said.boot));
+        if self.members.get(claim.boot).is_none() {
+            if claim.state.is_live() && claim.boot != from.boot {
+                self.append(reply, &Message::Who(claim.boot));
             }
             return;
         }
-        match said.state {
-            State::Suspect => self.accuse(said.boot, said.incarnation, said.by),
+        match claim.state {
+            State::Suspect => self.accuse(claim.boot, claim.incarnation, claim.by),
             // Treat a peer's claim that a live member is dead as a suspicion, which the member can
             // still refute. A member that is already dead here stays dead.
-            State::Dead if self.members.lives(said.boot) => {
-                self.accuse(said.boot, said.incarnation, said.by);
+            State::Dead if self.members.is_live(claim.boot) => {
+                self.accuse(claim.boot, claim.incarnation, claim.by);
             }
             // Only the member itself may announce `Alive`, `Leaving` or `Left`.
-            State::Alive | State::Leaving | State::Left if said.by == said.boot => {
-                self.put(said.boot, said.incarnation, said.state);
+            State::Alive | State::Leaving | State::Left if claim.by == claim.boot => {
+                self.put(claim.boot, claim.incarnation, claim.state);
             }
             State::Alive | State::Leaving | State::Dead | State::Left => {}
         }
@@ -103,11 +103,14 @@ impl Machine {
     /// Replies with a member's `Dead` or `Left` state if the sender merely suspects that member.
     /// The sender missed the update, and need not wait for its full suspicion timeout.
     fn confirm_gone(&mut self, boot: Boot, incarnation: u64, reply: &mut PacketBuilder) {
-        let Some(held) = self.members.last_of_boot(boot) else { return };
-        let (held, state) = (held.incarnation, held.state);
-        if !state.is_live() && held >= incarnation {
+        let Some(stored) = self.members.record_of_instance(boot) else { return };
+        let (stored, state) = (stored.incarnation, stored.state);
+        if !state.is_live() && stored >= incarnation {
             let by = if state == State::Left { boot } else { self.me.boot };
-            self.say(reply, &Message::Standing(Standing { boot, incarnation: held, state, by }));
+            self.append(
+                reply,
+                &Message::Standing(Standing { boot, incarnation: stored, state, by }),
+            );
         }
     }
 
@@ -127,9 +130,9 @@ impl Machine {
                 self.add_to_round(boot);
             }
         } else {
-            self.drop_served(boot);
+            self.drop_member_state(boot);
         }
-        self.tell_all(boot, &Message::Member(member.clone()));
+        self.broadcast(boot, &Message::Member(member.clone()));
         // Do not report a change between `Dead` and `Left`, as the parent treats both as gone.
         if member.state.is_live() || before.is_none_or(State::is_live) {
             self.act(Action::Member { member, before });
@@ -138,11 +141,11 @@ impl Machine {
 
     /// Discards the timers, probe and log replica of a member that is gone, and withdraws its
     /// endpoints.
-    fn drop_served(&mut self, boot: Boot) {
-        self.root = None;
+    fn drop_member_state(&mut self, boot: Boot) {
+        self.digest = None;
         self.probes.forget(boot);
-        self.agenda.forget(Key::Probe(boot));
-        self.agenda.forget(Key::Suspicion(boot));
+        self.timers.forget(Key::Probe(boot));
+        self.timers.forget(Key::Suspicion(boot));
         self.spread.forget(boot);
         let changes = self.replicas.remove(boot);
         self.fetch_next();
@@ -150,7 +153,7 @@ impl Machine {
             self.act(Action::Serves { boot, changes });
         }
         // The initial sync no longer needs to wait for this member's log.
-        self.look_whether_ready();
+        self.check_ready();
     }
 
     /// Handles a claim about this node's own state. If the claim contradicts the actual state,
@@ -164,36 +167,36 @@ impl Machine {
                 self.counts.refuted += 1;
                 self.lower_health();
             }
-            self.rise_above(incarnation);
-            self.tell_of_myself();
+            self.raise_incarnation(incarnation);
+            self.broadcast_self();
         } else {
             // The sender missed an earlier refutation, so gossip this node's record again.
             self.rumours.put(self.clock.now(), self.me.boot, &Message::Member(self.me.clone()));
-            self.want_round();
+            self.schedule_round();
         }
         // Rumors are sent only to live members, so reply directly to any other sender.
-        if !self.members.lives(from.boot) {
-            self.say(reply, &Message::Member(self.me.clone()));
+        if !self.members.is_live(from.boot) {
+            self.append(reply, &Message::Member(self.me.clone()));
         }
     }
 
     /// Sets this node's incarnation number to `incarnation + 1`, capped at the protocol maximum. A
     /// forged claim at the maximum cannot be refuted until the node restarts with a higher
     /// generation.
-    pub(super) fn rise_above(&mut self, incarnation: u64) {
-        self.me.incarnation = incarnation.saturating_add(1).min(RISING_MAX - 1);
+    pub(super) fn raise_incarnation(&mut self, incarnation: u64) {
+        self.me.incarnation = incarnation.saturating_add(1).min(COUNTER_MAX - 1);
     }
 
     /// Gossips this node's own record after it has changed.
-    pub(super) fn tell_of_myself(&mut self) {
-        self.tell_all(self.me.boot, &Message::Member(self.me.clone()));
+    pub(super) fn broadcast_self(&mut self) {
+        self.broadcast(self.me.boot, &Message::Member(self.me.clone()));
     }
 
     /// Queues a membership update for dissemination and moves the next gossip round earlier.
-    fn tell_all(&mut self, about: Boot, message: &Message) {
-        self.root = None;
+    fn broadcast(&mut self, about: Boot, message: &Message) {
+        self.digest = None;
         self.rumours.put(self.clock.now(), about, message);
-        self.hasten_round();
+        self.expedite_round();
     }
 
     /// Suspects a member after this node's probe of it failed.
@@ -208,7 +211,7 @@ impl Machine {
     /// Records that `by` suspects a member, which starts or confirms the suspicion.
     fn accuse(&mut self, boot: Boot, incarnation: u64, by: Boot) {
         let (now, size, unit) = (self.now(), self.size(), self.settings.pace.probe);
-        if !self.members.lives(boot) {
+        if !self.members.is_live(boot) {
             // Only the member raises its incarnation number, so a higher one refutes its death.
             self.put(boot, incarnation, State::Alive);
         }
@@ -228,8 +231,8 @@ impl Machine {
         let until = known.suspicion.get_or_insert_with(begin).until();
         let before = self.members.set(now, boot, incarnation, State::Suspect);
         self.at(Key::Suspicion(boot), until);
-        let said = Standing { boot, incarnation, state: State::Suspect, by };
-        self.tell_all(boot, &Message::Standing(said));
+        let claim = Standing { boot, incarnation, state: State::Suspect, by };
+        self.broadcast(boot, &Message::Standing(claim));
         if before.is_none() {
             return;
         }
@@ -240,13 +243,13 @@ impl Machine {
         // A random subset of the nodes that receive a suspicion probe the suspect, so that it is
         // confirmed or refuted quickly without a flood of probes. The probability excludes suspects
         // from the member count; otherwise too few nodes would probe after a mass failure.
-        let trusted = self.members.trusted() + 1;
-        if by != self.me.boot && draw(&mut self.dice, trusted) < 4 * CONFIRMATIONS {
-            self.probe_at_once(boot);
+        let unsuspected = self.members.unsuspected() + 1;
+        if by != self.me.boot && random_index(&mut self.rng, unsuspected) < 4 * CONFIRMATIONS {
+            self.start_probe(boot);
         }
     }
 
-    pub(super) fn end_suspicion(&mut self, boot: Boot) {
+    pub(super) fn expire_suspicion(&mut self, boot: Boot) {
         let now = self.now();
         let Some(known) = self.members.get(boot) else { return };
         let Some(suspicion) = &known.suspicion else { return };
@@ -260,13 +263,13 @@ impl Machine {
 
     /// Compensates for a stall of this node, during which it could not receive acks or refutations.
     /// Cancels all probes and extends all suspicion timeouts by `late`.
-    pub(super) fn woke_late(&mut self, late: Duration) {
+    pub(super) fn handle_stall(&mut self, late: Duration) {
         self.lower_health();
-        self.void_probes();
+        self.cancel_probes();
         for boot in self.members.live.clone() {
             let suspicion = self.members.get_mut(boot).and_then(|known| known.suspicion.as_mut());
             if let Some(suspicion) = suspicion {
-                suspicion.put_off(late);
+                suspicion.extend(late);
             }
         }
     }

@@ -15,7 +15,7 @@ pub(super) struct Suspicion {
     min: Duration,
     max: Duration,
     /// The number of confirmations, beyond the first accuser, that reduces the timeout to `min`.
-    enough: usize,
+    confirmations_needed: usize,
     accusers: Vec<Boot>,
 }
 
@@ -26,14 +26,20 @@ impl Suspicion {
         let milli = log10_milli(members).max(1_000);
         let min = unit.saturating_mul(MIN_PROBES).saturating_mul(milli) / 1_000;
         // The suspect and the first accuser cannot confirm the suspicion.
-        let enough = CONFIRMATIONS.min(members.saturating_sub(2));
+        let confirmations_needed = CONFIRMATIONS.min(members.saturating_sub(2));
         let accusers = alloc::vec![by];
-        Self { since: now, min, max: min.saturating_mul(MAX_TIMES), enough, accusers }
+        Self {
+            since: now,
+            min,
+            max: min.saturating_mul(MAX_MULTIPLIER),
+            confirmations_needed,
+            accusers,
+        }
     }
 
     /// Records a confirmation from `by`. Returns `true` if it counted and should be gossiped.
     pub(super) fn confirm(&mut self, by: Boot) -> bool {
-        let new = self.accusers.len() <= self.enough && !self.accusers.contains(&by);
+        let new = self.accusers.len() <= self.confirmations_needed && !self.accusers.contains(&by);
         if new {
             self.accusers.push(by);
         }
@@ -41,14 +47,14 @@ impl Suspicion {
     }
 
     /// Extends the timeout by `by`, the time during which this node could not receive a refutation.
-    pub(super) fn put_off(&mut self, by: Duration) {
+    pub(super) fn extend(&mut self, by: Duration) {
         self.since = self.since + by;
     }
 
     /// Returns the time at which the suspicion expires.
     pub(super) fn until(&self) -> Instant {
         let span = self.max.saturating_sub(self.min);
-        let full = log10_milli(self.enough + 1);
+        let full = log10_milli(self.confirmations_needed + 1);
         let part = log10_milli(self.accusers.len()).min(full);
         let saved = span.saturating_mul(part).checked_div(full).unwrap_or(span);
         self.since + self.max.saturating_sub(saved)
@@ -60,7 +66,7 @@ pub(super) const CONFIRMATIONS: usize = 3;
 /// The minimum suspicion timeout for up to ten members, in probe durations (Lifeguard's alpha).
 const MIN_PROBES: u32 = 4;
 /// The ratio of the maximum to the minimum suspicion timeout (Lifeguard's beta).
-const MAX_TIMES: u32 = 12;
+const MAX_MULTIPLIER: u32 = 12;
 
 #[cfg(test)]
 mod tests {

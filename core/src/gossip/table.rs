@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 #[derive(Debug)]
 pub(super) struct Table<V> {
     /// The sorted keys, each with the index of its slot in `values`.
-    places: Vec<(Boot, usize)>,
+    index: Vec<(Boot, usize)>,
     values: Vec<Option<V>>,
     /// The indexes of the vacant slots in `values`.
     free: Vec<usize>,
@@ -21,7 +21,7 @@ pub(super) struct Table<V> {
 
 impl<V> Default for Table<V> {
     fn default() -> Self {
-        Self { places: Vec::new(), values: Vec::new(), free: Vec::new() }
+        Self { index: Vec::new(), values: Vec::new(), free: Vec::new() }
     }
 }
 
@@ -31,12 +31,12 @@ impl<V> Table<V> {
         match self.find(boot) {
             Ok(at) => self.value_mut(at)?.replace(value),
             Err(at) => {
-                let place = self.free.pop().unwrap_or(self.values.len());
-                match self.values.get_mut(place) {
+                let slot = self.free.pop().unwrap_or(self.values.len());
+                match self.values.get_mut(slot) {
                     Some(free) => *free = Some(value),
                     None => self.values.push(Some(value)),
                 }
-                self.places.insert(at, (boot, place));
+                self.index.insert(at, (boot, slot));
                 None
             }
         }
@@ -45,7 +45,7 @@ impl<V> Table<V> {
     pub(super) fn remove(&mut self, boot: Boot) -> Option<V> {
         let at = self.find(boot).ok()?;
         let value = self.value_mut(at)?.take();
-        self.free.push(self.places.remove(at).1);
+        self.free.push(self.index.remove(at).1);
         value
     }
 
@@ -55,8 +55,8 @@ impl<V> Table<V> {
     }
 
     pub(super) fn get(&self, boot: Boot) -> Option<&V> {
-        let (_, place) = self.places.get(self.find(boot).ok()?)?;
-        self.values.get(*place)?.as_ref()
+        let (_, slot) = self.index.get(self.find(boot).ok()?)?;
+        self.values.get(*slot)?.as_ref()
     }
 
     pub(super) fn contains(&self, boot: Boot) -> bool {
@@ -64,23 +64,23 @@ impl<V> Table<V> {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.places.len()
+        self.index.len()
     }
 
     /// Returns an iterator over the values, sorted by instance ID.
     pub(super) fn values(&self) -> impl Iterator<Item = &V> {
-        self.places.iter().filter_map(|(_, place)| self.values.get(*place)?.as_ref())
+        self.index.iter().filter_map(|(_, slot)| self.values.get(*slot)?.as_ref())
     }
 
     fn value_mut(&mut self, at: usize) -> Option<&mut Option<V>> {
-        let (_, place) = self.places.get(at)?;
-        self.values.get_mut(*place)
+        let (_, slot) = self.index.get(at)?;
+        self.values.get_mut(*slot)
     }
 
     /// Returns the index of `boot`, or the index at which to insert it. Uses exponential search
     /// from an interpolated starting point.
     fn find(&self, boot: Boot) -> Result<usize, usize> {
-        let all = self.places.as_slice();
+        let all = self.index.as_slice();
         let is_above = |at: usize| all.get(at).is_none_or(|(other, _)| *other > boot);
         let guess = self.guess(boot);
         let (mut from, mut step) = (guess, 1);
@@ -100,11 +100,11 @@ impl<V> Table<V> {
 
     /// Estimates the index of `boot` by interpolation, assuming uniformly distributed keys.
     fn guess(&self, boot: Boot) -> usize {
-        let len = self.places.len();
-        let first = part_of(len, boot.0);
-        let guess = match self.places.get(first) {
-            Some((other, _)) if *other <= boot => first + part_of(len, boot.0 - other.0),
-            Some((other, _)) => first.saturating_sub(part_of(len, other.0 - boot.0)),
+        let len = self.index.len();
+        let first = interpolate(len, boot.0);
+        let guess = match self.index.get(first) {
+            Some((other, _)) if *other <= boot => first + interpolate(len, boot.0 - other.0),
+            Some((other, _)) => first.saturating_sub(interpolate(len, other.0 - boot.0)),
             None => first,
         };
         guess.min(len)
@@ -112,7 +112,7 @@ impl<V> Table<V> {
 }
 
 /// Returns how many of `len` uniformly distributed `u64` values are expected to be below `number`.
-fn part_of(len: usize, number: u64) -> usize {
+fn interpolate(len: usize, number: u64) -> usize {
     let wide = u128::from(number) * u128::from(u64::try_from(len).unwrap_or(u64::MAX));
     usize::try_from(wide >> 64).unwrap_or(usize::MAX)
 }
@@ -125,12 +125,12 @@ mod tests {
 
     /// Applies the same random operations to a `Table` and a `BTreeMap` and compares the results.
     fn compare(boots: impl Fn(u64) -> u64) {
-        let mut dice = Seed::from_u64(1).roll();
+        let mut rng = Seed::from_u64(1).roll();
         let mut table = Table::default();
         let mut tree = BTreeMap::new();
         for step in 0..20_000_u64 {
-            let boot = Boot(boots(dice.below(600)));
-            match dice.below(5) {
+            let boot = Boot(boots(rng.below(600)));
+            match rng.below(5) {
                 0 | 1 => assert_eq!(table.insert(boot, step), tree.insert(boot, step)),
                 2 => assert_eq!(table.remove(boot), tree.remove(&boot)),
                 3 => assert_eq!(table.get_mut(boot), tree.get_mut(&boot)),

@@ -2,7 +2,7 @@
 
 use super::directory::Op;
 use super::fields::{
-    Put as _, address, boot, endpoint, flag, long, member, ops, rising, state, whoever,
+    Put as _, address, boot, boot_or_any, counter, endpoint, flag, long, member, ops, state,
 };
 use super::member::{Member, State};
 use super::page;
@@ -297,14 +297,14 @@ impl Message {
     /// Parses the payload of a message of type `kind`. Returns `None` for an unknown type.
     fn read(kind: u8, from: &mut Cursor<'_>) -> Result<Option<Self>, Malformed> {
         Ok(Some(match kind {
-            1 => Self::Ping { seq: from.number()?, target: whoever(from)? },
+            1 => Self::Ping { seq: from.number()?, target: boot_or_any(from)? },
             2 => Self::Ack { seq: from.number()? },
             3 => Self::Relay { seq: from.number()?, target: boot(from)?, addr: address(from)? },
             4 => Self::Nack { seq: from.number()? },
             5 => Self::Member(member(from)?),
             6 => Self::Standing(Standing {
                 boot: boot(from)?,
-                incarnation: rising(from)?,
+                incarnation: counter(from)?,
                 state: state(from)?,
                 by: boot(from)?,
             }),
@@ -316,22 +316,22 @@ impl Message {
                 let scope = known.ok_or(Malformed)?;
                 let mut heads = Vec::new();
                 while !from.is_empty() {
-                    let (boot, incarnation) = (boot(from)?, rising(from)?);
-                    heads.push(Head { boot, incarnation, head: rising(from)? });
+                    let (boot, incarnation) = (boot(from)?, counter(from)?);
+                    heads.push(Head { boot, incarnation, head: counter(from)? });
                 }
                 Self::Heads { scope, heads }
             }
             10 => {
-                let (boot, first) = (boot(from)?, rising(from)?);
+                let (boot, first) = (boot(from)?, counter(from)?);
                 let ops = ops(from)?;
                 let end = first.saturating_add(varint::wide(ops.len()));
-                if first == 0 || end > RISING_MAX {
+                if first == 0 || end > COUNTER_MAX {
                     return Err(Malformed);
                 }
                 Self::Ops { boot, first, ops }
             }
-            11 => Self::Want { boot: boot(from)?, after: rising(from)? },
-            12 => Self::Behind { boot: boot(from)?, head: rising(from)? },
+            11 => Self::Want { boot: boot(from)?, after: counter(from)? },
+            12 => Self::Behind { boot: boot(from)?, head: counter(from)? },
             13 => {
                 let boot = boot(from)?;
                 let name = from.text()?;
@@ -340,7 +340,7 @@ impl Message {
             }
             14 => Self::Page {
                 boot: boot(from)?,
-                head: rising(from)?,
+                head: counter(from)?,
                 last: flag(from)?,
                 entries: page::read(from)?,
             },
@@ -364,6 +364,6 @@ const SHORT: u8 = 0x40;
 pub const VERSION: u8 = 1;
 /// The exclusive limit on generations, incarnation numbers and op sequence numbers. It is far below
 /// the varint maximum, so incrementing them cannot overflow.
-pub(super) const RISING_MAX: u64 = 1 << 60;
+pub(super) const COUNTER_MAX: u64 = 1 << 60;
 /// The maximum length of a cluster name, in bytes.
 pub(super) const CLUSTER_MAX: usize = 64;

@@ -14,35 +14,35 @@ impl<T: Copy> Machine<T> {
     /// while less than a quarter of the growth budget is used, so that silent streams cannot starve
     /// active ones.
     pub(super) fn grant_ahead(&mut self, id: StreamId) {
-        if self.is_far() && self.has_grown_below(4) {
+        if self.is_high_latency() && self.has_grown_below(4) {
             self.grow(id, self.ours.window);
             self.grant(id);
         }
     }
 
     /// Records that the consumer took `count` bytes, auto-tunes the window, and grants more credit.
-    pub(super) fn taken(&mut self, id: StreamId, count: usize) {
+    pub(super) fn consumed(&mut self, id: StreamId, count: usize) {
         // On a high-latency link, sample after a quarter of a window. In TCP slow start, one window
         // takes many round trips and the next only a few, and packet loss delays credit by several
         // more.
-        let early = self.is_far() && self.has_grown_below(2);
+        let early = self.is_high_latency() && self.has_grown_below(2);
         let Some(stream) = self.streams.get_mut(id) else { return };
         let size = stream.window.size();
         let enough = if early { size / 4 } else { size };
-        let sample = stream.window.taken(count, enough, self.clock.now());
+        let sample = stream.window.consumed(count, enough, self.clock.now());
         if stream.abandoned && !stream.is_undelivered() {
             return self.end_abandoned(id);
         }
         if stream.inbound == Stage::Ended {
             return;
         }
-        let most = self.pulse.rtt.unwrap_or_default().saturating_mul(FAST);
+        let most = self.heartbeat.rtt.unwrap_or_default().saturating_mul(GROWTH_RTTS);
         if let Some((taken, _)) = sample.filter(|(_, span)| *span <= most) {
             self.grow(id, taken);
         }
         self.grant(id);
         if sample.is_some_and(|(_, span)| span > most) {
-            self.measure_again();
+            self.remeasure_rtt();
         }
     }
 
@@ -50,11 +50,11 @@ impl<T: Copy> Machine<T> {
     /// grow faster than TCP's congestion window, or TCP would mistake the flow-control limit for
     /// the path's capacity and be slow to recover.
     fn grow(&mut self, id: StreamId, taken: usize) {
-        let (spare, plenty) = (self.spare(), self.has_grown_below(2));
+        let (spare_budget, plenty) = (self.spare_budget(), self.has_grown_below(2));
         let Some(stream) = self.streams.get_mut(id) else { return };
         let size = stream.window.size();
         let wanted = taken.min(size).saturating_mul(if plenty { 3 } else { 1 });
-        let more = wanted.min(self.limits.window_bytes_max.saturating_sub(size)).min(spare);
+        let more = wanted.min(self.limits.window_bytes_max.saturating_sub(size)).min(spare_budget);
         stream.window.grow(more);
         self.grown += more;
     }
@@ -69,9 +69,9 @@ impl<T: Copy> Machine<T> {
 
     /// Measures the RTT again during a bulk transfer. Under load, credit and data queue behind the
     /// bytes in flight, so the RTT is higher than the last ping showed.
-    fn measure_again(&mut self) {
+    fn remeasure_rtt(&mut self) {
         let now = self.clock.now();
-        if self.pulse.waiting.is_none() && now.since(self.measured) >= REMEASURE {
+        if self.heartbeat.ping_sent_at.is_none() && now.since(self.measured) >= REMEASURE {
             self.measured = now;
             self.ping();
         }
@@ -79,23 +79,23 @@ impl<T: Copy> Machine<T> {
 
     /// Returns `true` on a high-latency link. Uses the minimum RTT, because a nearby peer under
     /// load also responds slowly.
-    fn is_far(&self) -> bool {
+    fn is_high_latency(&self) -> bool {
         self.min_rtt().is_some_and(|rtt| rtt >= FAR)
     }
 
     /// Returns the unused growth budget: the total bytes by which receive windows may still grow.
-    fn spare(&self) -> usize {
-        self.limits.tunnel_bytes - first_windows(&self.limits) - self.grown
+    fn spare_budget(&self) -> usize {
+        self.limits.tunnel_bytes - initial_windows(&self.limits) - self.grown
     }
 
     /// Returns `true` if receive windows have used less than `1 / parts` of the growth budget.
     fn has_grown_below(&self, parts: usize) -> bool {
-        self.grown < (self.grown + self.spare()) / parts
+        self.grown < (self.grown + self.spare_budget()) / parts
     }
 }
 
 /// Returns the sum of all initial receive windows if both sides open the maximum number of streams.
-pub(super) fn first_windows(limits: &Limits) -> usize {
+pub(super) fn initial_windows(limits: &Limits) -> usize {
     limits.window_bytes.saturating_mul(limits.streams).saturating_mul(2)
 }
 
@@ -104,6 +104,6 @@ pub(crate) const FAR: Duration = Duration::from_millis(10);
 /// A window that is consumed within this many round trips may be limiting the sender, and grows. In
 /// theory the value is one; the margin covers head-of-line blocking after packet loss and windows
 /// that have just grown.
-const FAST: u32 = 4;
+const GROWTH_RTTS: u32 = 4;
 /// The minimum interval between the RTT measurements that window auto-tuning triggers.
 const REMEASURE: Duration = Duration::from_millis(100);

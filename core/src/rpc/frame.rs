@@ -240,24 +240,24 @@ pub(super) enum State {
 pub(super) struct Reader {
     pub(super) state: State,
     /// A partially received header or payload. Stays empty while frames arrive whole.
-    held: BytesMut,
+    partial: BytesMut,
     block_max: usize,
 }
 
 impl Reader {
     pub(super) fn new(block_max: usize) -> Self {
-        Self { state: State::Header, held: BytesMut::new(), block_max }
+        Self { state: State::Header, partial: BytesMut::new(), block_max }
     }
 
     /// Returns `true` at a frame boundary, the only place where a WebSocket message may end.
     pub(super) fn between_frames(&self) -> bool {
-        matches!(self.state, State::Header) && self.held.is_empty()
+        matches!(self.state, State::Header) && self.partial.is_empty()
     }
 
     /// Frees the reassembly buffer if it is empty.
     pub(super) fn shrink(&mut self) {
-        if self.held.is_empty() {
-            self.held = BytesMut::new();
+        if self.partial.is_empty() {
+            self.partial = BytesMut::new();
         }
     }
 
@@ -273,7 +273,7 @@ impl Reader {
         &mut self,
         input: &mut BytesMut,
     ) -> Result<Option<(Header, usize)>, Reason> {
-        if self.held.is_empty()
+        if self.partial.is_empty()
             && let Some(found) = Header::read(input, self.block_max)?
         {
             return Ok(Some(found));
@@ -284,9 +284,9 @@ impl Reader {
     #[cold]
     fn gather_header(&mut self, input: &mut BytesMut) -> Result<Option<(Header, usize)>, Reason> {
         while !input.is_empty() {
-            self.hold(input, 1);
-            if let Some((header, _)) = Header::read(&self.held, self.block_max)? {
-                self.held.clear();
+            self.buffer(input, 1);
+            if let Some((header, _)) = Header::read(&self.partial, self.block_max)? {
+                self.partial.clear();
                 return Ok(Some((header, 0)));
             }
         }
@@ -294,20 +294,20 @@ impl Reader {
     }
 
     /// Moves up to `count` bytes from `input` to the reassembly buffer.
-    fn hold(&mut self, input: &mut BytesMut, count: usize) {
+    fn buffer(&mut self, input: &mut BytesMut, count: usize) {
         let count = count.min(input.len());
-        self.held.extend_from_slice(input.get(..count).unwrap_or_default());
+        self.partial.extend_from_slice(input.get(..count).unwrap_or_default());
         input.advance(count);
     }
 
     /// Buffers the available part of a `length`-byte payload, and returns the payload once
     /// complete.
     pub(super) fn payload(&mut self, input: &mut BytesMut, length: usize) -> Option<BytesMut> {
-        self.hold(input, length - self.held.len());
-        if self.held.len() < length {
+        self.buffer(input, length - self.partial.len());
+        if self.partial.len() < length {
             return None;
         }
         self.state = State::Header;
-        Some(core::mem::take(&mut self.held))
+        Some(core::mem::take(&mut self.partial))
     }
 }

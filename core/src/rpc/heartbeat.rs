@@ -9,14 +9,14 @@ use core::time::Duration;
 
 /// The heartbeat state of a tunnel.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pulse {
+pub(super) struct Heartbeat {
     /// The deadline at which the peer is considered lost unless it sends something.
-    pub(super) silence: Instant,
+    pub(super) expires_at: Instant,
     /// Whether the deadline was already extended, since the last received byte, because this
     /// process was suspended.
-    pub(super) excused: bool,
+    pub(super) extended: bool,
     /// When to send the next ping.
-    pub(super) beat: Instant,
+    pub(super) next_ping: Instant,
     /// The number of pings sent, which is also the payload of the latest ping.
     pub(super) pings: u64,
     /// The latest round-trip time, once a pong has arrived.
@@ -24,7 +24,7 @@ pub(super) struct Pulse {
     /// The minimum round-trip time measured so far.
     pub(super) min_rtt: Option<Duration>,
     /// When the outstanding ping was sent, or `None` if no ping is outstanding.
-    pub(super) waiting: Option<Instant>,
+    pub(super) ping_sent_at: Option<Instant>,
     /// The number of heartbeats since a call was last active.
     pub(super) idle: u8,
 }
@@ -33,70 +33,75 @@ impl<T: Copy> Machine<T> {
     /// Returns `true` if no call has been active since the last heartbeat. An idle tunnel frees its
     /// queues.
     pub(crate) const fn is_idle(&self) -> bool {
-        self.pulse.idle > 0
+        self.heartbeat.idle > 0
     }
 
     /// Returns the minimum RTT so far, which approximates the path's RTT without queueing delay.
     pub(crate) const fn min_rtt(&self) -> Option<Duration> {
-        self.pulse.min_rtt
+        self.heartbeat.min_rtt
     }
 
     /// Resets the heartbeat timeout after receiving bytes from the peer.
-    pub(super) fn heard(&mut self) {
-        self.pulse.silence = self.clock.now() + self.limits.heartbeat.saturating_mul(2);
-        self.pulse.excused = false;
+    pub(super) fn reset_heartbeat_timeout(&mut self) {
+        self.heartbeat.expires_at = self.clock.now() + self.limits.heartbeat.saturating_mul(2);
+        self.heartbeat.extended = false;
     }
 
     /// Schedules the next heartbeat, and sends a ping unless one is outstanding.
-    pub(super) fn beat(&mut self) {
+    pub(super) fn send_heartbeat(&mut self) {
         self.count_idle();
-        let rests = self.is_at_rest() && !self.is_dialer();
-        self.beat_in(if rests { 6 } else { 4 });
-        if rests {
-            self.pulse.beat =
-                Instant::from_nanos(self.pulse.beat.as_nanos() / REST_STEP * REST_STEP);
+        let dormant = self.is_dormant() && !self.is_dialer();
+        self.schedule_ping(if dormant { 6 } else { 4 });
+        if dormant {
+            self.heartbeat.next_ping = Instant::from_nanos(
+                self.heartbeat.next_ping.as_nanos() / DORMANT_TIMER_STEP * DORMANT_TIMER_STEP,
+            );
         }
-        if self.pulse.waiting.is_none() {
+        if self.heartbeat.ping_sent_at.is_none() {
             self.ping();
         }
     }
 
     /// Postpones the dialer's next ping after it receives one. On a tunnel without calls, the
     /// acceptor's pings alone are enough to check liveness.
-    pub(super) fn pinged(&mut self) {
+    pub(super) fn handle_ping(&mut self) {
         if self.is_dialer() && self.streams.is_empty() {
             self.count_idle();
-            self.beat_in(if self.is_at_rest() { 7 } else { 5 });
+            self.schedule_ping(if self.is_dormant() { 7 } else { 5 });
         }
     }
 
     pub(super) fn ping(&mut self) {
-        self.pulse.pings += 1;
-        self.pulse.waiting = Some(self.clock.now());
-        self.sender.frame(Kind::Ping, StreamId(0), &self.pulse.pings.to_be_bytes());
+        self.heartbeat.pings += 1;
+        self.heartbeat.ping_sent_at = Some(self.clock.now());
+        self.sender.frame(Kind::Ping, StreamId(0), &self.heartbeat.pings.to_be_bytes());
     }
 
     /// If there are no calls, counts an idle heartbeat and frees the stream map and the read
     /// buffer.
     fn count_idle(&mut self) {
         if self.streams.is_empty() {
-            self.pulse.idle = self.pulse.idle.saturating_add(1);
+            self.heartbeat.idle = self.heartbeat.idle.saturating_add(1);
             self.streams = StreamMap::new();
             self.reader.shrink();
         }
     }
 
     /// Schedules the next ping after `quarters` quarters of the heartbeat interval.
-    fn beat_in(&mut self, quarters: u32) {
-        self.pulse.beat = self.clock.now() + self.limits.heartbeat.saturating_mul(quarters) / 4;
+    fn schedule_ping(&mut self, quarters: u32) {
+        self.heartbeat.next_ping =
+            self.clock.now() + self.limits.heartbeat.saturating_mul(quarters) / 4;
     }
 
     /// Returns `true` if pings may be sent less often: the tunnel has long been idle, pongs arrive
     /// promptly, and both sides use the default heartbeat interval.
-    fn is_at_rest(&self) -> bool {
-        let prompt = self.pulse.rtt.is_some_and(|rtt| rtt <= self.limits.heartbeat / 20);
-        let usual = self.ours.usual_heartbeat && self.theirs.usual_heartbeat;
-        self.pulse.idle > REST_AFTER && usual && prompt && self.pulse.waiting.is_none()
+    fn is_dormant(&self) -> bool {
+        let prompt = self.heartbeat.rtt.is_some_and(|rtt| rtt <= self.limits.heartbeat / 20);
+        let usual = self.ours.default_heartbeat && self.theirs.default_heartbeat;
+        self.heartbeat.idle > DORMANT_AFTER
+            && usual
+            && prompt
+            && self.heartbeat.ping_sent_at.is_none()
     }
 
     const fn is_dialer(&self) -> bool {
@@ -105,7 +110,7 @@ impl<T: Copy> Machine<T> {
 }
 
 /// The number of idle heartbeats after which a tunnel may ping less often.
-const REST_AFTER: u8 = 6;
+const DORMANT_AFTER: u8 = 6;
 /// The granularity, in nanoseconds, to which the ping timers of long-idle tunnels are rounded.
 /// Waking the process costs more than a ping, so coalescing timers saves CPU time.
-const REST_STEP: u64 = 100_000_000;
+const DORMANT_TIMER_STEP: u64 = 100_000_000;

@@ -34,14 +34,14 @@ const KNOWN_MAX: u64 = SOFTWARE;
 const FEATURES: u64 = 9;
 
 /// The default heartbeat interval, in milliseconds.
-const USUAL_HEARTBEAT: u16 = 10_000;
+const DEFAULT_HEARTBEAT: u16 = 10_000;
 
 /// The feature flag that announces support for upgrade requests with a body.
 const UPGRADE_BODY: &str = "upgrade-body";
 
 /// The settings that one side announces in its HELLO and that its peer must respect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Terms {
+pub(super) struct Settings {
     /// The maximum number of concurrent calls that the peer may open.
     pub(super) streams: usize,
     /// The initial receive window of each stream, in bytes.
@@ -54,10 +54,10 @@ pub(super) struct Terms {
     pub(super) upgrade_body: bool,
     /// Whether this side uses the default heartbeat interval. Pings are never delayed under a
     /// custom interval, because the operator may depend on its exact value.
-    pub(super) usual_heartbeat: bool,
+    pub(super) default_heartbeat: bool,
 }
 
-impl Terms {
+impl Settings {
     /// Returns the settings that the local side announces to the peer.
     pub(super) fn ours(limits: &Limits) -> Self {
         Self {
@@ -66,13 +66,13 @@ impl Terms {
             block: limits.head_bytes.saturating_add(BLOCK_SLACK),
             fields: limits.head_fields.saturating_add(FIELDS_SLACK),
             upgrade_body: true,
-            usual_heartbeat: limits.heartbeat.as_millis() == u128::from(USUAL_HEARTBEAT),
+            default_heartbeat: limits.heartbeat.as_millis() == u128::from(DEFAULT_HEARTBEAT),
         }
     }
 }
 
 /// The values that apply when the peer's HELLO omits a setting.
-impl Default for Terms {
+impl Default for Settings {
     fn default() -> Self {
         Self {
             streams: 100,
@@ -80,21 +80,21 @@ impl Default for Terms {
             block: 68 * 1024,
             fields: 116,
             upgrade_body: false,
-            usual_heartbeat: false,
+            default_heartbeat: false,
         }
     }
 }
 
 /// Encodes the payload of the local HELLO frame.
 pub(super) fn encode(me: &Identity, limits: &Limits) -> BytesMut {
-    let terms = Terms::ours(limits);
+    let settings = Settings::ours(limits);
     let heartbeat = u64::try_from(limits.heartbeat.as_millis()).unwrap_or(u64::MAX);
     let mut out = BytesMut::new();
     put(&mut out, VERSION, &[VERSIONS.0, VERSIONS.1]);
-    put(&mut out, STREAMS, &[varint::wide(terms.streams)]);
-    put(&mut out, WINDOW, &[varint::wide(terms.window)]);
-    put(&mut out, BLOCK, &[varint::wide(terms.block)]);
-    put(&mut out, FIELDS, &[varint::wide(terms.fields)]);
+    put(&mut out, STREAMS, &[varint::wide(settings.streams)]);
+    put(&mut out, WINDOW, &[varint::wide(settings.window)]);
+    put(&mut out, BLOCK, &[varint::wide(settings.block)]);
+    put(&mut out, FIELDS, &[varint::wide(settings.fields)]);
     put(&mut out, HEARTBEAT, &[heartbeat.min(varint::END - 1)]);
     put_name(&mut out, ID, &me.id);
     put_name(&mut out, SOFTWARE, &me.agent);
@@ -103,10 +103,10 @@ pub(super) fn encode(me: &Identity, limits: &Limits) -> BytesMut {
 }
 
 /// Decodes the peer's HELLO payload. Fails if the two sides have no protocol version in common.
-pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Terms), Reason> {
+pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Settings), Reason> {
     let mut cursor = Cursor::new(payload);
     let mut identity = Identity::default();
-    let mut terms = Terms::default();
+    let mut settings = Settings::default();
     let mut versions = None;
     let mut seen = 0_u64;
     while !cursor.is_empty() {
@@ -114,7 +114,7 @@ pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Terms), Reason> {
         let value = cursor.text()?;
         if key == FEATURES {
             let mut names = value.split(|b| *b == b',');
-            terms.upgrade_body |= names.any(|name| name == UPGRADE_BODY.as_bytes());
+            settings.upgrade_body |= names.any(|name| name == UPGRADE_BODY.as_bytes());
         }
         if !(VERSION..=KNOWN_MAX).contains(&key) {
             continue;
@@ -125,24 +125,26 @@ pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Terms), Reason> {
         seen |= 1 << key;
         match key {
             VERSION => versions = Some(range(value)?),
-            STREAMS => terms.streams = number(value)?,
-            WINDOW => terms.window = number(value)?,
-            BLOCK => terms.block = number(value)?,
-            FIELDS => terms.fields = number(value)?,
-            HEARTBEAT => terms.usual_heartbeat = number(value)? == usize::from(USUAL_HEARTBEAT),
+            STREAMS => settings.streams = number(value)?,
+            WINDOW => settings.window = number(value)?,
+            BLOCK => settings.block = number(value)?,
+            FIELDS => settings.fields = number(value)?,
+            HEARTBEAT => {
+                settings.default_heartbeat = number(value)? == usize::from(DEFAULT_HEARTBEAT);
+            }
             ID => identity.id = name(value)?,
             SOFTWARE => identity.agent = name(value)?,
             _ => return Err(Reason::BadFrame),
         }
     }
-    if varint::wide(terms.window) > CREDIT_MAX {
+    if varint::wide(settings.window) > CREDIT_MAX {
         return Err(Reason::BadFrame);
     }
     let (min, max) = versions.ok_or(Reason::BadFrame)?;
     if min > VERSIONS.1 || max < VERSIONS.0 {
         return Err(Reason::VersionMismatch);
     }
-    Ok((identity, terms))
+    Ok((identity, settings))
 }
 
 fn put(out: &mut BytesMut, key: u64, numbers: &[u64]) {

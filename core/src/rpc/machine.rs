@@ -1,9 +1,9 @@
 //! The RPC state machine: input dispatch, opening calls, timers and shutdown.
 
-use super::flow::first_windows;
+use super::flow::initial_windows;
 use super::frame::{Kind, Reader, URLS_MAX};
-use super::heartbeat::Pulse;
-use super::hello::{self, Terms};
+use super::heartbeat::Heartbeat;
+use super::hello::{self, Settings};
 use super::say::STOP_SENDING;
 use super::send::Sender;
 use super::stream::{Stage, Stream, Tail, Window};
@@ -28,17 +28,17 @@ use bytes::BytesMut;
 pub struct Machine<T> {
     pub(crate) limits: Arc<Limits>,
     pub(super) clock: Monotonic,
-    pub(super) life: Life,
+    pub(super) state: ConnectionState,
     pub(super) reader: Reader,
     pub(super) sender: Sender,
     pub(super) streams: StreamMap<Box<Stream<T>>>,
     pub(super) actions: VecDeque<Action<T>>,
     /// The settings announced in the local HELLO and in the peer's HELLO.
-    pub(super) ours: Terms,
-    pub(super) theirs: Terms,
+    pub(super) ours: Settings,
+    pub(super) theirs: Settings,
     pub(super) local: Calls,
     pub(super) remote: Calls,
-    pub(super) pulse: Pulse,
+    pub(super) heartbeat: Heartbeat,
     pub(super) our_drain: Drain,
     pub(super) peer_drains: bool,
     /// The total bytes by which the open streams' receive windows exceed their initial size.
@@ -49,7 +49,7 @@ pub struct Machine<T> {
 
 /// The state of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Life {
+pub(super) enum ConnectionState {
     /// Waiting for the peer's HELLO, which must arrive before `until`.
     Hello {
         until: Instant,
@@ -80,9 +80,9 @@ pub(super) enum Drain {
 impl<T: Copy> Machine<T> {
     /// Creates the state machine for an open WebSocket, and queues the HELLO frame.
     pub fn new(now: Instant, role: Role, me: &Identity, limits: Arc<Limits>) -> Self {
-        let ours = Terms::ours(&limits);
+        let ours = Settings::ours(&limits);
         assert!(
-            first_windows(&limits) <= limits.tunnel_bytes,
+            initial_windows(&limits) <= limits.tunnel_bytes,
             "the initial windows of both sides' calls must fit in tunnel_bytes"
         );
         assert!(
@@ -100,23 +100,23 @@ impl<T: Copy> Machine<T> {
         };
         Self {
             clock,
-            life: Life::Hello { until: now + limits.handshake_timeout },
+            state: ConnectionState::Hello { until: now + limits.handshake_timeout },
             reader: Reader::new(ours.block),
             sender,
             streams: StreamMap::new(),
             actions: VecDeque::new(),
             ours,
-            theirs: Terms::default(),
+            theirs: Settings::default(),
             local: Calls { next: local, open: 0 },
             remote: Calls { next: remote, open: 0 },
-            pulse: Pulse {
-                silence: now + limits.heartbeat.saturating_mul(2),
-                excused: false,
-                beat: now,
+            heartbeat: Heartbeat {
+                expires_at: now + limits.heartbeat.saturating_mul(2),
+                extended: false,
+                next_ping: now,
                 pings: 0,
                 rtt: None,
                 min_rtt: None,
-                waiting: None,
+                ping_sent_at: None,
                 idle: 1,
             },
             our_drain: Drain::No,
@@ -140,15 +140,15 @@ impl<T: Copy> Machine<T> {
     /// Returns `true` if a call can be opened now: the peer's HELLO has arrived, the peer is not
     /// draining, and the limit on concurrent calls is not reached.
     pub fn may_open(&self) -> bool {
-        self.life == Life::Open && !self.peer_drains && !self.is_busy()
+        self.state == ConnectionState::Open && !self.peer_drains && !self.is_busy()
     }
 
     /// Returns `true` if a new call must wait for the peer's HELLO or for another call to finish.
     pub fn is_busy(&self) -> bool {
-        match self.life {
-            Life::Hello { .. } => true,
-            Life::Open => !self.peer_drains && self.local.open >= self.most(),
-            Life::Closed => false,
+        match self.state {
+            ConnectionState::Hello { .. } => true,
+            ConnectionState::Open => !self.peer_drains && self.local.open >= self.most(),
+            ConnectionState::Closed => false,
         }
     }
 
@@ -206,9 +206,9 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Resets the heartbeat timeout because bytes of any kind arrived on the connection.
-    pub(crate) fn hear(&mut self, now: Instant) {
+    pub(crate) fn record_activity(&mut self, now: Instant) {
         self.clock.advance(now);
-        self.heard();
+        self.reset_heartbeat_timeout();
     }
 
     fn open(&mut self, id: StreamId, tag: T, head: &RequestHead, end: bool) {
@@ -251,21 +251,21 @@ impl<T: Copy> Machine<T> {
             queue: Outbox::new(),
             tail: Tail::None,
             message: self.sender.message(),
-            interims: 0,
+            interim_responses: 0,
             stop_sending: false,
             abandoned: false,
         });
-        if let Some(credit) = tell_credit(id, &mut stream, &self.limits) {
+        if let Some(credit) = credit_action(id, &mut stream, &self.limits) {
             self.actions.push_back(credit);
         }
         self.streams.insert(id, stream);
-        self.pulse.idle = 0;
+        self.heartbeat.idle = 0;
     }
 
     /// Reports newly available send credit to the parent, unless the parent has finished sending.
     pub(super) fn release_credit(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(id) {
-            self.actions.extend(tell_credit(id, stream, &self.limits));
+            self.actions.extend(credit_action(id, stream, &self.limits));
         }
     }
 
@@ -276,7 +276,7 @@ impl<T: Copy> Machine<T> {
         while let Some(id) = self.sender.next_turn() {
             let stream = self.streams.get_mut(id).expect("removed streams leave the send queue");
             self.sender.turn(id, stream);
-            if stream.stop_sending && !stream.waits() && !stream.is_over() {
+            if stream.stop_sending && !stream.has_queued_data() && !stream.is_over() {
                 self.send_reset(id, STOP_SENDING);
                 self.remove(id);
             } else {
@@ -293,13 +293,13 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    fn tell_nodes(&mut self, count: usize) {
+    fn send_nodes(&mut self, count: usize) {
         let mut payload = BytesMut::new();
         varint::put(&mut payload, varint::wide(count));
         self.sender.frame(Kind::Nodes, StreamId(0), &payload);
     }
 
-    fn tell_urls(&mut self, urls: &[String]) {
+    fn send_urls(&mut self, urls: &[String]) {
         let mut payload = BytesMut::new();
         for url in urls {
             if payload.len() + varint::SIZE_MAX + url.len() <= URLS_MAX {
@@ -341,9 +341,9 @@ impl<T: Copy> Machine<T> {
     /// Closes the tunnel: resets every call, then emits `Closed`. Unsent frames are discarded, so a
     /// request reported as not started is guaranteed never to reach the peer.
     pub(super) fn close(&mut self, reason: Reason) {
-        self.life = Life::Closed;
+        self.state = ConnectionState::Closed;
         for (id, stream) in self.streams.take() {
-            if !stream.is_left() {
+            if !stream.is_detached() {
                 let started = !self.is_local(id) || self.sender.was_taken(stream.message);
                 let word = Word::Reset(Reset { reason, started });
                 self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word });
@@ -366,7 +366,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
 
     fn handle(&mut self, now: Instant, input: Input<T>) {
         self.clock.advance(now);
-        if self.life == Life::Closed {
+        if self.state == ConnectionState::Closed {
             return;
         }
         match input {
@@ -378,13 +378,17 @@ impl<T: Copy> crate::Machine for Machine<T> {
                     stream.tag = Some(tag);
                 }
             }
-            Input::Say { stream, word } => self.say(stream, word),
+            Input::Say { stream, word } => self.send_event(stream, word),
             Input::Room(room) => self.set_room(room),
             Input::Drain => self.drain(),
-            Input::Ping if self.life == Life::Open && self.pulse.waiting.is_none() => self.ping(),
+            Input::Ping
+                if self.state == ConnectionState::Open && self.heartbeat.ping_sent_at.is_none() =>
+            {
+                self.ping();
+            }
             Input::Ping => {}
-            Input::Nodes(count) => self.tell_nodes(count),
-            Input::Urls(urls) => self.tell_urls(&urls),
+            Input::Nodes(count) => self.send_nodes(count),
+            Input::Urls(urls) => self.send_urls(&urls),
             Input::Token(token) => {
                 self.sender.frame(Kind::Token, StreamId(0), token.as_bytes());
             }
@@ -402,22 +406,24 @@ impl<T: Copy> crate::Machine for Machine<T> {
     fn tick(&mut self, now: Instant) {
         let asked = self.deadline();
         let now = self.clock.advance(now);
-        match self.life {
-            Life::Hello { until } if now >= until => self.close(Reason::HeartbeatTimeout),
-            Life::Open if now >= self.pulse.silence => {
+        match self.state {
+            ConnectionState::Hello { until } if now >= until => {
+                self.close(Reason::HeartbeatTimeout);
+            }
+            ConnectionState::Open if now >= self.heartbeat.expires_at => {
                 let late = asked.is_some_and(|at| now.since(at) > self.limits.heartbeat / 4);
-                if late && !self.pulse.excused {
+                if late && !self.heartbeat.extended {
                     // This process was suspended, and the peer's bytes may be waiting in the
                     // socket. Extend the deadline once.
-                    self.pulse.excused = true;
-                    self.pulse.silence = now + self.limits.heartbeat;
-                    self.beat();
+                    self.heartbeat.extended = true;
+                    self.heartbeat.expires_at = now + self.limits.heartbeat;
+                    self.send_heartbeat();
                 } else {
                     self.close(Reason::HeartbeatTimeout);
                 }
             }
-            Life::Open if now >= self.pulse.beat => self.beat(),
-            Life::Hello { .. } | Life::Open | Life::Closed => {}
+            ConnectionState::Open if now >= self.heartbeat.next_ping => self.send_heartbeat(),
+            ConnectionState::Hello { .. } | ConnectionState::Open | ConnectionState::Closed => {}
         }
     }
 
@@ -430,17 +436,17 @@ impl<T: Copy> crate::Machine for Machine<T> {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        match self.life {
-            Life::Hello { until } => Some(until),
-            Life::Open => Some(self.pulse.beat.min(self.pulse.silence)),
-            Life::Closed => None,
+        match self.state {
+            ConnectionState::Hello { until } => Some(until),
+            ConnectionState::Open => Some(self.heartbeat.next_ping.min(self.heartbeat.expires_at)),
+            ConnectionState::Closed => None,
         }
     }
 }
 
 /// Returns the action that reports new send credit to the parent, or `None` if there is no new
 /// credit or the parent has finished sending.
-fn tell_credit<T: Copy>(
+fn credit_action<T: Copy>(
     id: StreamId,
     stream: &mut Stream<T>,
     limits: &Limits,

@@ -1,7 +1,7 @@
 //! Handling of frames received from the peer, following the state tables in `spec/rpc.md`.
 
 use super::frame::{Header, Kind, State};
-use super::machine::{Drain, Life, Machine};
+use super::machine::{ConnectionState, Drain, Machine};
 use super::say::{STOP_SENDING, stage_after};
 use super::stream::{Stage, Stream};
 use super::{Action, Reset, Word, block, hello};
@@ -18,7 +18,7 @@ use bytes::{Buf as _, BytesMut};
 impl<T: Copy> Machine<T> {
     pub(super) fn receive(&mut self, mut bytes: BytesMut) {
         if !bytes.is_empty() {
-            self.heard();
+            self.reset_heartbeat_timeout();
         }
         while !bytes.is_empty() {
             if let Err(reason) = self.read(&mut bytes) {
@@ -71,9 +71,9 @@ impl<T: Copy> Machine<T> {
                 return self.frame(header, payload).map(|()| length);
             }
             self.reader.state = State::Payload(header);
-        } else if self.life != Life::Open {
+        } else if self.state != ConnectionState::Open {
             return Err(Reason::ProtocolError);
-        } else if kind == Kind::Data && self.takes_data(header)? {
+        } else if kind == Kind::Data && self.accept_data(header)? {
             self.reader.state = State::Data { stream, left: length, end };
         } else {
             self.reader.skip(length);
@@ -82,7 +82,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn frame(&mut self, header: Header, payload: &[u8]) -> Result<(), Reason> {
-        if (self.life == Life::Open) == (header.kind == Kind::Hello) {
+        if (self.state == ConnectionState::Open) == (header.kind == Kind::Hello) {
             return Err(Reason::ProtocolError);
         }
         let id = header.stream;
@@ -96,7 +96,7 @@ impl<T: Copy> Machine<T> {
             Kind::Credit => self.credit(id, payload),
             Kind::Ping => {
                 self.sender.frame(Kind::Pong, StreamId(0), payload);
-                self.pinged();
+                self.handle_ping();
                 Ok(())
             }
             Kind::Pong => {
@@ -115,18 +115,18 @@ impl<T: Copy> Machine<T> {
     }
 
     fn hello(&mut self, payload: &[u8]) -> Result<(), Reason> {
-        let (identity, terms) = hello::decode(payload)?;
-        self.theirs = terms;
-        self.life = Life::Open;
-        self.pulse.beat = self.clock.now() + self.limits.heartbeat;
+        let (identity, settings) = hello::decode(payload)?;
+        self.theirs = settings;
+        self.state = ConnectionState::Open;
+        self.heartbeat.next_ping = self.clock.now() + self.limits.heartbeat;
         self.actions.push_back(Action::Ready(identity));
         self.ping();
         Ok(())
     }
 
     fn request(&mut self, id: StreamId, payload: &[u8], end: bool) -> Result<(), Reason> {
-        let promised = matches!(self.our_drain, Drain::Acknowledged | Drain::Done);
-        if self.is_local(id) || id.0 < self.remote.next || promised {
+        let drain_acked = matches!(self.our_drain, Drain::Acknowledged | Drain::Done);
+        if self.is_local(id) || id.0 < self.remote.next || drain_acked {
             return Err(Reason::ProtocolError);
         }
         let head = block::request(payload, self.ours.fields)?;
@@ -155,19 +155,19 @@ impl<T: Copy> Machine<T> {
         let head = block::response(payload, fields_max)?;
         stream.inbound = stage_after(&head, end).ok_or(Reason::ProtocolError)?;
         if stream.inbound == Stage::Head {
-            stream.interims += 1;
-            if stream.interims > INTERIMS_MAX {
-                self.cut(id, Reason::BadResponse);
+            stream.interim_responses += 1;
+            if stream.interim_responses > INTERIMS_MAX {
+                self.abort(id, Reason::BadResponse);
                 return Ok(());
             }
         }
-        self.said(id, Word::Response { head, end });
+        self.deliver(id, Word::Response { head, end });
         Ok(())
     }
 
     /// Validates a DATA frame's header against its stream's state and window, before the payload is
     /// read. Returns `false` if the call has ended and the payload must be skipped.
-    fn takes_data(&mut self, header: Header) -> Result<bool, Reason> {
+    fn accept_data(&mut self, header: Header) -> Result<bool, Reason> {
         let Some(stream) = self.find(header.stream)? else { return Ok(false) };
         if !matches!(stream.inbound, Stage::Body | Stage::Raw) {
             return Err(Reason::ProtocolError);
@@ -181,7 +181,7 @@ impl<T: Copy> Machine<T> {
             if end {
                 stream.inbound = Stage::Ended;
             }
-            self.said(id, Word::Data { bytes, end });
+            self.deliver(id, Word::Data { bytes, end });
         }
     }
 
@@ -193,7 +193,7 @@ impl<T: Copy> Machine<T> {
         }
         let fields = block::trailers(payload, fields_max)?;
         stream.inbound = Stage::Ended;
-        self.said(id, Word::Trailers(fields));
+        self.deliver(id, Word::Trailers(fields));
         Ok(())
     }
 
@@ -203,20 +203,20 @@ impl<T: Copy> Machine<T> {
             return Err(Reason::ProtocolError);
         }
         stream.inbound = Stage::Ended;
-        self.said(id, Word::Data { bytes: BytesMut::new(), end: true });
+        self.deliver(id, Word::Data { bytes: BytesMut::new(), end: true });
         Ok(())
     }
 
     fn reset(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
         let Some(stream) = self.find(id)? else { return Ok(()) };
         let mut cursor = Cursor::new(payload);
-        let started = whether(&[cursor.byte()?])?;
+        let started = parse_bool(&[cursor.byte()?])?;
         let reset = Reset { reason: Reason::from_rpc(cursor.number()?), started };
         cursor.finish()?;
         if reset == STOP_SENDING && stream.is_undelivered() {
             stream.abandoned = true;
         } else {
-            self.tell_reset(id, reset);
+            self.deliver_reset(id, reset);
             self.remove(id);
         }
         Ok(())
@@ -239,12 +239,13 @@ impl<T: Copy> Machine<T> {
     }
 
     fn pong(&mut self, payload: &[u8]) {
-        if payload == self.pulse.pings.to_be_bytes()
-            && let Some(sent) = self.pulse.waiting.take()
+        if payload == self.heartbeat.pings.to_be_bytes()
+            && let Some(sent) = self.heartbeat.ping_sent_at.take()
         {
             let rtt = self.clock.now().since(sent);
-            self.pulse.rtt = Some(rtt);
-            self.pulse.min_rtt = Some(self.pulse.min_rtt.map_or(rtt, |least| least.min(rtt)));
+            self.heartbeat.rtt = Some(rtt);
+            self.heartbeat.min_rtt =
+                Some(self.heartbeat.min_rtt.map_or(rtt, |least| least.min(rtt)));
             self.actions.push_back(Action::RoundTrip(rtt));
         }
     }
@@ -293,13 +294,14 @@ impl<T: Copy> Machine<T> {
     }
 
     fn paused(&mut self, payload: &[u8]) -> Result<(), Reason> {
-        self.actions.push_back(Action::Paused(whether(payload)?));
+        self.actions.push_back(Action::Paused(parse_bool(payload)?));
         Ok(())
     }
 
     fn shortcut(&mut self, payload: &[u8]) -> Result<(), Reason> {
         let (boot, rest) = payload.split_first_chunk().ok_or(Reason::BadFrame)?;
-        self.actions.push_back(Action::Shortcut(Boot(u64::from_be_bytes(*boot)), whether(rest)?));
+        self.actions
+            .push_back(Action::Shortcut(Boot(u64::from_be_bytes(*boot)), parse_bool(rest)?));
         Ok(())
     }
 
@@ -316,7 +318,7 @@ impl<T: Copy> Machine<T> {
     /// Delivers a stream event to the parent, unless the parent has stopped receiving on this call.
     /// Removes the stream if it is finished.
     #[inline]
-    fn said(&mut self, id: StreamId, word: Word) {
+    fn deliver(&mut self, id: StreamId, word: Word) {
         if let Some(stream) = self.streams.get(id) {
             if !stream.stop_sending {
                 self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word });
@@ -329,7 +331,7 @@ impl<T: Copy> Machine<T> {
 }
 
 /// Decodes a one-byte boolean.
-const fn whether(bytes: &[u8]) -> Result<bool, Reason> {
+const fn parse_bool(bytes: &[u8]) -> Result<bool, Reason> {
     match bytes {
         [0] => Ok(false),
         [1] => Ok(true),

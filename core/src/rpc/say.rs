@@ -11,10 +11,10 @@ use crate::varint;
 use alloc::boxed::Box;
 
 impl<T: Copy> Machine<T> {
-    pub(super) fn say(&mut self, id: StreamId, word: Word) {
+    pub(super) fn send_event(&mut self, id: StreamId, word: Word) {
         match word {
             Word::Request { .. } => panic!("a call must be started with Input::Open"),
-            Word::Response { head, end } => self.say_response(id, &head, end),
+            Word::Response { head, end } => self.send_response(id, &head, end),
             Word::Data { bytes, end } => {
                 let Some(stream) = self.streams.get_mut(id) else { return };
                 let open = matches!(stream.outbound, Stage::Body | Stage::Raw);
@@ -23,7 +23,7 @@ impl<T: Copy> Machine<T> {
                 stream.credit = left.expect("data must not exceed the flow-control credit");
                 self.sender.data(id, stream, bytes, end);
                 if end {
-                    self.ended(id);
+                    self.end_outbound(id);
                 } else if stream.withheld > 0 {
                     self.release_credit(id);
                 }
@@ -37,18 +37,18 @@ impl<T: Copy> Machine<T> {
                 let few = fields.len() <= self.theirs.fields;
                 if few && self.sender.fits(&fields, self.theirs.block) {
                     self.sender.tail(id, stream, Tail::Trailers(Box::new(fields)));
-                    self.ended(id);
+                    self.end_outbound(id);
                 } else {
                     let ours = self.is_local(id);
-                    self.cut(id, if ours { Reason::HeadTooLarge } else { Reason::BadResponse });
+                    self.abort(id, if ours { Reason::HeadTooLarge } else { Reason::BadResponse });
                 }
             }
-            Word::Reset(reset) => self.say_reset(id, reset),
-            Word::Credit(count) => self.taken(id, count),
+            Word::Reset(reset) => self.reset_stream(id, reset),
+            Word::Credit(count) => self.consumed(id, count),
         }
     }
 
-    fn say_response(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
+    fn send_response(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
         self.streams.prefetch_behind(id);
         let Some(stream) = self.streams.get_mut(id) else { return };
         assert!(stream.outbound == Stage::Head, "only an unanswered inbound call takes a response");
@@ -58,17 +58,17 @@ impl<T: Copy> Machine<T> {
         if few && self.sender.block(Kind::Response, id, end, self.theirs.block, put) {
             stream.outbound = stage;
             if end {
-                self.ended(id);
+                self.end_outbound(id);
             } else if stream.abandoned && !stream.is_undelivered() {
                 self.end_abandoned(id);
             }
         } else {
-            self.cut(id, Reason::BadResponse);
+            self.abort(id, Reason::BadResponse);
         }
     }
 
     /// Marks a stream's outbound direction as ended, and removes the stream if it is finished.
-    fn ended(&mut self, id: StreamId) {
+    fn end_outbound(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(id) {
             stream.outbound = Stage::Ended;
             if stream.is_done() {
@@ -79,11 +79,11 @@ impl<T: Copy> Machine<T> {
 
     /// Resets a call at the parent's request. Queued data is discarded, except that a
     /// `STOP_SENDING` reset after a complete request or response waits until that data is sent.
-    fn say_reset(&mut self, id: StreamId, reset: Reset) {
-        let Some(stream) = self.streams.get_mut(id).filter(|stream| !stream.is_left()) else {
+    fn reset_stream(&mut self, id: StreamId, reset: Reset) {
+        let Some(stream) = self.streams.get_mut(id).filter(|stream| !stream.is_detached()) else {
             return;
         };
-        if reset == STOP_SENDING && stream.outbound == Stage::Ended && stream.waits() {
+        if reset == STOP_SENDING && stream.outbound == Stage::Ended && stream.has_queued_data() {
             stream.stop_sending = true;
             return;
         }
@@ -92,10 +92,10 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Aborts a call by sending a reset to both the peer and the parent.
-    pub(super) fn cut(&mut self, id: StreamId, reason: Reason) {
+    pub(super) fn abort(&mut self, id: StreamId, reason: Reason) {
         let reset = Reset { reason, started: true };
         self.send_reset(id, reset);
-        self.tell_reset(id, reset);
+        self.deliver_reset(id, reset);
         self.remove(id);
     }
 
@@ -111,13 +111,13 @@ impl<T: Copy> Machine<T> {
 
     /// Delivers the deferred reset of a call that the peer abandoned, and removes the stream.
     pub(super) fn end_abandoned(&mut self, id: StreamId) {
-        self.tell_reset(id, STOP_SENDING);
+        self.deliver_reset(id, STOP_SENDING);
         self.remove(id);
     }
 
     /// Delivers a reset to the parent, unless the call has already ended from the parent's view.
-    pub(super) fn tell_reset(&mut self, id: StreamId, reset: Reset) {
-        if let Some(stream) = self.streams.get(id).filter(|stream| !stream.is_left()) {
+    pub(super) fn deliver_reset(&mut self, id: StreamId, reset: Reset) {
+        if let Some(stream) = self.streams.get(id).filter(|stream| !stream.is_detached()) {
             let (tag, word) = (stream.tag, Word::Reset(reset));
             self.actions.push_back(Action::Said { stream: id, tag, word });
         }

@@ -120,7 +120,7 @@ impl Sender {
             }
             return;
         }
-        if !stream.waits() {
+        if !stream.has_queued_data() {
             while self.room > 0 && !bytes.is_empty() {
                 let piece = split_front(&mut bytes, self.piece_max());
                 self.put_data(id, piece, end && bytes.is_empty());
@@ -139,7 +139,7 @@ impl Sender {
     /// Ends a stream's outbound direction after its queued data.
     pub(super) fn tail<T>(&mut self, id: StreamId, stream: &mut Stream<T>, tail: Tail) {
         stream.tail = tail;
-        if !stream.waits() {
+        if !stream.has_queued_data() {
             self.put_tail(id, stream);
         }
     }
@@ -164,7 +164,7 @@ impl Sender {
     /// Frames one chunk of a stream's queued data, followed by its end or trailers if none remains.
     pub(super) fn turn<T>(&mut self, id: StreamId, stream: &mut Stream<T>) {
         let Some(piece) = stream.queue.take_some(self.piece_max()) else { return };
-        let last = !stream.waits();
+        let last = !stream.has_queued_data();
         let ends = last && matches!(stream.tail, Tail::End);
         self.put_data(id, piece, ends);
         if ends {
@@ -178,7 +178,7 @@ impl Sender {
 
     /// Takes a removed stream out of the round-robin queue.
     pub(super) fn forget<T>(&mut self, id: StreamId, stream: &Stream<T>) {
-        if stream.waits() {
+        if stream.has_queued_data() {
             self.queues().turns.retain(|turn| *turn != id);
         }
     }

@@ -52,7 +52,7 @@ pub(super) struct Stream<T> {
     /// For a locally opened call, the index of the WebSocket message that holds its request.
     pub(super) message: u64,
     /// The number of interim (1xx) responses received.
-    pub(super) interims: usize,
+    pub(super) interim_responses: usize,
     /// Whether the parent has finished sending and stopped receiving. A `STOP_SENDING` reset
     /// follows the queued data.
     pub(super) stop_sending: bool,
@@ -63,13 +63,13 @@ pub(super) struct Stream<T> {
 
 impl<T> Stream<T> {
     /// Returns `true` if outbound data is queued. The stream's end is only ever queued behind data.
-    pub(super) fn waits(&self) -> bool {
+    pub(super) fn has_queued_data(&self) -> bool {
         !self.queue.is_empty()
     }
 
     /// Returns `true` if the parent receives no more events for this call, because both directions
     /// have ended or the parent stopped receiving.
-    pub(super) fn is_left(&self) -> bool {
+    pub(super) fn is_detached(&self) -> bool {
         self.is_over() || self.stop_sending
     }
 
@@ -86,7 +86,7 @@ impl<T> Stream<T> {
 
     /// Returns `true` if both directions have ended and no data is queued.
     pub(super) fn is_done(&self) -> bool {
-        self.is_over() && !self.waits()
+        self.is_over() && !self.has_queued_data()
     }
 
     /// Adds credit granted by the peer. Fails if the total would exceed the protocol's maximum.
@@ -124,7 +124,7 @@ pub(super) struct Window {
     unread: usize,
     /// The bytes consumed since `since`. Timing starts at the first consumed byte, to exclude the
     /// sender's processing time.
-    taken: usize,
+    consumed: usize,
     since: Option<Instant>,
     /// The time since which unread data has exceeded an eighth of the window.
     backlog: Option<Instant>,
@@ -132,7 +132,7 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) const fn new(size: usize) -> Self {
-        Self { size, left: size, unread: 0, taken: 0, since: None, backlog: None }
+        Self { size, left: size, unread: 0, consumed: 0, since: None, backlog: None }
     }
 
     pub(super) const fn size(&self) -> usize {
@@ -163,7 +163,7 @@ impl Window {
     /// The sample holds the bytes consumed and the average time per `enough` bytes, or the
     /// backlog's duration if that is longer. A time of only a few round trips suggests that the
     /// window limits the sender.
-    pub(super) fn taken(
+    pub(super) fn consumed(
         &mut self,
         count: usize,
         enough: usize,
@@ -174,18 +174,18 @@ impl Window {
             return None;
         }
         self.unread -= count;
-        self.taken = self.taken.saturating_add(count);
+        self.consumed = self.consumed.saturating_add(count);
         let span = now.since(*self.since.get_or_insert(now));
         if self.has_backlog() {
             return None;
         }
         let waited = now.since(self.backlog.take().unwrap_or(now));
-        if self.taken < enough {
+        if self.consumed < enough {
             return None;
         }
         self.since = Some(now);
-        let times = u32::try_from(self.taken / enough.max(1)).unwrap_or(u32::MAX);
-        Some((core::mem::take(&mut self.taken), waited.max(span / times)))
+        let times = u32::try_from(self.consumed / enough.max(1)).unwrap_or(u32::MAX);
+        Some((core::mem::take(&mut self.consumed), waited.max(span / times)))
     }
 
     pub(super) fn grow(&mut self, count: usize) {

@@ -24,7 +24,7 @@ pub struct ClientHandshake {
     /// The server's rejection, while its response body is being read.
     refusal: Option<Refusal>,
     /// Selects the statuses for which the body of a rejection is read.
-    is_read: fn(u16) -> bool,
+    reads_body: fn(u16) -> bool,
 }
 
 /// An HTTP response that rejects the handshake.
@@ -84,26 +84,26 @@ impl ClientHandshake {
     /// Starts a WebSocket handshake for `target` on `host`, with the additional headers in `more`.
     pub fn new(
         now: Instant,
-        dice: &mut Dice,
+        rng: &mut Dice,
         host: &str,
         target: &str,
         more: &Fields,
         limits: Arc<Limits>,
     ) -> Self {
-        let (mut head, key) = ws::handshake::request(dice, host, target);
+        let (mut head, key) = ws::handshake::request(rng, host, target);
         for (name, value) in more.iter() {
             head.fields.push(name, value);
         }
         let mut http = client::Machine::new(now, limits);
         http.handle(now, client::Input::Request { head, end: false, upgrade: true });
-        Self { http, key, refusal: None, is_read: Refusal::lasts }
+        Self { http, key, refusal: None, reads_body: Refusal::lasts }
     }
 
     /// Configures the handshake for a link to another node, so that it reads the body of a 503
     /// response. On a link, a 503 never comes from a load balancer, whose body could be slow to
     /// arrive.
     pub(crate) fn of_node(self) -> Self {
-        Self { is_read: |status| status == 503, ..self }
+        Self { reads_body: |status| status == 503, ..self }
     }
 
     /// Passes a socket event to the handshake.
@@ -137,8 +137,8 @@ impl ClientHandshake {
     pub fn poll(&mut self, now: Instant) -> Option<HandshakeEvent> {
         loop {
             let done = match self.http.poll()? {
-                client::Action::Response { head, end } => self.answered(now, head, end),
-                client::Action::Data { bytes, end } => self.explained(&bytes, end),
+                client::Action::Response { head, end } => self.handle_response(now, head, end),
+                client::Action::Data { bytes, end } => self.handle_refusal_body(&bytes, end),
                 client::Action::Failed { reason, .. } | client::Action::Closed(reason) => {
                     Some(self.give_up(reason))
                 }
@@ -154,7 +154,12 @@ impl ClientHandshake {
         }
     }
 
-    fn answered(&mut self, now: Instant, head: ResponseHead, end: bool) -> Option<HandshakeEvent> {
+    fn handle_response(
+        &mut self,
+        now: Instant,
+        head: ResponseHead,
+        end: bool,
+    ) -> Option<HandshakeEvent> {
         let status = head.status.as_u16();
         if status == 101 {
             return Some(match ws::handshake::check(&self.key, &head) {
@@ -167,7 +172,7 @@ impl ClientHandshake {
         }
         let retry_after = retry_after(&head.fields);
         let refusal = Refusal { status, retry_after, body: BytesMut::new() };
-        if end || !(self.is_read)(status) {
+        if end || !(self.reads_body)(status) {
             return Some(HandshakeEvent::Refused(refusal));
         }
         self.refusal = Some(refusal);
@@ -177,7 +182,7 @@ impl ClientHandshake {
 
     /// Buffers a chunk of a rejection's body, and returns the rejection at the end or the size
     /// limit.
-    fn explained(&mut self, bytes: &[u8], end: bool) -> Option<HandshakeEvent> {
+    fn handle_refusal_body(&mut self, bytes: &[u8], end: bool) -> Option<HandshakeEvent> {
         let refusal = self.refusal.as_mut()?;
         let room = REFUSAL_MAX.saturating_sub(refusal.body.len());
         refusal.body.extend_from_slice(bytes.get(..room).unwrap_or(bytes));

@@ -16,7 +16,7 @@ pub type Shake = ClientHandshake;
 #[doc(hidden)]
 pub use HandshakeEvent as Shaken;
 
-use self::send_budget::{LEAST, SendBudget};
+use self::send_budget::{BUDGET_MIN, SendBudget};
 use crate::host::Event;
 use crate::id::StreamId;
 use crate::limits::Limits;
@@ -200,7 +200,7 @@ impl<T: Copy> Machine<T> {
     fn feed(&mut self, input: rpc::Input<T>) {
         if self.stage == Stage::Open {
             self.rpc.handle(self.clock.now(), input);
-            self.follow_rpc();
+            self.close_if_rpc_closed();
         } else if let rpc::Input::Open { stream, tag, .. } = input {
             self.refuse(stream, tag);
         }
@@ -216,13 +216,13 @@ impl<T: Copy> Machine<T> {
             (Stage::Open | Stage::Closed, _) => return,
         };
         let word = Word::Reset(Reset { reason, started: false });
-        let said = rpc::Action::Said { stream, tag: Some(tag), word };
-        self.actions.push_back(Action::Rpc(said));
+        let reset = rpc::Action::Said { stream, tag: Some(tag), word };
+        self.actions.push_back(Action::Rpc(reset));
         self.actions.extend(closed);
     }
 
     /// Starts the WebSocket closing handshake if the RPC state machine has just closed.
-    fn follow_rpc(&mut self) {
+    fn close_if_rpc_closed(&mut self) {
         if let Some(reason) = self.rpc.take_closed() {
             self.flush();
             self.stage = Stage::Closing(reason);
@@ -271,8 +271,8 @@ impl<T: Copy> Machine<T> {
     /// twice `outbox_bytes`, as large writes are cheaper. That stops while a Pong is deferred,
     /// because the Pong is sent only when the outbox is within `outbox_bytes`.
     fn data_max(&self) -> usize {
-        let (budget, usual) = (self.send_budget.most(), self.rpc.limits.outbox_bytes);
-        let fast = budget > LEAST && !self.ws.owes_pong();
+        let (budget, usual) = (self.send_budget.limit(), self.rpc.limits.outbox_bytes);
+        let fast = budget > BUDGET_MIN && !self.ws.owes_pong();
         budget.min(if fast { usual.saturating_mul(2) } else { usual })
     }
 
@@ -320,7 +320,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
             Input::Received(bytes) => {
                 // Any byte resets the heartbeat timeout, even part of a WebSocket header or Ping.
                 if !bytes.is_empty() {
-                    self.rpc.hear(now);
+                    self.rpc.record_activity(now);
                 }
                 self.ws.handle(now, ws::Input::Received(bytes));
             }
@@ -346,7 +346,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
         self.drain_ws();
         if self.stage == Stage::Open {
             self.rpc.tick(now);
-            self.follow_rpc();
+            self.close_if_rpc_closed();
         }
     }
 

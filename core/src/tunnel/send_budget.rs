@@ -27,12 +27,12 @@ impl SendBudget {
     }
 
     /// Returns the maximum bytes of body data to queue: what the socket sends in a quarter period.
-    pub(super) fn most(&self) -> usize {
-        (self.taken.max(self.before) / 4).max(LEAST)
+    pub(super) fn limit(&self) -> usize {
+        (self.taken.max(self.before) / 4).max(BUDGET_MIN)
     }
 }
 
 /// The length of a throughput measurement period.
 const PERIOD: Duration = Duration::from_millis(20);
 /// The minimum send budget in bytes, however slow the socket is.
-pub(super) const LEAST: usize = 64 * 1024;
+pub(super) const BUDGET_MIN: usize = 64 * 1024;

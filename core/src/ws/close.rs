@@ -16,9 +16,9 @@ pub(super) struct Close {
 /// Builds the Close frame payload for `reason`: the status code, followed by the stable error code
 /// as the reason text, which is more specific and human-readable.
 pub(super) fn body(reason: Reason) -> BytesMut {
-    let told = reason.told();
-    let mut body = code_body(Some(told.close));
-    body.put_slice(told.code.as_bytes());
+    let codes = reason.told();
+    let mut body = code_body(Some(codes.close));
+    body.put_slice(codes.code.as_bytes());
     body
 }
 
@@ -38,7 +38,7 @@ pub(super) fn read(body: &[u8]) -> Result<Close, Reason> {
     }
     let (code, text) = body.split_first_chunk().ok_or(Reason::ProtocolError)?;
     let code = u16::from_be_bytes(*code);
-    if !codec::may_close_with(code) {
+    if !codec::is_valid_close_code(code) {
         return Err(Reason::ProtocolError);
     }
     if core::str::from_utf8(text).is_err() {
@@ -53,8 +53,8 @@ fn reason(code: u16, text: &[u8]) -> Reason {
         return Reason::Closed;
     }
     let named = |reason: &Reason| {
-        let told = reason.told();
-        told.close == code && told.code.as_bytes() == text
+        let codes = reason.told();
+        codes.close == code && codes.code.as_bytes() == text
     };
     Reason::ALL.into_iter().find(named).unwrap_or(match code {
         1001 | 1012 => Reason::Draining,

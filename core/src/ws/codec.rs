@@ -68,14 +68,14 @@ pub(super) fn parse(bytes: &[u8]) -> Option<(usize, Result<Header, Reason>)> {
         let plain = !header.rsv1 && !header.rsv2 && !header.rsv3;
         let header =
             Header { opcode: opcode(header.opcode)?, fin: header.is_final, len, key: header.mask };
-        (minimal && plain && header.is_sound()).then_some(header)
+        (minimal && plain && header.is_valid()).then_some(header)
     });
     Some((used, header.ok_or(Reason::ProtocolError)))
 }
 
 impl Header {
     /// Returns `true` if the payload length and FIN bit are valid under sections 5.2, 5.4 and 5.5.
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         match self.opcode {
             Opcode::Continue | Opcode::Data(_) => i64::try_from(self.len).is_ok(),
             Opcode::Control(_) => {
@@ -131,7 +131,7 @@ fn mask_bytes(bytes: &mut [u8], key: &mut u32) {
 }
 
 /// Returns `true` if `code` is allowed in a Close frame (section 7.4 and the IANA registry).
-pub(super) fn may_close_with(code: u16) -> bool {
+pub(super) fn is_valid_close_code(code: u16) -> bool {
     /// The "Bad Gateway" status code, registered after RFC 6455 was published.
     const BAD_GATEWAY: u16 = 1014;
     code == BAD_GATEWAY || CloseCode::from(code).is_allowed()

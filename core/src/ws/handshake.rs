@@ -22,8 +22,8 @@ const NONCE: usize = 16;
 
 /// Builds the client's handshake request for `target` on `host`. The HTTP/1 client adds the
 /// `Connection` header. Returns the head and the key, which [`check`] needs to verify the response.
-pub fn request(dice: &mut Dice, host: &str, target: &str) -> (RequestHead, String) {
-    let key = key(dice);
+pub fn request(rng: &mut Dice, host: &str, target: &str) -> (RequestHead, String) {
+    let key = key(rng);
     let mut fields = Fields::with_capacity(5, 256);
     fields.push(b"Host", host.as_bytes());
     fields.push(b"Upgrade", b"websocket");
@@ -34,8 +34,8 @@ pub fn request(dice: &mut Dice, host: &str, target: &str) -> (RequestHead, Strin
 }
 
 /// Generates a random `Sec-WebSocket-Key` value.
-pub(crate) fn key(dice: &mut Dice) -> String {
-    let nonce = (u128::from(dice.long()) << 64) | u128::from(dice.long());
+pub(crate) fn key(rng: &mut Dice) -> String {
+    let nonce = (u128::from(rng.long()) << 64) | u128::from(rng.long());
     BASE64.encode(&nonce.to_le_bytes())
 }
 
@@ -49,15 +49,16 @@ pub fn check(key: &str, head: &ResponseHead) -> Result<(), Reason> {
         return Err(refusal(head.status));
     }
     let fields = &head.fields;
-    let upgraded = sole(fields, "upgrade").is_some_and(|v| v.eq_ignore_ascii_case(b"websocket"));
-    let accepted = sole(fields, "sec-websocket-accept")
+    let upgraded =
+        single_value(fields, "upgrade").is_some_and(|v| v.eq_ignore_ascii_case(b"websocket"));
+    let accepted = single_value(fields, "sec-websocket-accept")
         .is_some_and(|accept| accept == codec::accept_key(key.as_bytes()).as_bytes());
     // The client offers no extensions, so the server must not select any (section 4.1, step 5).
     let extended = fields.get("sec-websocket-extensions").is_some();
     if !upgraded || !accepted || extended {
         return Err(Reason::BadResponse);
     }
-    match sole(fields, "sec-websocket-protocol") {
+    match single_value(fields, "sec-websocket-protocol") {
         Some(chosen) if chosen == SUBPROTOCOL.as_bytes() => Ok(()),
         _ => Err(Reason::VersionMismatch),
     }
@@ -75,9 +76,9 @@ pub fn respond(head: &RequestHead) -> Result<ResponseHead, Reason> {
         .flat_map(elements)
         .any(|protocol| protocol == SUBPROTOCOL.as_bytes());
     let asked = fields.has_token("upgrade", "websocket")
-        && sole(fields, "sec-websocket-version") == Some(VERSION)
+        && single_value(fields, "sec-websocket-version") == Some(VERSION)
         && offered;
-    let key = sole(fields, "sec-websocket-key").filter(|key| is_key(key));
+    let key = single_value(fields, "sec-websocket-key").filter(|key| is_key(key));
     let key = key.filter(|_| asked).ok_or(Reason::UpgradeRequired)?;
     let mut answer = Fields::with_capacity(3, 128);
     answer.push(b"Upgrade", b"websocket");
@@ -87,7 +88,7 @@ pub fn respond(head: &RequestHead) -> Result<ResponseHead, Reason> {
 }
 
 /// Returns the value of the header `name` if it occurs exactly once.
-fn sole<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
+fn single_value<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
     let mut values = fields.all(name);
     values.next().filter(|_| values.next().is_none())
 }

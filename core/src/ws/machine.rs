@@ -33,7 +33,7 @@ pub struct Machine {
     masks: Option<Box<MaskingKeys>>,
     stage: Stage,
     /// The payload of the latest Ping whose Pong is deferred because the outbox is full.
-    unanswered: Option<Box<BytesMut>>,
+    pending_ping: Option<Box<BytesMut>>,
     clock: Monotonic,
     limits: Arc<Limits>,
 }
@@ -71,7 +71,7 @@ impl Machine {
             more: false,
             masks: client.then(|| Box::new(MaskingKeys::new(seed.fork("ws masks")))),
             stage: Stage::Open { stalled: None },
-            unanswered: None,
+            pending_ping: None,
             clock: Monotonic::default(),
             limits,
         }
@@ -81,7 +81,7 @@ impl Machine {
     /// with [`Reason::UnsupportedData`] as soon as its frame header is read.
     pub fn binary(role: Role, seed: &Seed, limits: Arc<Limits>, outbox: Outbox) -> Self {
         let mut machine = Self::new(role, seed, limits, outbox);
-        machine.reader.takes_text = false;
+        machine.reader.accepts_text = false;
         machine
     }
 
@@ -124,10 +124,10 @@ impl Machine {
 
     fn event(&mut self, event: Event) {
         match event {
-            Event::Said(action) => self.actions.push_back(action),
+            Event::Action(action) => self.actions.push_back(action),
             Event::Ping(payload) => {
-                self.unanswered = Some(Box::new(payload));
-                self.answer();
+                self.pending_ping = Some(Box::new(payload));
+                self.send_pong();
             }
             Event::Close(body) => self.peer_closed(&body),
         }
@@ -135,10 +135,10 @@ impl Machine {
 
     /// Sends a Pong for the latest Ping, unless the outbox is full. A peer that pings without
     /// reading must not exhaust memory, and section 5.5.3 allows answering only the latest Ping.
-    fn answer(&mut self) {
+    fn send_pong(&mut self) {
         if self.stage.is_open()
             && self.outbox.len() <= self.limits.outbox_bytes
-            && let Some(payload) = self.unanswered.take()
+            && let Some(payload) = self.pending_ping.take()
         {
             self.control(Control::Pong, *payload);
         }
@@ -166,14 +166,14 @@ impl Machine {
 
     /// Sends a Close frame with `body`, unless one was already sent, and starts discarding input.
     fn linger(&mut self, body: BytesMut, reason: Reason) {
-        let mut until = self.last_moment();
-        if let Stage::Closing { until: begun, .. } = self.stage {
-            until = begun;
+        let mut until = self.close_deadline();
+        if let Stage::Closing { until: started, .. } = self.stage {
+            until = started;
         } else {
             self.control(Control::Close, body);
         }
         self.stage = Stage::Lingering { until, reason, left: self.limits.linger_bytes };
-        self.unanswered = None;
+        self.pending_ping = None;
     }
 
     fn discard(&mut self, count: usize) {
@@ -210,7 +210,7 @@ impl Machine {
             | Stage::Flushing { .. }
             | Stage::Closed => {}
         }
-        self.answer();
+        self.send_pong();
         self.end_when_flushed();
     }
 
@@ -240,13 +240,13 @@ impl Machine {
 
     fn end(&mut self, reason: Reason) {
         self.stage = Stage::Closed;
-        self.unanswered = None;
+        self.pending_ping = None;
         self.outbox.clear();
         self.actions.push_back(Action::Closed(reason));
     }
 
     /// Starts the write timeout if the outbox has unsent bytes, and stops it otherwise.
-    fn watch(&mut self) {
+    fn update_write_timeout(&mut self) {
         if let Stage::Open { stalled } = &mut self.stage {
             *stalled = if self.outbox.is_empty() {
                 None
@@ -260,7 +260,7 @@ impl Machine {
     pub(crate) fn close(&mut self, now: Instant, reason: Reason, more: Duration) {
         if self.stage.is_open() {
             self.control(Control::Close, close::body(reason));
-            self.unanswered = None;
+            self.pending_ping = None;
             let span = self.limits.linger_timeout.saturating_add(more);
             self.stage = Stage::Closing { until: self.clock.advance(now) + span, span };
         }
@@ -268,7 +268,7 @@ impl Machine {
 
     /// Returns `true` if a Pong is deferred because the outbox is full.
     pub(crate) const fn owes_pong(&self) -> bool {
-        self.unanswered.is_some()
+        self.pending_ping.is_some()
     }
 
     /// Frees memory that an idle connection does not need.
@@ -291,7 +291,7 @@ impl Machine {
     }
 
     /// Returns the deadline for a closing handshake that starts now.
-    fn last_moment(&self) -> Instant {
+    fn close_deadline(&self) -> Instant {
         self.clock.now() + self.limits.linger_timeout
     }
 }
@@ -352,7 +352,7 @@ impl crate::Machine for Machine {
             }
             Input::Close(reason) => self.close(now, reason, Duration::ZERO),
         }
-        self.watch();
+        self.update_write_timeout();
     }
 
     fn tick(&mut self, now: Instant) {
@@ -367,7 +367,7 @@ impl crate::Machine for Machine {
     fn poll(&mut self) -> Option<Action> {
         if self.more && self.actions.is_empty() {
             self.read();
-            self.watch();
+            self.update_write_timeout();
         }
         let grown = self.actions.capacity() > ACTIONS_KEPT;
         next_action(&mut self.actions, grown)

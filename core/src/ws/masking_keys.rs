@@ -8,26 +8,26 @@ use alloc::boxed::Box;
 #[derive(Debug)]
 pub(super) struct MaskingKeys {
     seed: Seed,
-    drawn: u64,
+    generated: u64,
     /// The RNG, which is dropped while the connection is idle because it is six times as large as
     /// the other fields.
-    dice: Option<Box<Dice>>,
+    rng: Option<Box<Dice>>,
 }
 
 impl MaskingKeys {
     pub(super) const fn new(seed: Seed) -> Self {
-        Self { seed, drawn: 0, dice: None }
+        Self { seed, generated: 0, rng: None }
     }
 
     pub(super) fn next(&mut self) -> Key {
-        let dice = self.dice.get_or_insert_with(|| Box::new(self.seed.roll_behind(self.drawn)));
-        self.drawn += 1;
-        dice.word().to_le_bytes()
+        let rng = self.rng.get_or_insert_with(|| Box::new(self.seed.roll_behind(self.generated)));
+        self.generated += 1;
+        rng.word().to_le_bytes()
     }
 
     /// Drops the RNG to save memory. The key sequence later resumes at the same position.
     pub(super) fn shrink(&mut self) {
-        self.dice = None;
+        self.rng = None;
     }
 }
 
@@ -37,9 +37,9 @@ mod tests {
 
     #[test]
     fn the_keys_go_on_where_they_were_after_a_rest() {
-        let (mut masks, mut dice) = (MaskingKeys::new(Seed::from_u64(1)), Seed::from_u64(1).roll());
+        let (mut masks, mut rng) = (MaskingKeys::new(Seed::from_u64(1)), Seed::from_u64(1).roll());
         for at in 0..1_000 {
-            assert_eq!(masks.next(), dice.word().to_le_bytes());
+            assert_eq!(masks.next(), rng.word().to_le_bytes());
             if at % 101 < 3 {
                 masks.shrink();
             }

@@ -11,7 +11,7 @@ use bytes::{Buf as _, BytesMut};
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Event {
     /// Message data or a Pong, to be passed to the parent.
-    Said(Action),
+    Action(Action),
     /// A Ping frame, to be answered by a Pong with the same payload.
     Ping(BytesMut),
     /// The payload of a Close frame.
@@ -25,14 +25,14 @@ pub(super) struct Reader {
     /// Whether incoming frames must be masked. If `false`, they must be unmasked.
     masked: bool,
     /// Whether text messages are accepted. If not, a text frame's header is an error.
-    pub(super) takes_text: bool,
+    pub(super) accepts_text: bool,
     reading: Reading,
     /// The type of the data message in progress, from its first frame to its last.
     message: Option<Kind>,
     /// The UTF-8 validator for the text message in progress.
     text: Utf8,
     /// A partially received frame header or control payload.
-    held: BytesMut,
+    partial: BytesMut,
 }
 
 /// The part of a frame that the parser expects next.
@@ -60,11 +60,11 @@ impl Reader {
     pub(super) fn new(masked: bool) -> Self {
         Self {
             masked,
-            takes_text: true,
+            accepts_text: true,
             reading: Reading::Header,
             message: None,
             text: Utf8::default(),
-            held: BytesMut::new(),
+            partial: BytesMut::new(),
         }
     }
 
@@ -91,12 +91,12 @@ impl Reader {
                     }
                     let piece = self.piece(bytes, kind, left, key, fin);
                     if !piece.is_empty() {
-                        return Ok(Some(Event::Said(Action::Piece { kind, bytes: piece })));
+                        return Ok(Some(Event::Action(Action::Piece { kind, bytes: piece })));
                     }
                 }
                 Reading::Control { frame, len, key } => {
-                    self.hold(bytes, len);
-                    if self.held.len() < len {
+                    self.buffer(bytes, len);
+                    if self.partial.len() < len {
                         return Ok(None);
                     }
                     self.reading = Reading::Header;
@@ -109,31 +109,31 @@ impl Reader {
 
     /// Returns the next frame header once it is complete.
     fn header(&mut self, bytes: &mut BytesMut) -> Result<Option<Header>, Reason> {
-        let before = self.held.len();
+        let before = self.partial.len();
         if before == 0 {
             if let Some((used, header)) = codec::parse(bytes) {
                 bytes.advance(used);
                 return header.map(Some);
             }
-            self.hold(bytes, HEADER_MAX);
+            self.buffer(bytes, HEADER_MAX);
             return Ok(None);
         }
         let more = bytes.len().min(HEADER_MAX.saturating_sub(before));
-        self.held.extend_from_slice(bytes.get(..more).unwrap_or_default());
-        let Some((used, header)) = codec::parse(&self.held) else {
+        self.partial.extend_from_slice(bytes.get(..more).unwrap_or_default());
+        let Some((used, header)) = codec::parse(&self.partial) else {
             bytes.advance(more);
             return Ok(None);
         };
         // The buffered bytes were an incomplete header, so consume only the bytes that complete it.
         bytes.advance(used.saturating_sub(before));
-        self.held = BytesMut::new();
+        self.partial = BytesMut::new();
         header.map(Some)
     }
 
     /// Moves bytes into the partial-frame buffer until it has `len` bytes or the input runs out.
-    fn hold(&mut self, bytes: &mut BytesMut, len: usize) {
-        let more = bytes.len().min(len.saturating_sub(self.held.len()));
-        self.held.extend_from_slice(bytes.get(..more).unwrap_or_default());
+    fn buffer(&mut self, bytes: &mut BytesMut, len: usize) {
+        let more = bytes.len().min(len.saturating_sub(self.partial.len()));
+        self.partial.extend_from_slice(bytes.get(..more).unwrap_or_default());
         bytes.advance(more);
     }
 
@@ -145,7 +145,7 @@ impl Reader {
             return Err(Reason::ProtocolError);
         }
         let kind = match (opcode, self.message) {
-            (Opcode::Data(Kind::Text), None) if !self.takes_text => {
+            (Opcode::Data(Kind::Text), None) if !self.accepts_text => {
                 return Err(Reason::UnsupportedData);
             }
             (Opcode::Data(kind), None) | (Opcode::Continue, Some(kind)) => kind,
@@ -175,7 +175,7 @@ impl Reader {
         let clear = bytes.get_mut(..most).unwrap_or_default();
         let key = key.map(|key| codec::mask(clear, key));
         let good = match kind {
-            Kind::Text => self.text.admit(clear),
+            Kind::Text => self.text.validate(clear),
             Kind::Binary => most,
         };
         self.reading = if good < most {
@@ -193,19 +193,19 @@ impl Reader {
         if !self.text.is_complete() {
             return Err(Reason::BadText);
         }
-        Ok(Event::Said(Action::MessageEnd { kind }))
+        Ok(Event::Action(Action::MessageEnd { kind }))
     }
 
     /// Unmasks the buffered payload of a complete control frame and returns its event.
     fn control(&mut self, frame: Control, key: Option<Key>) -> Event {
-        let mut payload = core::mem::take(&mut self.held);
+        let mut payload = core::mem::take(&mut self.partial);
         if let Some(key) = key {
             codec::mask(&mut payload, key);
         }
         match frame {
             Control::Close => Event::Close(payload),
             Control::Ping => Event::Ping(payload),
-            Control::Pong => Event::Said(Action::Pong(payload)),
+            Control::Pong => Event::Action(Action::Pong(payload)),
         }
     }
 }

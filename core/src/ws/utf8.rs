@@ -4,14 +4,14 @@
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Utf8 {
     /// The bytes of an incomplete character.
-    begun: [u8; 4],
+    partial: [u8; 4],
     len: u8,
 }
 
 impl Utf8 {
     /// Validates the next chunk. Returns its length if it is valid so far, or else the offset of
     /// the first byte that cannot continue valid UTF-8.
-    pub(super) fn admit(&mut self, bytes: &[u8]) -> usize {
+    pub(super) fn validate(&mut self, bytes: &[u8]) -> usize {
         let mut good = 0;
         loop {
             let rest = bytes.get(good..).unwrap_or_default();
@@ -37,8 +37,8 @@ impl Utf8 {
     /// Adds one byte to the current character. Returns `false` if the byte is invalid there.
     fn step(&mut self, byte: u8) -> bool {
         let end = usize::from(self.len);
-        *self.begun.get_mut(end).expect("a UTF-8 character has at most four bytes") = byte;
-        match core::str::from_utf8(self.begun.get(..=end).unwrap_or_default()) {
+        *self.partial.get_mut(end).expect("a UTF-8 character has at most four bytes") = byte;
+        match core::str::from_utf8(self.partial.get(..=end).unwrap_or_default()) {
             Ok(_) => self.len = 0,
             Err(error) if error.error_len().is_none() => self.len += 1,
             Err(_) => return false,
