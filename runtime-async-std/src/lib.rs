@@ -1,5 +1,7 @@
-//! Pico on async-std: sockets, datagrams, timers, names, signals and threads. All workers share
-//! the one reactor of async-std; each runs one future on a thread of its own.
+//! Pico's [`Platform`] implementation for async-std: TCP and UDP sockets, timers, DNS lookups,
+//! signals and threads.
+//!
+//! Each worker runs one future on its own thread, and all workers share async-std's single reactor.
 
 mod datagrams;
 mod listener;
@@ -20,7 +22,7 @@ use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 
-/// Pico's sockets and timers by async-std.
+/// The async-std implementation of [`Platform`].
 #[derive(Debug)]
 pub struct AsyncStd;
 

@@ -1,9 +1,10 @@
-//! The binary `pico-async-std`.
+//! The `pico-async-std` binary.
 
 use std::process::ExitCode;
 
-/// glibc's own allocator keeps what a burst took. This one gives it back within seconds, by a
-/// thread that is there for that. Only where the size of pages is known when it is compiled.
+/// Uses jemalloc, whose background thread returns unused memory to the OS within seconds, whereas
+/// glibc's allocator keeps the memory of a traffic burst. Enabled only on targets whose page size
+/// is known at compile time.
 #[cfg(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -1,4 +1,4 @@
-//! SIGTERM, SIGINT and SIGHUP.
+//! Shutdown signals: SIGTERM, SIGINT and SIGHUP.
 
 use async_signal::Signal;
 use async_std::stream::Stream as _;
@@ -7,8 +7,10 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-/// SIGTERM and SIGINT, and SIGHUP, if it is not ignored and is the first of all: a terminal that
-/// closes sends several, and systemd may send one behind SIGTERM.
+/// A listener for SIGTERM, SIGINT and SIGHUP.
+///
+/// SIGHUP counts only if it is not ignored and is the first signal received. A closing terminal
+/// sends it several times, and systemd may send it after SIGTERM.
 #[derive(Debug)]
 pub struct Signals {
     signals: async_signal::Signals,
@@ -16,7 +18,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Takes them over.
+    /// Installs the signal handlers.
     pub(crate) fn new() -> io::Result<Self> {
         let mut signals = async_signal::Signals::new([Signal::Term, Signal::Int])?;
         if !platform::ignores_hangup() {

@@ -1,9 +1,9 @@
 //! TCP connections.
 //!
-//! The reactor is asked for each event anew, by a system call. So what a call tells is used: one
-//! that moved less than it could have has emptied or filled the socket, and the next one would
-//! only learn that; it asks for an event at once. That is safe because the reactor reports what
-//! is the case, not what has changed.
+//! Rearming the reactor costs a system call per event, so this module saves calls elsewhere. A
+//! short read or write means that the socket is drained or full, and the next attempt would only
+//! return `WouldBlock`. That attempt is skipped and the reactor is rearmed immediately. This is
+//! safe because the reactor is level-triggered.
 
 use async_io::Async;
 use bytes::BytesMut;
@@ -20,11 +20,11 @@ use std::task::{Context, Poll};
 #[derive(Debug)]
 pub struct Stream {
     socket: Async<TcpStream>,
-    /// The last read left nothing.
+    /// Whether the last read drained the socket's receive buffer.
     drained: bool,
-    /// The last read was a long one.
+    /// Whether the last read returned more than [`COPY_MAX`] bytes.
     bulk: bool,
-    /// The last write left no space.
+    /// Whether the last write filled the socket's send buffer.
     filled: bool,
 }
 
@@ -86,14 +86,15 @@ impl platform::Stream for Stream {
     }
 }
 
-/// What a call on a socket came to, if it did not have to wait.
+/// Runs a non-blocking socket call and returns its result, or `None` if it would block.
 pub(crate) fn attempt<T>(call: impl FnOnce() -> io::Result<T>) -> Option<io::Result<T>> {
     let result = call();
     let waits = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
     (!waits).then_some(result)
 }
 
-/// Asks the reactor for the next event. It may first report the last one, which brought us here.
+/// Registers interest in the next readiness event. Polls in a loop, because the reactor may first
+/// report the event that caused this wakeup.
 pub(crate) fn arm<T>(mut poll: impl FnMut() -> Poll<io::Result<()>>) -> Poll<io::Result<T>> {
     loop {
         match poll() {
@@ -104,12 +105,12 @@ pub(crate) fn arm<T>(mut poll: impl FnMut() -> Poll<io::Result<()>>) -> Poll<io:
     }
 }
 
-/// Reads once and appends to `buffer`. Returns how many bytes that were, and how many it would
-/// have taken.
+/// Reads once and appends to `buffer`. Returns the number of bytes read and the maximum that the
+/// read could have returned.
 ///
-/// Without unsafe code, memory in a `BytesMut` must be cleared before it is read into, and memory
-/// in a vector need not be. To clear a little for each of many bytes is cheap, to clear much for
-/// each of few is not: these are copied.
+/// Without unsafe code, a `BytesMut` must be zeroed before reading into it, but a `Vec` need not
+/// be. Zeroing is cheap for a large read that uses the memory, and wasteful for a small one. Small
+/// reads therefore go into a scratch `Vec` and are copied.
 fn receive(socket: &TcpStream, bulk: bool, buffer: &mut BytesMut) -> io::Result<(usize, usize)> {
     let start = buffer.len();
     let most = READ_MAX.min(buffer.capacity() - start);
@@ -130,9 +131,9 @@ fn receive(socket: &TcpStream, bulk: bool, buffer: &mut BytesMut) -> io::Result<
 }
 
 thread_local! {
-    /// Where short reads go first.
+    /// The scratch buffer for small reads.
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Bytes above which a read is a long one.
+/// The read size above which the next read bypasses the scratch buffer.
 const COPY_MAX: usize = 8 * 1024;

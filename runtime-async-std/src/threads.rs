@@ -1,4 +1,4 @@
-//! One executor per thread, and no more threads than async-std insists on.
+//! Runs one future per thread, with as few background threads as async-std allows.
 
 use async_global_executor::{GlobalExecutorConfig, init_with_config};
 use async_std::task;
@@ -7,15 +7,16 @@ use std::future::Future;
 use std::num::NonZeroU64;
 use std::sync::Once;
 
-/// Runs a future to its end on this thread, which also runs the reactor while it waits.
+/// Runs a future to completion on the current thread, which also drives the reactor while it is
+/// idle.
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| patiently(start));
     task::block_on(future)
 }
 
-/// Starts the threads of async-std. Of its executor's, of which it would start one per core, Pico
-/// needs one: a look-up passes through it. The first configuration is the one that holds.
+/// Starts async-std's global executor with one thread instead of one per core. Pico needs that
+/// thread only for DNS lookups. Only the first configuration of the executor takes effect.
 fn start() {
     let config = GlobalExecutorConfig::default()
         .with_env_var("ASYNC_STD_THREAD_COUNT")
@@ -24,12 +25,13 @@ fn start() {
     init_with_config(config);
 }
 
-/// Lets threads that are started meanwhile sleep a little longer than they ask to.
+/// Runs `start` with a larger timer slack on Linux, which the threads that it spawns inherit.
 ///
-/// The reactor's own thread sleeps, for 50 µs at first, and takes over if the reactor has not been
-/// run since. A worker that is in the middle of its turn is mostly back sooner than it could be
-/// helped, and would then have to be woken by another thread. The price is that a worker whose
-/// neighbour holds the reactor during a long turn may hear of its sockets so much later.
+/// The reactor's fallback thread sleeps, initially for 50 µs, and takes over if no thread has run
+/// the reactor in the meantime. A worker in the middle of a turn usually returns too soon for that
+/// to help, and then has to be woken by the other thread. The slack makes such takeovers rarer. In
+/// exchange, a worker may see its socket events up to that much later while another worker holds
+/// the reactor during a long turn.
 fn patiently(start: impl FnOnce()) {
     #[cfg(target_os = "linux")]
     let before = rustix::thread::current_timer_slack().unwrap_or(0);
@@ -40,6 +42,6 @@ fn patiently(start: impl FnOnce()) {
     let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(before));
 }
 
-/// How late they may wake.
+/// The timer slack of async-std's threads, in nanoseconds.
 #[cfg(target_os = "linux")]
 const SLACK_NS: u64 = 500_000;

@@ -6,12 +6,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
-/// A timer that is set again and again.
+/// A resettable one-shot timer.
 #[derive(Debug)]
 pub struct Timer(async_io::Timer);
 
 impl Timer {
-    /// A timer that is not set.
+    /// Creates a timer without a deadline.
     pub(crate) fn new() -> Self {
         Self(async_io::Timer::never())
     }

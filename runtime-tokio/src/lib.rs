@@ -1,5 +1,7 @@
-//! Pico on tokio: sockets, datagrams, timers, names, signals and threads. Each worker is a
-//! current-thread runtime that runs one future.
+//! Pico's [`Platform`] implementation for tokio: TCP and UDP sockets, timers, DNS lookups, signals
+//! and threads.
+//!
+//! Each worker runs one future on its own current-thread runtime.
 
 mod datagrams;
 mod listener;
@@ -20,7 +22,7 @@ use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 
-/// Pico's sockets and timers by tokio.
+/// The tokio implementation of [`Platform`].
 #[derive(Debug)]
 pub struct Tokio;
 

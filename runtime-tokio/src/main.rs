@@ -1,10 +1,10 @@
-//! The binary `pico`.
+//! The `pico` binary.
 
 use std::process::ExitCode;
 
-/// The allocators of glibc and musl keep what a burst took, and musl's has all threads wait for each
-/// other. This one gives it back within seconds, on glibc by a thread that is there for that. Only
-/// where the size of pages is known when it is compiled.
+/// Uses jemalloc, which returns unused memory to the OS within seconds (from a background thread on
+/// glibc). The glibc and musl allocators keep the memory of a traffic burst, and musl's also
+/// serializes all threads. Enabled only on targets whose page size is known at compile time.
 #[cfg(all(target_arch = "x86_64", target_os = "linux"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -1,4 +1,4 @@
-//! SIGTERM, SIGINT and SIGHUP; and what a console and Windows itself say instead.
+//! Shutdown signals: SIGTERM, SIGINT and SIGHUP on Unix, and console control events on Windows.
 
 pub use system::Signals;
 
@@ -9,8 +9,10 @@ mod system {
     use std::task::{Context, Poll};
     use tokio::signal::unix::{Signal, SignalKind, signal};
 
-    /// SIGTERM and SIGINT, and SIGHUP, if it is not ignored and is the first of all: a terminal
-    /// that closes sends several, and systemd may send one behind SIGTERM.
+    /// A listener for SIGTERM, SIGINT and SIGHUP.
+    ///
+    /// SIGHUP counts only if it is not ignored and is the first signal received. A closing terminal
+    /// sends it several times, and systemd may send it after SIGTERM.
     #[derive(Debug)]
     pub struct Signals {
         stop: [Signal; 2],
@@ -18,7 +20,7 @@ mod system {
     }
 
     impl Signals {
-        /// Takes them over.
+        /// Installs the signal handlers.
         pub(crate) fn new() -> io::Result<Self> {
             let stop = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
             let hangup = (!platform::ignores_hangup()).then(|| signal(SignalKind::hangup()));
@@ -47,8 +49,8 @@ mod system {
         CtrlBreak, CtrlC, CtrlClose, CtrlShutdown, ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown,
     };
 
-    /// Ctrl-C and Ctrl-Break, a console window that is closed, and a system that shuts down.
-    /// After the last two Windows ends the process by itself, some seconds later.
+    /// A listener for Ctrl-C, Ctrl-Break, console close and system shutdown events. After the last
+    /// two, Windows terminates the process within a few seconds.
     #[derive(Debug)]
     pub struct Signals {
         interrupt: CtrlC,
@@ -58,7 +60,7 @@ mod system {
     }
 
     impl Signals {
-        /// Takes them over.
+        /// Installs the console control handlers.
         pub(crate) fn new() -> io::Result<Self> {
             let (interrupt, terminate) = (ctrl_c()?, ctrl_break()?);
             Ok(Self { interrupt, terminate, close: ctrl_close()?, shutdown: ctrl_shutdown()? })
@@ -67,7 +69,7 @@ mod system {
 
     impl platform::Signals for Signals {
         fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-            // Each is asked until one has come, so that all of them wake whoever waits.
+            // If no event is ready, all four sources are polled, so each one registers the waker.
             let came = self.interrupt.poll_recv(cx).is_ready()
                 || self.terminate.poll_recv(cx).is_ready()
                 || self.close.poll_recv(cx).is_ready()

@@ -50,9 +50,10 @@ impl platform::Stream for Stream {
         cx: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // The system has less to do for one piece, if it is told so.
+        // For a single buffer, a plain write is cheaper for the kernel than a vectored write.
         let [piece] = pieces else { return Pin::new(&mut self.0).poll_write_vectored(cx, pieces) };
-        // There is nearly always room for a short one, and to ask tokio first is a miss in the cache.
+        // A small write almost always fits, so try it directly. Checking tokio's readiness state
+        // first would cost a cache miss.
         #[cfg(target_os = "linux")]
         if piece.len() <= 16 * 1024 {
             match rustix::net::send(&self.0, piece, rustix::net::SendFlags::NOSIGNAL) {

@@ -1,16 +1,16 @@
-//! One executor per thread.
+//! Runs one tokio runtime per thread.
 
 use std::future::Future;
 use std::io;
 use tokio::runtime::Builder;
 use tokio::task::unconstrained;
 
-/// Runs a future to its end on a runtime of its own.
+/// Runs a future to completion on a new current-thread runtime.
 pub(crate) fn block_on<F: Future>(future: F) -> io::Result<F::Output> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    // Turns have budgets of their own; tokio's would cut them short.
+    // The driver enforces its own budgets, so disable tokio's cooperative scheduling.
     let output = runtime.block_on(unconstrained(future));
-    // A name that is still being looked up must not keep the process.
+    // Do not wait for unfinished DNS lookups, which would delay the exit of the process.
     runtime.shutdown_background();
     Ok(output)
 }

@@ -7,17 +7,17 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 use tokio::time::{Sleep, sleep_until};
 
-/// A timer that is set again and again.
+/// A resettable one-shot timer.
 #[derive(Debug)]
 pub struct Timer {
     #[cfg(target_os = "linux")]
     descriptor: Option<timerfd::TimerFd>,
-    /// Where there is no such descriptor.
+    /// tokio's own timer, used as a fallback where a timerfd is not available.
     sleep: Option<Pin<Box<Sleep>>>,
 }
 
 impl Timer {
-    /// A timer that is not set.
+    /// Creates a timer without a deadline.
     pub(crate) fn new() -> Self {
         Self {
             #[cfg(target_os = "linux")]
@@ -52,10 +52,10 @@ impl platform::Timer for Timer {
     }
 }
 
-/// A timer of Linux that is waited for like a socket.
+/// A Linux timerfd, which is polled for readiness like a socket.
 ///
-/// While one of tokio's own is set, each wait of the thread has a time-out, for which the system
-/// starts a timer and cancels it again: four times for a request that comes alone.
+/// While a tokio timer is set, every `epoll_wait` has a timeout, for which the kernel starts and
+/// cancels a timer. That happens four times for a request on an otherwise idle worker.
 #[cfg(target_os = "linux")]
 mod timerfd {
     use rustix::time::{
@@ -70,7 +70,8 @@ mod timerfd {
     use tokio::net::unix::pipe::Receiver;
     use tokio::time::Instant;
 
-    /// It is read like a pipe, which is how tokio takes a descriptor without `unsafe`.
+    /// A timerfd wrapped as a pipe receiver, which lets tokio register the descriptor without
+    /// `unsafe`.
     #[derive(Debug)]
     pub(super) struct TimerFd(Receiver);
 
@@ -81,7 +82,7 @@ mod timerfd {
             Receiver::from_owned_fd_unchecked(descriptor).map(Self)
         }
 
-        /// Sets it, and forgets whether it has gone off before.
+        /// Sets the deadline and discards any earlier expiration.
         pub(super) fn set(&self, at: Instant) -> io::Result<()> {
             let span = at.saturating_duration_since(Instant::now()) + SLACK;
             let it_value = span.try_into().map_err(io::Error::other)?;
@@ -91,12 +92,13 @@ mod timerfd {
         }
 
         pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-            // Eight bytes come. By a read that is short tokio knows that it need not try another.
+            // A timerfd read returns 8 bytes. The larger buffer makes this a short read, so tokio
+            // clears the readiness without trying another read.
             Pin::new(&mut self.0).poll_read(cx, &mut ReadBuf::new(&mut [0; 16])).map(|_| ())
         }
     }
 
-    /// How late it goes off, so that all which is due within that shares one turn. A span of nothing
-    /// would stop it.
+    /// Added to every deadline, so that deadlines close together share one turn. It also keeps the
+    /// duration above zero, which would disarm the timerfd.
     const SLACK: Duration = Duration::from_millis(1);
 }

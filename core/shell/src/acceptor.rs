@@ -1,4 +1,4 @@
-//! One listener of a driver, and how it accepts.
+//! Accepts connections on one listening socket of a driver.
 
 use crate::listen;
 use crate::platform::{Listener as _, Platform, Stream as _};
@@ -9,30 +9,31 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
-/// A listener and its use.
+/// A listening socket and its accept state.
 pub(crate) struct Acceptor<P: Platform> {
-    /// What is spoken on its connections.
+    /// The port that this socket serves, which determines the protocol of its connections.
     pub(crate) port: Port,
-    /// None while other workers accept.
+    /// The listener registered with the runtime. `None` while other workers accept instead.
     listener: Option<P::Listener>,
-    /// Its descriptor meanwhile: there may be none to be had when it is to listen again.
+    /// A file descriptor reserved while `listener` is `None`, because the process may be out of
+    /// descriptors when this worker has to listen again.
     spare: Option<TcpListener>,
-    /// The same socket, to be asked itself whether anybody waits when it is to be closed: a
-    /// runtime answers from what it has heard so far.
+    /// The same socket, used to accept directly while closing. The runtime's cached readiness could
+    /// miss connections that are still in the backlog.
     bound: TcpListener,
     waker: Waker,
-    /// Whether it is to accept those who wait, and then nobody.
+    /// Whether the acceptor is closing: it accepts the connections in the backlog and then stops.
     pub(crate) closing: bool,
-    /// Whether it rests until a handshake at its port is over.
+    /// Whether accepting is paused until a TLS handshake on this port ends.
     pub(crate) waiting: bool,
-    /// How many it has accepted, in which turn.
+    /// The latest event loop turn that accepted here, and the number of attempts in that turn.
     accepted: (u64, usize),
-    /// Whether connections inherit their options from it, as the first one has shown.
+    /// Whether accepted sockets inherit the listener's options. Detected on the first connection.
     inherited: Option<bool>,
 }
 
 impl<P: Platform> Acceptor<P> {
-    /// Listens as the one in this place.
+    /// Registers `bound` with the runtime as the driver's listener at the given index.
     pub(crate) fn open(
         place: usize,
         port: Port,
@@ -55,12 +56,13 @@ impl<P: Platform> Acceptor<P> {
         })
     }
 
-    /// Whether other workers have the same port, and may accept in its stead.
+    /// Returns whether other workers listen on the same port and can accept instead of this one.
     pub(crate) fn is_shared(&self) -> bool {
         self.port != Port::Admin && !self.closing
     }
 
-    /// If it is shared, nobody who connects wakes it any more, until it is polled again.
+    /// Deregisters a shared listener, so that new connections do not wake this worker. The next
+    /// poll registers the listener again.
     pub(crate) fn rest(&mut self) {
         if self.is_shared() && self.listener.is_some() {
             self.listener = None;
@@ -68,7 +70,7 @@ impl<P: Platform> Acceptor<P> {
         }
     }
 
-    /// Counts one more in this turn, and says whether it may still be accepted.
+    /// Counts an accept attempt and returns whether it is within this turn's budget.
     pub(crate) fn may_accept(&mut self, turn: u64) -> bool {
         if self.accepted.0 != turn {
             self.accepted = (turn, 0);
@@ -77,13 +79,14 @@ impl<P: Platform> Acceptor<P> {
         self.accepted.1 <= ACCEPTS
     }
 
-    /// The next who waits. `Pending` when closing means that nobody does, and wakes nobody.
+    /// Accepts the next connection. While closing, `Pending` means that the backlog is empty, and
+    /// no waker is registered.
     pub(crate) fn poll_accept(&mut self) -> Poll<io::Result<(P::Stream, SocketAddr)>> {
         let (stream, peer) = ready!(self.poll_next())?;
         if !*self.inherited.get_or_insert_with(|| listen::sends_promptly(&stream.socket())) {
             listen::send_promptly(&stream.socket());
         }
-        // A port for both families says 192.0.2.7 as ::ffff:192.0.2.7.
+        // A dual-stack socket reports the IPv4 peer 192.0.2.7 as ::ffff:192.0.2.7.
         Poll::Ready(Ok((stream, SocketAddr::new(peer.ip().to_canonical(), peer.port()))))
     }
 
@@ -109,6 +112,6 @@ impl<P: Platform> Acceptor<P> {
     }
 }
 
-/// Connections that one turn accepts at one port, so that a rush of them keeps neither those who
-/// are connected waiting, nor those at another port.
+/// Maximum number of connections accepted per port and event loop turn, so that a burst of new
+/// connections does not starve established connections or other ports.
 const ACCEPTS: usize = 16;

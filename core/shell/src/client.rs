@@ -1,5 +1,5 @@
-//! A client: sends requests and reports what comes back. It is the demonstration's customer, and
-//! what `pico status` asks by.
+//! A minimal HTTP client, used by the demo, by admin commands such as `pico status`, and to fetch
+//! JWKS documents.
 
 pub(crate) mod machine;
 
@@ -19,41 +19,41 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-/// A client on a thread of its own, which ends when this is dropped.
+/// Handle to an HTTP client that runs on its own thread. Dropping the handle stops the client.
 pub(crate) struct Handle {
     client: Alone<Command>,
     events: Receiver<(u64, Event)>,
     count: u64,
 }
 
-/// What came back.
+/// A part of a response, or the failure of a request.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// A response head.
+    /// The response status and headers.
     Response(ResponseHead),
-    /// Some of the body.
+    /// A chunk of the response body.
     Data(BytesMut),
-    /// What comes behind the body.
+    /// The response trailers.
     Trailers(Fields),
     /// The response is complete.
     End,
-    /// The exchange failed.
+    /// The request failed after the connection was established.
     Failed(Reason),
-    /// Nobody could be reached, or whoever was is not to be trusted.
+    /// Connecting to the server failed, or TLS with the server failed.
     Unreachable(Fault),
 }
 
-/// What the client is told. The first number names an exchange.
+/// A command for the client thread. The `u64` is the ID of the exchange (request and response).
 enum Command {
-    /// Send a request, with its body if it has one, on a connection of its own.
+    /// Sends a request, with an optional body, on a new connection.
     Send(u64, SocketAddr, RequestHead, Option<BytesMut>),
-    /// Send raw bytes on an upgraded connection, and FIN if they are the last.
+    /// Sends raw bytes on an upgraded connection, followed by a FIN if the flag is set.
     Raw(u64, BytesMut, bool),
     Stop,
 }
 
 impl Handle {
-    /// Starts a client, which speaks TLS if it is said how.
+    /// Starts the client thread. All connections use TLS if `tls` is given.
     pub(crate) fn start<P: Platform>(name: &str, tls: Option<Profile>) -> io::Result<Self> {
         let (sender, events) = channel();
         let wire = if tls.is_some() { Wire::Profile(0) } else { Wire::Plain };
@@ -63,20 +63,20 @@ impl Handle {
         Ok(Self { client, events, count: 0 })
     }
 
-    /// Sends a request, and returns the number of the exchange. One with an `Upgrade` field asks
-    /// for an upgrade, and a call by gRPC goes by HTTP/2.
+    /// Sends a request and returns its exchange ID. A request with an `Upgrade` header asks for a
+    /// protocol upgrade, and a gRPC request uses HTTP/2.
     pub(crate) fn send(&mut self, to: SocketAddr, head: RequestHead, body: Option<&[u8]>) -> u64 {
         self.count += 1;
         self.client.tell(Command::Send(self.count, to, head, body.map(BytesMut::from)));
         self.count
     }
 
-    /// Sends raw bytes on an upgraded connection; `end` is FIN.
+    /// Sends raw bytes on an upgraded connection, followed by a FIN if `end` is set.
     pub(crate) fn raw(&self, exchange: u64, bytes: &[u8], end: bool) {
         self.client.tell(Command::Raw(exchange, BytesMut::from(bytes), end));
     }
 
-    /// What came back next, and of which exchange; nothing, if that takes too long.
+    /// Waits for the next event and returns it with its exchange ID, or `None` on timeout.
     pub(crate) fn hear(&self, patience: Duration) -> Option<(u64, Event)> {
         self.events.recv_timeout(patience).ok()
     }
@@ -88,7 +88,7 @@ impl Drop for Handle {
     }
 }
 
-/// Keeps one connection for each exchange.
+/// The client's state machine, which opens one connection per exchange.
 struct Client {
     io: Io<Self>,
     events: Sender<(u64, Event)>,
@@ -98,7 +98,7 @@ struct Client {
 
 impl Client {
     fn report(&mut self, exchange: u64, event: Event) {
-        // Whoever asked may have stopped listening, which is fine.
+        // The receiver may have been dropped, which is not an error.
         let _ = self.events.send((exchange, event));
     }
 
@@ -111,7 +111,7 @@ impl Client {
 
 impl App for Client {
     type Machine = machine::Client;
-    /// The exchange that it is for.
+    /// The ID of the exchange that the connection carries.
     type Own = u64;
     type Key = ();
     type Letter = Command;
@@ -135,7 +135,7 @@ impl App for Client {
             self.io.actions.push_back(Action::Dial { conn, to, wire: self.wire });
             let upgrade = head.fields.get("upgrade").is_some();
             let end = body.is_none() && !upgrade;
-            // It waits for the connection.
+            // The request is buffered until the connection is established.
             let mut say = |input| self.io.say(conn, machine::Input(stream, input));
             say(http1::Input::Request { head, end, upgrade });
             say(http1::Input::Credit(self.limits.window_bytes));

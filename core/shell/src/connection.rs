@@ -1,4 +1,4 @@
-//! One socket of a driver, from being dialled to being dropped.
+//! One TCP connection of a driver, from connecting to closing.
 
 use crate::listen;
 use crate::notsent_lowat::{self, NotSentLowat};
@@ -18,15 +18,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// A connection and what its driver knows of it.
+/// A TCP connection and the driver's state for it.
 pub(crate) struct Connection<P: Platform> {
     socket: Socket<P>,
     pub(crate) channel: Channel,
     reader: Waker,
     writer: Waker,
-    /// Whether it was read or written in the present batch.
+    /// Whether the connection was read or written in the current batch.
     pub(crate) in_batch: bool,
-    /// Whether it is read on in a later burst. Until then nothing is written to it: its FIN may have come.
+    /// Whether reading is deferred to a later burst. Writes are also held back until then, because
+    /// the unread input may contain the peer's FIN.
     pub(crate) deferred: bool,
     spent: Spent,
     lowat: NotSentLowat,
@@ -37,7 +38,8 @@ pub(crate) enum Socket<P: Platform> {
     Open(P::Stream),
 }
 
-/// What the socket has moved in one turn, so that none keeps the others waiting.
+/// The bytes read from and written to a socket in one event loop turn. They are capped so that one
+/// connection cannot starve the others.
 #[derive(Default)]
 struct Spent {
     turn: u64,
@@ -45,7 +47,7 @@ struct Spent {
     written: usize,
 }
 
-/// A socket in one turn, as a wire uses it.
+/// Adapts a runtime's stream to [`wire::Socket`] and enforces the byte budget of the current turn.
 struct Io<'a, S> {
     stream: &'a mut S,
     reader: &'a Waker,
@@ -55,7 +57,7 @@ struct Io<'a, S> {
 }
 
 impl<P: Platform> Connection<P> {
-    /// A connection that was accepted, or is being dialled.
+    /// Creates a connection that was accepted or is being dialed.
     pub(crate) fn new(
         conn: ConnId,
         socket: Socket<P>,
@@ -75,7 +77,8 @@ impl<P: Platform> Connection<P> {
         }
     }
 
-    /// Dials on, or reads into `buffer` if `room` allows it.
+    /// Polls a pending connect, or reads into `buffer` if the state machine has read capacity
+    /// (`room`).
     pub(crate) fn read(
         &mut self,
         turn: u64,
@@ -96,18 +99,18 @@ impl<P: Platform> Connection<P> {
         channel.read(&mut io, room)
     }
 
-    /// Bytes that were read in this turn.
+    /// Returns the number of bytes read in the given event loop turn.
     pub(crate) fn read_in(&self, turn: u64) -> usize {
         if self.spent.turn == turn { self.spent.read } else { 0 }
     }
 
-    /// The last turn in which it was read or written.
+    /// Returns the last event loop turn in which the connection was read or written.
     pub(crate) fn last_turn(&self) -> u64 {
         self.spent.turn
     }
 
-    /// Writes what the socket takes of `outbox` in one call, and the FIN after the last byte if
-    /// it was asked for.
+    /// Writes as much of `outbox` as the socket accepts in one call. Sends the FIN after the last
+    /// byte if a shutdown was requested.
     pub(crate) fn write(
         &mut self,
         turn: u64,
@@ -118,7 +121,7 @@ impl<P: Platform> Connection<P> {
         channel.write(&mut io, outbox)
     }
 
-    /// The socket has taken bytes: sees to it that it holds as many as its way needs.
+    /// Records a write of `count` bytes and adapts `TCP_NOTSENT_LOWAT` to the data in flight.
     pub(crate) fn took(
         &mut self,
         now: Instant,
@@ -132,7 +135,8 @@ impl<P: Platform> Connection<P> {
         }
     }
 
-    /// Nothing follows what waits but the FIN: they may share a packet.
+    /// Sets `TCP_CORK` when only the FIN follows the buffered data, so that both can share a
+    /// packet.
     pub(crate) fn cork(&self) {
         #[cfg(any(target_os = "android", target_os = "linux"))]
         if let Socket::Open(stream) = &self.socket
@@ -140,11 +144,12 @@ impl<P: Platform> Connection<P> {
         {
             let _ = stream.socket().set_tcp_cork(true);
         }
-        // Other systems have no such option.
+        // `TCP_CORK` exists only on Linux and Android.
         let _ = self;
     }
 
-    /// Acknowledges what has come in this turn, if it is so little that the system would wait with that.
+    /// Sends an immediate ACK (`TCP_QUICKACK`) if this turn read so little that the kernel would
+    /// delay the ACK.
     pub(crate) fn acknowledge(&self, turn: u64) {
         #[cfg(any(target_os = "android", target_os = "linux"))]
         if let Socket::Open(stream) = &self.socket
@@ -152,12 +157,12 @@ impl<P: Platform> Connection<P> {
         {
             let _ = stream.socket().set_tcp_quickack(true);
         }
-        // Other systems have no such option.
+        // `TCP_QUICKACK` exists only on Linux and Android.
         let _ = (self, turn);
     }
 
-    /// Makes the peer see a cut, unless it has seen our FIN. Call it before dropping a connection
-    /// that the machine closes.
+    /// Makes closing the socket send a TCP reset, unless the write side was already shut down
+    /// cleanly. Call this before dropping a connection that the state machine closes.
     pub(crate) fn cut_off(&self) {
         if let Socket::Open(stream) = &self.socket
             && !self.channel.is_finished()
@@ -166,7 +171,7 @@ impl<P: Platform> Connection<P> {
         }
     }
 
-    /// The channel, and its socket once it has one.
+    /// Returns the channel and its socket, or `None` while the connection is still being dialed.
     fn io<'a>(
         &'a mut self,
         turn: u64,
@@ -214,7 +219,7 @@ impl<S: Stream> wire::Socket for Io<'_, S> {
     }
 }
 
-/// Asks a socket until nothing interrupts it.
+/// Polls a socket operation, retrying if a signal interrupts it (`EINTR`).
 fn tried(mut ask: impl FnMut() -> Poll<io::Result<usize>>) -> Result<usize, Stop> {
     loop {
         return match ask() {
@@ -226,17 +231,17 @@ fn tried(mut ask: impl FnMut() -> Poll<io::Result<usize>>) -> Result<usize, Stop
     }
 }
 
-/// Whether an error of `accept` concerns one connection that will not be there: the next may be
-/// well. Linux passes on what has happened to it, as its manual says.
+/// Returns whether an `accept` error affects only one pending connection, so that the next `accept`
+/// can succeed. Linux reports a pending connection's network errors this way; see accept(2).
 pub(crate) fn is_of_one(error: &io::Error) -> bool {
-    // ENONET, EPROTO, ENOPROTOOPT, EOPNOTSUPP and EHOSTDOWN, as Linux numbers them.
+    // The Linux values of ENONET, EPROTO, ENOPROTOOPT, EOPNOTSUPP and EHOSTDOWN.
     let known = [64, 71, 92, 95, 112];
     matches!(fault(error), Fault::Reset | Fault::TimedOut | Fault::Unreachable)
         || matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::PermissionDenied)
         || error.raw_os_error().is_some_and(|number| known.contains(&number))
 }
 
-/// What an error means to a decision.
+/// Classifies an I/O error for the state machines.
 pub(crate) fn fault(error: &io::Error) -> Fault {
     if exhausted(error) {
         return Fault::Exhausted;
@@ -256,18 +261,19 @@ pub(crate) fn fault(error: &io::Error) -> Fault {
     }
 }
 
-/// Whether the process or the system has no descriptors or no memory left.
+/// Returns whether the error means that the process or the OS is out of file descriptors or memory.
 fn exhausted(error: &io::Error) -> bool {
-    // ENOMEM, ENFILE, EMFILE and ENOBUFS, as Linux and the BSDs number them.
+    // The Linux and BSD values of ENOMEM, ENFILE, EMFILE and ENOBUFS.
     let known = [12, 23, 24, 55, 105];
     error.kind() == ErrorKind::OutOfMemory
         || error.raw_os_error().is_some_and(|number| known.contains(&number))
 }
 
-/// Bytes that one socket may move each way in one turn, which takes a millisecond or two. With less a
-/// tunnel falls behind the connections that it serves, and bodies cost more.
+/// Maximum bytes per socket and direction in one event loop turn, which takes 1 to 2 ms. With a
+/// smaller budget a tunnel falls behind the connections that it serves, and bodies cost more CPU
+/// time.
 const TURN: usize = 4 * 1024 * 1024;
-/// Pieces of an outbox that one call offers to the socket.
+/// Maximum number of outbox segments passed to one vectored write.
 const SLICES: usize = 64;
 
 #[cfg(all(test, target_os = "linux"))]

@@ -1,7 +1,8 @@
-//! Which workers of a node accept connections (`spec/limits.md`, "Workers").
+//! Decides which workers of a node accept connections (`spec/limits.md`, "Workers").
 //!
-//! A call between two threads wakes each of them once, which costs as much as all else, and a new
-//! connection wakes all who wait for one. So as few accept as the node's load needs.
+//! A call that crosses two threads wakes each of them once, which costs as much as the rest of the
+//! call. A new connection also wakes every worker that is listening (thundering herd). Therefore
+//! only as many workers accept as the node's load requires.
 
 use crate::clock::Clock;
 use pico_core::Instant;
@@ -9,44 +10,49 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-/// What the workers of a node know of each other.
+/// The load information shared by all workers of a node.
 #[derive(Debug)]
 pub(crate) struct ConnectionBalancer {
     workers: Vec<WorkerLoad>,
-    /// Connections that each may hold.
+    /// Maximum number of connections per worker.
     limit: usize,
-    /// No agent is asked to move before then: each move leaves a tunnel behind, with its long calls.
+    /// The earliest time at which agents may be asked to reconnect to another worker again. Moves
+    /// are limited because each one leaves the old tunnel open until its long-running calls finish.
     moves_after: Instant,
-    /// Whether one of them has closed a port, and cannot be counted on.
+    /// Whether any worker has closed a port, so that the others cannot rely on it to accept.
     draining: bool,
 }
 
 #[derive(Debug)]
 struct WorkerLoad {
     connections: usize,
-    /// Hundredths of a core that it has used of late, and until when that is believed: one that has
-    /// nothing to do does not say so.
+    /// The worker's recent CPU load in percent of a core, and when that value expires. It has to
+    /// expire because an idle worker does not update it.
     load: (u32, Instant),
-    /// Whether it has so many more than another that it rests until that has half caught up: else they
-    /// would take turns for each connection.
+    /// Whether the worker has too many more connections than the worker with the fewest. It stops
+    /// accepting until its lead has halved. Without this hysteresis, workers would alternate on
+    /// every connection.
     ahead: bool,
-    /// Whether it can begin no more handshakes. It asks again when it can.
+    /// Whether the worker is at its limit of TLS handshakes. It queries the balancer again when a
+    /// handshake ends.
     full: bool,
-    /// Whether it waits for connections, or was woken to. That is always so of at least one.
+    /// Whether the worker is listening for connections or has been woken to listen. Always true for
+    /// at least one worker.
     listens: bool,
     waker: Waker,
 }
 
-/// How one worker asks the balancer, and tells it of itself.
+/// One worker's handle for querying the connection balancer and reporting its own load.
 pub(crate) struct BalancerHandle {
     balancer: Arc<Mutex<ConnectionBalancer>>,
     me: usize,
     measured: LoadSample,
-    /// For how many periods in a row it has been saturated.
+    /// The number of consecutive sampling periods in which this worker was saturated.
     saturated: u32,
 }
 
-/// When a load was measured last, in which turn, and how long the thread had run by then.
+/// A CPU load sample: when it was taken, in which event loop turn, and the thread's total CPU time
+/// at that point.
 #[derive(Clone, Copy, Default)]
 struct LoadSample {
     at: Instant,
@@ -55,7 +61,8 @@ struct LoadSample {
 }
 
 impl ConnectionBalancer {
-    /// That of workers who may hold so many connections each, and are woken so to look at their ports.
+    /// Creates a balancer with one waker per worker, which makes that worker poll its listeners.
+    /// `connections` is the connection limit per worker.
     pub(crate) fn new(wakers: impl Iterator<Item = Waker>, connections: usize) -> Self {
         let idle = |waker| WorkerLoad {
             connections: 0,
@@ -73,7 +80,8 @@ impl ConnectionBalancer {
         }
     }
 
-    /// Whether this worker is to accept now. Whoever else is, and does not listen, is woken.
+    /// Returns whether worker `me` should accept now. Also wakes every other worker that should
+    /// accept but is not listening.
     fn accepts(&mut self, me: usize, now: Instant) -> bool {
         let load: u32 = self.workers.iter().map(|worker| worker.load(now)).sum();
         let fewest = self.workers.iter().map(|worker| worker.connections).min().unwrap_or(0);
@@ -106,20 +114,24 @@ impl WorkerLoad {
 }
 
 impl BalancerHandle {
-    /// The worker in this place.
+    /// Creates the handle for the worker with index `me`.
     pub(crate) fn new(balancer: Arc<Mutex<ConnectionBalancer>>, me: usize) -> Self {
         Self { balancer, me, measured: LoadSample::default(), saturated: 0 }
     }
 
-    /// Whether it is to wait for connections. If not, another does, and it is woken when it is to again.
+    /// Reports this worker's state and returns whether it should listen for connections. If not,
+    /// another worker is listening, and this worker is woken when it is needed again.
     pub(crate) fn accepts(&self, now: Instant, connections: usize, full: bool) -> bool {
         self.tell(|me| (me.connections, me.full) = (connections, full));
         self.lock().accepts(self.me, now)
     }
 
-    /// Which of the clients and agents that it has served of late are to go on by other connections: a
-    /// quarter, which is another from turn to turn because some cannot go. Agents only where there is no
-    /// client; and never the last, which would gain nothing.
+    /// Selects which recently active connections are asked to reconnect, so that other workers take
+    /// them over.
+    ///
+    /// Selects every fourth connection, at an offset that varies by turn because some connections
+    /// cannot be moved. Agents are selected only if there are no clients. A worker's only active
+    /// connection is never selected, because moving it would gain nothing.
     pub(crate) fn shed<T>(
         &self,
         clients: Vec<T>,
@@ -138,20 +150,22 @@ impl BalancerHandle {
         some.into_iter().skip(first).step_by(4)
     }
 
-    /// It has so many connections.
+    /// Reports this worker's current number of connections.
     pub(crate) fn holds(&self, connections: usize) {
         self.tell(|me| me.connections = connections);
     }
 
-    /// It closes a port: from now on all accept, until they have closed theirs.
+    /// Reports that this worker is closing a port. From now on every worker accepts until it has
+    /// closed its own listeners.
     pub(crate) fn drain(&self, now: Instant) {
         let mut balancer = self.lock();
         balancer.draining = true;
         balancer.accepts(usize::MAX, now);
     }
 
-    /// A turn begins. If some of its connections are to go to other workers, returns the turn since which
-    /// they have been in use.
+    /// Samples the CPU load at the start of a turn, at most once per [`PERIOD`]. If this worker
+    /// should shed connections, returns the turn since which a connection counts as recently
+    /// active.
     pub(crate) fn begin(&mut self, now: Instant, turn: u64) -> Option<u64> {
         if now.since(self.measured.at) < PERIOD {
             return None;
@@ -182,21 +196,25 @@ impl BalancerHandle {
     }
 }
 
-/// Loads, in hundredths of a core: what each worker is counted on for, once one is not enough; from which
-/// on that is so; and at which one has no time for more.
+/// The load that each accepting worker is expected to carry once one worker is not enough. All
+/// loads are in percent of a core.
 const HALF: u32 = 50;
+/// The total load at which one accepting worker is no longer enough.
 const BUSY: u32 = 80;
+/// The load at which a worker is saturated and stops accepting.
 const SATURATED: u32 = 90;
+/// The load of a fully used core.
 const WHOLE: u32 = 100;
-/// Over how long a load is measured, and for how long it is believed.
+/// The interval over which a worker's CPU load is measured.
 const PERIOD: Duration = Duration::from_millis(100);
+/// How long a load sample remains valid.
 const BELIEVED: Duration = Duration::from_millis(300);
-/// Periods for which a worker is saturated before it lets connections go.
+/// The number of consecutive saturated periods after which a worker sheds connections.
 const PATIENCE: u32 = 10;
-/// How long no other agents are asked to move when some were.
+/// Minimum interval between two rounds of asking agents to move to another worker.
 const MOVE_PAUSE: Duration = Duration::from_mins(10);
-/// Connections that a worker may have more than another, and still accept: those that are quiet now may
-/// be busy later, and not all can be asked to go.
+/// How many more connections than another worker a worker may hold and still accept. The lead is
+/// limited because idle connections may become busy later, and not all of them can be shed.
 const SLACK: usize = 256;
 
 #[cfg(test)]
@@ -219,7 +237,8 @@ mod tests {
         handle.lock().workers[handle.me].connections
     }
 
-    /// Workers as their drivers have them: who does not listen asks nothing before it is woken.
+    /// Simulates the drivers of a node: a worker that is not listening queries the balancer only
+    /// after being woken.
     struct Node {
         workers: Vec<(BalancerHandle, Arc<Woken>, bool)>,
         now: Instant,
@@ -239,7 +258,7 @@ mod tests {
             }
         }
 
-        /// Who would accept one who connects now.
+        /// Returns the workers that would accept a new connection now.
         fn accepting(&mut self) -> Vec<usize> {
             for _ in 0..2 {
                 for (handle, woken, listens) in &mut self.workers {
@@ -251,7 +270,8 @@ mod tests {
             (0..self.workers.len()).filter(|at| self.workers[*at].2).collect()
         }
 
-        /// The first workers have these loads for a period. Returns who is to let connections go.
+        /// Runs one sampling period with the given loads on the first workers, and returns the
+        /// workers that should shed connections.
         fn run(&mut self, loads: &[u32]) -> Vec<usize> {
             self.now = self.now + PERIOD;
             let all = 0..self.workers.len();

@@ -11,17 +11,17 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// A UDP socket, its waker and its share of a turn.
+/// A UDP socket with its waker and its receive budget for the current turn.
 pub(crate) struct Datagrams<P: Platform> {
     socket: P::Datagrams,
-    /// The same socket, to send by: that waits for nothing.
+    /// A clone of the socket, used to send directly because sends never wait for readiness.
     bound: UdpSocket,
-    /// Whether addresses of IPv4 are written as those of IPv6 on it.
+    /// Whether this is an IPv6 socket, on which IPv4 destinations must be IPv4-mapped addresses.
     wide: bool,
     waker: Waker,
     buffer: Box<[u8]>,
     turn: u64,
-    /// How many have arrived in that turn.
+    /// The number of datagrams received in `turn`.
     count: usize,
 }
 
@@ -30,13 +30,13 @@ impl<P: Platform> Datagrams<P> {
     pub(crate) fn open(bound: UdpSocket, ready: &Arc<Ready>) -> io::Result<Self> {
         let socket = P::datagrams(bound.try_clone()?)?;
         let waker = ready.waker(Token::Datagram);
-        // One byte more shows which ones are too long.
+        // The extra byte makes oversized datagrams detectable.
         let buffer = vec![0; DATAGRAM_MAX + 1].into();
         let wide = bound.local_addr()?.is_ipv6();
         Ok(Self { socket, bound, wide, waker, buffer, turn: 0, count: 0 })
     }
 
-    /// The next one that has arrived.
+    /// Returns the next datagram and its sender. Oversized datagrams are dropped.
     pub(crate) fn receive(&mut self, turn: u64) -> Result<(SocketAddr, BytesMut), Stop> {
         if self.turn != turn {
             (self.turn, self.count) = (turn, 0);
@@ -55,7 +55,7 @@ impl<P: Platform> Datagrams<P> {
                         return Ok((from, BytesMut::from(bytes)));
                     }
                 }
-                // Some systems tell a socket of datagrams that nobody wanted.
+                // Some platforms report ICMP errors for earlier sends on a later receive.
                 Err(error) if HARMLESS.contains(&fault(&error)) => {}
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(Stop::Broken(fault(&error))),
@@ -64,7 +64,7 @@ impl<P: Platform> Datagrams<P> {
         Err(Stop::Later)
     }
 
-    /// Sends one, if the system takes it.
+    /// Sends a datagram. It is dropped if it is too large or the OS does not accept it immediately.
     pub(crate) fn send(&self, to: SocketAddr, bytes: &[u8]) {
         if bytes.len() <= DATAGRAM_MAX {
             let to = match to {
@@ -78,6 +78,7 @@ impl<P: Platform> Datagrams<P> {
     }
 }
 
-/// Datagrams that one turn takes, so that a flood of them does not keep the others waiting.
+/// Maximum number of datagrams received per event loop turn, so that a flood cannot starve other
+/// sockets.
 const TURN: usize = 64;
 const HARMLESS: [Fault; 3] = [Fault::Refused, Fault::Reset, Fault::Unreachable];

@@ -1,9 +1,13 @@
-//! The driver: sockets, names, letters and a timer around one machine.
+//! The driver: the event loop that connects a state machine to sockets, DNS lookups, messages and a
+//! timer.
 //!
-//! One future per machine owns all its sockets. Each source has a waker of its own that puts the
-//! source on one ready list, and wakes the future once per batch. A turn takes that list, lets
-//! the machine have all that is ready, carries out what it asks for, and then offers each outbox
-//! that has something to its socket once, so calls per request fall as concurrency rises.
+//! One future per state machine owns all of its sockets. Each event source has its own waker, which
+//! adds the source to a shared ready list and wakes the future once per batch.
+//!
+//! One iteration of the event loop is called a *turn*. A turn takes the ready list, passes all
+//! available input to the state machine, performs the resulting actions, and then writes each
+//! non-empty outbox to its socket once. As a result, the number of system calls per request falls
+//! as concurrency rises.
 
 use crate::acceptor::Acceptor;
 use crate::clock::Clock;
@@ -24,36 +28,39 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// What a machine is connected to.
+/// The driver configuration: the clock, mailboxes, sockets and transports of one state machine.
+#[doc(alias = "DriverConfig")]
 pub struct Wiring<L> {
-    /// The clock that all machines of the process share.
+    /// The clock shared by all state machines of the process.
     pub clock: Clock,
-    /// The letterboxes of the process.
+    /// The mailboxes of all state machines of the process.
     pub post: Post<L>,
-    /// Which of them is this machine's.
+    /// The address of this state machine's own mailbox.
     pub me: Address,
-    /// Bound, listening, non-blocking sockets, and what they are for.
+    /// Bound, non-blocking listening sockets, each with the port that it serves.
     pub ports: Vec<(Port, TcpListener)>,
-    /// A bound, non-blocking socket for its datagrams, if it speaks in such.
+    /// A bound, non-blocking UDP socket, if the state machine uses datagrams.
     pub datagrams: Option<UdpSocket>,
-    /// How what is said on its connections is protected.
+    /// The factory for the transports (plain, TLS or Noise) of this driver's connections.
     pub wires: Wires,
-    /// Where its notes go.
+    /// The callback that receives the state machine's events.
     pub notes: Notes,
 }
 
-/// Takes the notes of a machine.
+/// An event handler: the callback that receives a state machine's events, for example to log them.
+#[doc(alias("EventHandler", "EventSink"))]
 pub type Notes = Arc<dyn Fn(Note) + Send + Sync>;
 
 impl<L> Wiring<L> {
-    /// That of a machine without ports and without keys, to whose notes nobody listens.
+    /// Creates a configuration without listeners or encryption that discards all events.
     pub(crate) fn plain(clock: Clock, post: &Post<L>, me: Address) -> Self {
         let (post, notes, wires) = (post.clone(), Arc::new(|_| ()), Wires::plain());
         Self { clock, post, me, ports: Vec::new(), datagrams: None, wires, notes }
     }
 }
 
-/// A machine with its sockets. Ready when the machine says that it is done.
+/// A future that runs a state machine and performs its I/O. It completes when the state machine
+/// reports that it is done.
 pub struct Driver<P: Platform, H: Host> {
     host: H,
     sockets: Sockets<P, H::Letter>,
@@ -62,7 +69,7 @@ pub struct Driver<P: Platform, H: Host> {
     sources: Vec<Arc<SourceWaker>>,
 }
 
-/// The one system timer of a machine.
+/// The driver's single runtime timer, which covers all of its deadlines.
 struct Alarm<P: Platform> {
     timer: P::Timer,
     set: Option<Instant>,
@@ -70,8 +77,8 @@ struct Alarm<P: Platform> {
 }
 
 impl<P: Platform, H: Host> Driver<P, H> {
-    /// Connects `host`. Call it on the thread that will poll the driver, within the platform's
-    /// `block_on`.
+    /// Creates a driver for `host`. Call this inside [`Platform::block_on`], on the thread that
+    /// will poll the driver.
     pub fn new(host: H, wiring: Wiring<H::Letter>) -> io::Result<Self> {
         let Wiring { clock, post, me, ports, datagrams, wires, notes } = wiring;
         let ready = match post.letterbox(me) {
@@ -89,7 +96,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
         Ok(Self { host, sockets, alarm, clock, sources: Vec::new() })
     }
 
-    /// The machine, to ask it how things went.
+    /// Returns the state machine, for example to read its final state.
     pub fn host(&self) -> &H {
         &self.host
     }
@@ -142,16 +149,18 @@ impl<P: Platform, H: Host> Drop for Driver<P, H> {
 }
 
 impl<P: Platform> Alarm<P> {
-    /// Sees whether it has gone off.
+    /// Polls the timer and clears the stored deadline if the timer has fired.
     fn poll(&mut self) {
         if self.set.is_some() && self.timer.poll(&mut Context::from_waker(&self.waker)).is_ready() {
             self.set = None;
         }
     }
 
-    /// Makes sure that it goes off by `deadline`. An alarm that is set for earlier stays: ticks
-    /// that come early change nothing, and moving a timer costs more than one of them. Returns
-    /// false if the time has come already.
+    /// Ensures that the timer fires no later than `deadline`. Returns `false` if the deadline has
+    /// already passed.
+    ///
+    /// An earlier deadline is left in place: an early tick is harmless and costs less than
+    /// resetting the timer.
     fn set(&mut self, deadline: Option<Instant>, clock: Clock) -> bool {
         let Some(deadline) = deadline else { return true };
         if self.set.is_some_and(|set| set <= deadline) {

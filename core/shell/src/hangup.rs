@@ -1,4 +1,4 @@
-//! SIGHUP, of a process that has files to look at anew.
+//! SIGHUP handling for a process that has files to reload.
 
 use signal_hook::consts::{SIGHUP, SIGTERM};
 use signal_hook::iterator::SignalsInfo;
@@ -9,11 +9,12 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::Builder;
 
-/// Calls `reload` whenever somebody sends SIGHUP from now on. Where the system does, because the
-/// terminal of this process is gone, it stops as by SIGTERM. Call it before a runtime takes over the
-/// signals.
+/// Installs a handler that calls `reload` whenever a process sends SIGHUP. If the kernel sends
+/// SIGHUP because the terminal was closed, the process shuts down as on SIGTERM.
+///
+/// Call this before the runtime installs its signal handlers.
 pub(crate) fn take_over(reload: impl Fn() + Send + 'static) -> io::Result<()> {
-    // Who ignores it, as under `nohup`, outlives the terminal.
+    // A process started with SIGHUP ignored, as under `nohup`, must outlive its terminal.
     let outlives = crate::platform::ignores_hangup();
     let mut signals = SignalsInfo::<WithOrigin>::new([SIGHUP])?;
     TAKEN.store(true, Ordering::Relaxed);
@@ -22,7 +23,7 @@ pub(crate) fn take_over(reload: impl Fn() + Send + 'static) -> io::Result<()> {
             if is_sent(&origin) || outlives {
                 reload();
             } else {
-                // It is there to be sent: that cannot fail.
+                // `raise` cannot fail for a valid signal number.
                 let _ = raise(SIGTERM);
             }
         }
@@ -30,16 +31,16 @@ pub(crate) fn take_over(reload: impl Fn() + Send + 'static) -> io::Result<()> {
     Builder::new().name("pico-hangup".into()).spawn(heed).map(|_| ())
 }
 
-/// Whether a process has sent it. Linux says that apart, also of one outside a container, which has
-/// no number in it.
+/// Returns whether a process, rather than the kernel, sent the signal. Linux reports this
+/// explicitly, even for a sender outside the container, whose PID appears as 0.
 fn is_sent(origin: &Origin) -> bool {
     origin.process.is_some_and(|process| cfg!(target_os = "linux") || process.pid != 0)
 }
 
-/// Whether SIGHUP was taken over.
+/// Returns whether the SIGHUP reload handler is installed.
 pub(crate) fn is_taken() -> bool {
     TAKEN.load(Ordering::Relaxed)
 }
 
-/// A process has its signals once.
+/// Whether the SIGHUP reload handler is installed. Global because signal handlers are process-wide.
 static TAKEN: AtomicBool = AtomicBool::new(false);

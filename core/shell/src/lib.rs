@@ -1,4 +1,7 @@
-//! Everything around the machines that no runtime needs to know.
+//! The runtime-independent I/O layer around Pico's state machines: drivers, transports,
+//! configuration, logging and the command line.
+//!
+//! An async runtime plugs in by implementing [`Platform`].
 
 mod acceptor;
 pub mod auth;

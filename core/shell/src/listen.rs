@@ -1,4 +1,4 @@
-//! Binding ports.
+//! Binding ports and setting socket options.
 
 use crate::notsent_lowat;
 use socket2::{Domain, Socket, TcpKeepalive, Type};
@@ -6,12 +6,13 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
-/// Binds and listens. An address in use is an error, also if the other process is ours: ports
-/// are not shared. `[::]` takes IPv4 too.
+/// Binds a non-blocking TCP listener. `[::]` accepts both IPv6 and IPv4.
+///
+/// An address in use is an error even if another Pico process holds it: `SO_REUSEPORT` is not set.
 pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let all = address.is_ipv6() && address.ip().is_unspecified();
     match bind_one(address) {
-        // All interfaces of a system without IPv6.
+        // The system may lack IPv6, so fall back to all IPv4 interfaces.
         Err(error) if all && error.kind() != io::ErrorKind::AddrInUse => {
             let address = (Ipv4Addr::UNSPECIFIED, address.port()).into();
             bind_one(address).map_err(|_| error)
@@ -20,8 +21,8 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     }
 }
 
-/// Binds a port for connections and the same one for datagrams. Where the system chooses the
-/// port, it may take several attempts to find one that is free for both.
+/// Binds a TCP listener and a UDP socket to the same port. For port 0, retries several times to
+/// find a port that is free for both protocols.
 pub fn bind_both(address: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
     let mut attempts = if address.port() == 0 { ATTEMPTS } else { 1 };
     loop {
@@ -35,8 +36,10 @@ pub fn bind_both(address: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
     }
 }
 
-/// Keeps the system from choosing a TCP port for anybody else while the socket lives. Connections
-/// to it are refused, and it can still be [bound](bind) by its number. Linux only.
+/// Reserves a TCP port, so that the OS does not assign it as an ephemeral port while the returned
+/// socket is open. Linux only.
+///
+/// Connections to the port are refused, and [`bind`] can still bind it by number.
 pub fn reserve(address: SocketAddr) -> io::Result<Socket> {
     if !cfg!(target_os = "linux") {
         return Err(io::ErrorKind::Unsupported.into());
@@ -55,11 +58,11 @@ fn bind_datagrams(address: SocketAddr) -> io::Result<UdpSocket> {
 
 fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = open(address, Type::STREAM)?;
-    // A restart must not wait for connections of the last run to time out. Windows means
-    // something else by this option.
+    // `SO_REUSEADDR` allows a restart while old connections are in `TIME_WAIT`. The option has a
+    // different meaning on Windows.
     #[cfg(unix)]
     socket.set_reuse_address(true)?;
-    // Whoever is accepted here inherits these.
+    // Accepted sockets inherit these options from the listener.
     keep_alive(&socket)?;
     send_promptly(&socket);
     socket.bind(&address.into())?;
@@ -67,20 +70,22 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-/// What every connection is given. A socket that refuses is broken, and says so when it is read.
+/// Sets the low-latency options that every connection uses. Errors are ignored: a socket that
+/// rejects the options is broken, which the next read reports.
 ///
-/// What one turn produced is written at once, so nothing is gained by waiting for the peer's word
-/// before a small rest is sent. A peer that does wait, and writes a head and a body one by one,
-/// waits for our system's delayed acknowledgement (40 ms), as it does with everybody.
+/// `TCP_NODELAY` disables Nagle's algorithm, which gains nothing here because each turn writes all
+/// of its output at once. A peer that uses Nagle's algorithm and writes headers and body separately
+/// waits for our delayed ACK (40 ms), as it would with any other server.
 ///
-/// The system holds little that it has not sent yet, where it can be asked to: else it takes
-/// megabytes for a slow reader at once, and then nothing for as long as that reader needs.
+/// `TCP_NOTSENT_LOWAT`, where available, limits the unsent data in the kernel. Without it, the
+/// kernel accepts megabytes for a slow reader at once, and then nothing until the reader has caught
+/// up.
 pub(crate) fn send_promptly(socket: &Socket) {
     let _ = socket.set_tcp_nodelay(true);
     notsent_lowat::set(socket, notsent_lowat::USUAL);
 }
 
-/// Whether [`send_promptly`] would change nothing, as far as the system tells.
+/// Returns whether the socket already has the options that [`send_promptly`] sets.
 pub(crate) fn sends_promptly(socket: &Socket) -> bool {
     #[cfg(any(target_os = "android", target_os = "linux"))]
     if socket.tcp_notsent_lowat().ok() != Some(notsent_lowat::USUAL) {
@@ -89,8 +94,8 @@ pub(crate) fn sends_promptly(socket: &Socket) -> bool {
     socket.tcp_nodelay().unwrap_or(false)
 }
 
-/// Has the system ask a silent peer whether it is there. One that vanishes from an upgraded
-/// connection, on which both may be silent for ever, is not found otherwise.
+/// Enables TCP keep-alive. This is the only way to detect a dead peer on an upgraded connection,
+/// where both sides may stay idle indefinitely.
 pub(crate) fn keep_alive(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE).with_interval(PROBES))
 }
@@ -104,17 +109,18 @@ fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Ports that are tried until one is free for both connections and datagrams.
+/// Maximum number of ephemeral ports tried when looking for one that is free for both TCP and UDP.
 const ATTEMPTS: usize = 16;
-/// How long a connection is silent before the system asks whether the peer is there, and how often
-/// it does so again. After some 9 questions without an answer the connection is lost.
+/// Idle time before the first TCP keep-alive probe.
 const SILENCE: Duration = Duration::from_mins(1);
+/// The interval between TCP keep-alive probes.
+/// The connection fails after about 9 unanswered probes.
 const PROBES: Duration = Duration::from_secs(10);
-/// Connections that wait to be accepted; the system may allow fewer.
+/// The listen backlog. The OS may apply a lower limit.
 const BACKLOG: i32 = 4096;
 
-/// The address by which this machine reaches private networks: what others there reach it by.
-/// Nothing is sent.
+/// Returns the local IP address that this host uses to reach private networks, which is also the
+/// address that hosts there can reach it at. No packet is sent.
 pub fn private_ip() -> io::Result<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     socket.connect((Ipv4Addr::new(10, 255, 255, 255), 9))?;

@@ -1,4 +1,4 @@
-//! Letters between the machines of one process: one lock and one wake per batch.
+//! Message passing between the state machines of a process, with one lock and one wakeup per batch.
 
 use crate::clock::Clock;
 use crate::connection_balancer::{BalancerHandle, ConnectionBalancer};
@@ -8,11 +8,12 @@ use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-/// The letterboxes of all machines of a process.
+/// The mailboxes of all state machines in a process.
 ///
-/// No box refuses a letter, except after its owner has ended: what the machines say to each
-/// other is bounded by the credit that they grant.
+/// A mailbox accepts every message until its owner has stopped. It needs no capacity limit, because
+/// flow-control credit bounds the messages that state machines send each other.
 #[derive(Debug)]
+#[doc(alias("mailbox", "mailboxes"))]
 pub struct Post<L> {
     boxes: Arc<Vec<Letterbox<L>>>,
     balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
@@ -29,19 +30,20 @@ pub(crate) struct Letterbox<L> {
 struct State<L> {
     letters: Vec<L>,
     closed: bool,
-    /// The owner is to end at once.
+    /// Whether the owning driver must abort immediately.
     cut: bool,
 }
 
 impl<L> Post<L> {
-    /// Boxes for a node, its verifier and so many workers.
+    /// Creates mailboxes for a node, its token verifier and `workers` workers.
     pub fn new(workers: u16) -> Self {
         let boxes = FIRST_WORKER + usize::from(workers);
         Self { boxes: Arc::new((0..boxes).map(|_| Letterbox::new()).collect()), balancer: None }
     }
 
-    /// The same, of workers who share their ports and may hold so many connections each: they agree on
-    /// who accepts, if their loads can be known.
+    /// Adds a connection balancer for workers that share their ports and may each hold
+    /// `connections` connections. Does nothing with a single worker, or if the OS does not report
+    /// per-thread CPU time.
     pub(crate) fn balanced(self, connections: usize) -> Self {
         let wakers = self.boxes.iter().skip(FIRST_WORKER).map(|one| one.ready.waker(Token::Listen));
         let agree = wakers.len() > 1 && Clock::thread_time().is_some();
@@ -50,17 +52,17 @@ impl<L> Post<L> {
         Self { balancer, ..self }
     }
 
-    /// The part that a machine has in that.
+    /// Returns a worker's handle to the connection balancer, if there is a balancer.
     pub(crate) fn balancer(&self, of: Address) -> Option<BalancerHandle> {
         Some(BalancerHandle::new(self.balancer.clone()?, place(of).checked_sub(FIRST_WORKER)?))
     }
 
-    /// Delivers one letter.
+    /// Delivers one message to the mailbox at `to`.
     pub fn send(&self, to: Address, letter: L) {
         self.deliver(place(to), &mut vec![letter]);
     }
 
-    /// Delivers a letter to each worker.
+    /// Delivers a copy of the message to every worker.
     pub(crate) fn send_to_workers(&self, letter: L)
     where
         L: Copy,
@@ -68,7 +70,7 @@ impl<L> Post<L> {
         (FIRST_WORKER..self.len()).for_each(|place| self.deliver(place, &mut vec![letter]));
     }
 
-    /// Delivers all of `letters` to the box in this place and leaves the vector empty.
+    /// Moves all of `letters` to the mailbox at the given index, leaving the vector empty.
     pub(crate) fn deliver(&self, place: usize, letters: &mut Vec<L>) {
         match self.boxes.get(place) {
             Some(letterbox) => letterbox.deliver(letters),
@@ -76,8 +78,9 @@ impl<L> Post<L> {
         }
     }
 
-    /// Ends all machines at once, wherever they are: their sockets close as if the process had
-    /// been killed, and nothing that waits is said.
+    /// Aborts all state machines immediately. Their sockets close as if the process had been
+    /// killed, and buffered output is discarded.
+    #[doc(alias = "abort")]
     pub fn cut(&self) {
         for letterbox in self.boxes.iter() {
             let mut state = letterbox.lock();
@@ -87,12 +90,12 @@ impl<L> Post<L> {
         }
     }
 
-    /// The box of one machine.
+    /// Returns the mailbox of a state machine.
     pub(crate) fn letterbox(&self, of: Address) -> Option<&Letterbox<L>> {
         self.boxes.get(place(of))
     }
 
-    /// How many boxes there are.
+    /// Returns the number of mailboxes.
     pub(crate) fn len(&self) -> usize {
         self.boxes.len()
     }
@@ -112,15 +115,15 @@ impl<L> Letterbox<L> {
         Self { ready, bell, state }
     }
 
-    /// Exchanges what has arrived for the empty vector `spare`. Returns whether the owner may go
-    /// on.
+    /// Swaps the queued messages with the empty vector `spare`. Returns `false` if the owner must
+    /// abort.
     pub(crate) fn collect(&self, spare: &mut Vec<L>) -> bool {
         let mut state = self.lock();
         mem::swap(&mut state.letters, spare);
         !state.cut
     }
 
-    /// Throws away what waits and what will still come.
+    /// Discards the queued messages and all future ones.
     pub(crate) fn close(&self) {
         let mut state = self.lock();
         state.closed = true;
@@ -152,7 +155,7 @@ impl<L> Letterbox<L> {
     }
 }
 
-/// The place of a machine's box.
+/// Returns the index of a state machine's mailbox.
 pub(crate) fn place(of: Address) -> usize {
     match of {
         Address::Node => 0,

@@ -1,4 +1,4 @@
-//! Names that are being looked up.
+//! DNS lookups.
 
 use crate::connection::fault;
 use crate::platform::Platform;
@@ -16,7 +16,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// Where a host is that a command is to ask: the address that it says, or those of its name.
+/// Resolves `host` for a CLI command, blocking the current thread. An IP address needs no lookup.
 pub(crate) fn find<P: Platform>(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.parse() {
         return Ok(vec![SocketAddr::new(ip, port)]);
@@ -25,18 +25,18 @@ pub(crate) fn find<P: Platform>(host: &str, port: u16) -> io::Result<Vec<SocketA
     found.map_err(|error| io::Error::other(format!("{host}: {error}")))
 }
 
-/// A host and a port as people and `Host` fields write them, an IPv6 address in brackets.
+/// Formats `host:port` as in a `Host` header, with an IPv6 address in brackets.
 pub(crate) fn written(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Names that are being looked up.
+/// A driver's pending DNS lookups.
 pub(crate) struct Names<P> {
     asks: BTreeMap<AskId, Ask>,
     platform: PhantomData<P>,
 }
 
-/// The addresses, never none; or why there are none.
+/// The result of a DNS lookup: at least one address, or an error.
 type Found = Result<Vec<SocketAddr>, Fault>;
 
 struct Ask {
@@ -45,13 +45,12 @@ struct Ask {
 }
 
 impl<P: Platform> Names<P> {
-    /// None yet.
     pub(crate) fn new() -> Self {
         Self { asks: BTreeMap::new(), platform: PhantomData }
     }
 
-    /// Begins to look a host up, or a service. What is an address is known at once; otherwise
-    /// [`poll`](Self::poll) now, and when the question wakes you.
+    /// Starts resolving a host name or an SRV name. Returns the result immediately for an IP
+    /// address. Otherwise, call [`poll`](Self::poll) now and whenever the lookup's token is ready.
     pub(crate) fn ask(
         &mut self,
         ask: AskId,
@@ -73,7 +72,7 @@ impl<P: Platform> Names<P> {
         None
     }
 
-    /// What came of a question, if anything has.
+    /// Returns the result of a DNS lookup if it has completed.
     pub(crate) fn poll(&mut self, ask: AskId) -> Option<Found> {
         let open = self.asks.get_mut(&ask)?;
         let answer = open.answer.as_mut().poll(&mut Context::from_waker(&open.waker));
@@ -82,7 +81,8 @@ impl<P: Platform> Names<P> {
         Some(match answer {
             Ok(addresses) if addresses.is_empty() => Err(Fault::NoSuchHost),
             Ok(addresses) => Ok(addresses),
-            // Resolvers say it in words only, and in the same if they could open no file.
+            // The system resolver reports failures only as text, and uses the same text for an
+            // unknown host and for running out of file descriptors.
             Err(error) if fault(&error) == Fault::Other => {
                 Err(if is_exhausted() { Fault::Exhausted } else { Fault::NoSuchHost })
             }
@@ -91,7 +91,7 @@ impl<P: Platform> Names<P> {
     }
 }
 
-/// Whether this process can have no further socket.
+/// Returns whether the process is out of file descriptors or memory, by trying to open a socket.
 fn is_exhausted() -> bool {
     Socket::new(Domain::IPV4, Type::DGRAM, None)
         .is_err_and(|error| fault(&error) == Fault::Exhausted)

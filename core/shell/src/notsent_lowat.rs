@@ -1,33 +1,37 @@
-//! How much a socket may hold that it has not sent (`TCP_NOTSENT_LOWAT`).
+//! Adaptive limit on the unsent data in a socket's send buffer (`TCP_NOTSENT_LOWAT`).
 //!
-//! That is little as a rule, because whatever is said next waits behind it. But Linux says that a
-//! socket can be written only while a third of its send buffer is free, and counts on that third being
-//! filled at once. Where megabytes are in flight, one that takes little runs dry, and BBR, which takes
-//! that for a sender without data, never finds the speed of the way.
+//! The limit is normally small, because new data has to wait behind unsent data (head-of-line
+//! blocking). However, Linux reports a socket as writable only while a third of its send buffer is
+//! free, and expects the application to fill that third at once. With megabytes in flight, a socket
+//! with a small limit runs out of data to send. BBR then treats the sender as application-limited
+//! and never discovers the bandwidth of the path. The limit is therefore raised while much data is
+//! in flight.
 
 use pico_core::Instant;
 use socket2::Socket;
 use std::time::Duration;
 
-/// Bytes that a socket holds unsent.
+/// The default limit on unsent bytes per socket.
 pub(crate) const USUAL: u32 = 128 * 1024;
-/// And one that has much in flight: that takes up to eight round trips.
+/// The limit on unsent bytes for a socket with much data in flight. Sending this much takes up to
+/// eight round trips.
 const LARGE: u32 = 2 * 1024 * 1024;
-/// Bytes in a round trip from which on it holds that, and below which it does so no longer.
+/// Bytes per round trip at or above which a socket switches to [`LARGE`].
 const MUCH: u128 = 768 * 1024;
+/// Bytes per round trip below which a socket switches back to [`USUAL`].
 const LITTLE: u128 = 256 * 1024;
 
-/// The bound of one socket, which follows what it takes.
+/// Chooses the `TCP_NOTSENT_LOWAT` value of one socket from its throughput and round-trip time.
 #[derive(Default)]
 pub(crate) struct NotSentLowat {
-    /// Bytes that it has taken, and since when.
+    /// Bytes written to the socket since `since`.
     taken: u32,
     since: Instant,
     large: bool,
 }
 
 impl NotSentLowat {
-    /// The socket has taken bytes. Returns its new bound, if it is to have another.
+    /// Records a write of `count` bytes. Returns the new limit if it should change.
     pub(crate) fn took(
         &mut self,
         now: Instant,
@@ -49,7 +53,7 @@ impl NotSentLowat {
     }
 }
 
-/// Bounds it, where the system can.
+/// Sets `TCP_NOTSENT_LOWAT` on platforms that support it.
 pub(crate) fn set(socket: &Socket, bytes: u32) {
     #[cfg(any(target_os = "android", target_os = "linux"))]
     let _ = socket.set_tcp_notsent_lowat(bytes);
@@ -60,7 +64,8 @@ pub(crate) fn set(socket: &Socket, bytes: u32) {
 mod tests {
     use super::*;
 
-    /// The bounds that a socket is given which takes so many KiB each 10 ms, for a second each.
+    /// Simulates one second of writes at each rate (in KiB per 10 ms) and returns the limits that
+    /// are set.
     fn bounds(round_trip: Option<u64>, rates: &[usize]) -> Vec<u32> {
         let (mut lowat, mut now) = (NotSentLowat::default(), Instant::ZERO);
         let writes = rates.iter().flat_map(|rate| [rate * 1024; 100]);

@@ -1,7 +1,8 @@
-//! What a runtime supplies: sockets, timers, names, signals and threads, and nothing that decides.
+//! The interface that an async runtime implements: sockets, timers, DNS lookups, signals and
+//! threads.
 //!
-//! A runtime moves bytes and tells when it can; options of sockets, retries, budgets and what an
-//! error means are the shell's. CONTRIBUTING.md says how to add one.
+//! A runtime only moves bytes and reports readiness. Socket options, retries, budgets and the
+//! interpretation of errors belong to the shell. CONTRIBUTING.md explains how to add a runtime.
 
 use bytes::BytesMut;
 use std::future::Future;
@@ -12,11 +13,13 @@ use std::time::Instant;
 
 pub use socket2::SockRef;
 
-/// A runtime of which every thread runs one future.
+/// An async runtime in which each thread runs one future.
 ///
-/// All that is made here is made on the thread, and inside the future, that uses it.
+/// Every socket, timer and signal handler is created on the thread, and inside the future, that
+/// uses it.
+#[doc(alias = "Runtime")]
 pub trait Platform: Sized + 'static {
-    /// The runtime's name, as `--version` tells it.
+    /// The runtime's name, as printed by `--version`.
     const NAME: &'static str;
     /// A TCP connection.
     type Stream: Stream;
@@ -24,14 +27,16 @@ pub trait Platform: Sized + 'static {
     type Listener: Listener<Stream = Self::Stream>;
     /// A UDP socket.
     type Datagrams: Datagrams;
-    /// One resettable timer.
+    /// A resettable timer.
     type Timer: Timer;
-    /// The process's signals.
+    /// A listener for the process's shutdown signals.
     type Signals: Signals;
 
-    /// Runs a future to its end on this thread, with nothing that cuts its turns short. What is
-    /// left of a look-up or of any other thread must not keep it from returning, nor the process
-    /// from ending.
+    /// Runs a future to completion on the current thread, without cooperative-scheduling budgets
+    /// that would interrupt its turns.
+    ///
+    /// An unfinished DNS lookup or any other background thread must not prevent this function from
+    /// returning or the process from exiting.
     fn block_on<F: Future>(future: F) -> io::Result<F::Output>;
 
     /// Registers a bound, listening, non-blocking socket with this thread's executor.
@@ -43,36 +48,40 @@ pub trait Platform: Sized + 'static {
     /// Registers a bound, non-blocking socket.
     fn datagrams(bound: std::net::UdpSocket) -> io::Result<Self::Datagrams>;
 
-    /// Opens a connection. To drop the future is to give up.
+    /// Opens a TCP connection. Dropping the future cancels the attempt.
     fn connect(to: SocketAddr) -> impl Future<Output = io::Result<Self::Stream>> + 'static;
 
-    /// Looks a host name up. To drop the future is to give up.
+    /// Resolves a host name. Dropping the future cancels the lookup.
     fn resolve(
         host: String,
         port: u16,
     ) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + 'static;
 
-    /// A timer that is not set.
+    /// Creates a timer without a deadline.
     fn timer() -> Self::Timer;
 
-    /// Takes over the signals that ask a process to end.
+    /// Installs handlers for the shutdown signals.
     fn signals() -> io::Result<Self::Signals>;
 }
 
-/// A connection. Each method registers `cx` when it returns `Pending`, reading and writing
-/// apart from each other, and always with the same waker. A call that was woken for nothing is
-/// harmless; one that should be woken and is not loses the connection.
+/// A non-blocking TCP connection.
+///
+/// A method that returns `Pending` must register the waker in `cx`. Reads and writes have separate
+/// wakers, and each direction always passes the same one. A spurious wakeup is harmless, but a
+/// missed wakeup stalls the connection for good.
 pub trait Stream: Unpin {
-    /// The socket itself, for its options.
+    /// Returns the underlying socket, for setting socket options.
     fn socket(&self) -> SockRef<'_>;
 
-    /// Appends what has arrived to `buffer`, at most [`READ_MAX`] bytes, and best no more than it
-    /// has spare capacity for, which is at least one byte. Returns the number of bytes, 0 for the
-    /// peer's FIN.
+    /// Appends received data to `buffer` and returns the number of bytes, or 0 at end of stream
+    /// (FIN).
+    ///
+    /// Reads at most [`READ_MAX`] bytes, and preferably no more than the spare capacity of
+    /// `buffer`, which is at least one byte.
     fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut BytesMut)
     -> Poll<io::Result<usize>>;
 
-    /// Writes from `pieces` and returns how many bytes were taken.
+    /// Performs a vectored write of `pieces` and returns the number of bytes written.
     fn poll_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -80,21 +89,24 @@ pub trait Stream: Unpin {
     ) -> Poll<io::Result<usize>>;
 }
 
-/// A listener.
+/// A non-blocking TCP listener.
 pub trait Listener: Unpin {
-    /// What it accepts.
+    /// The type of the accepted connections.
     type Stream;
 
-    /// The next connection.
+    /// Accepts the next connection and returns it with the peer's address.
     fn poll_accept(&mut self, cx: &mut Context<'_>)
     -> Poll<io::Result<(Self::Stream, SocketAddr)>>;
 }
 
-/// A UDP socket. Only receiving waits: the shell sends by the socket itself, and what the system
-/// does not take at once is lost, as datagrams may be.
+/// The receiving side of a UDP socket.
+///
+/// The shell sends directly on the underlying socket, and drops any datagram that the OS does not
+/// accept immediately.
+#[doc(alias = "UdpSocket")]
 pub trait Datagrams: Unpin {
-    /// Puts the next datagram into `buffer`, cut to its length, and returns how many bytes that
-    /// are and who sent it.
+    /// Receives the next datagram into `buffer`, truncating it if necessary. Returns the number of
+    /// bytes stored and the sender's address.
     fn poll_receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -102,24 +114,28 @@ pub trait Datagrams: Unpin {
     ) -> Poll<io::Result<(usize, SocketAddr)>>;
 }
 
-/// A timer.
+/// A resettable one-shot timer.
 pub trait Timer: Unpin {
-    /// Sets it, whether or not it was set before.
+    /// Sets the deadline, replacing any previous one.
     fn set(&mut self, at: Instant);
 
-    /// Ready once the instant that was set has come, not before. Not called before the first
-    /// [`set`](Self::set), nor again after it was ready until it is set anew.
+    /// Returns `Ready` once the deadline has passed, and never earlier.
+    ///
+    /// The shell does not call this before the first [`set`](Self::set), or between a `Ready`
+    /// result and the next `set`.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
-/// SIGTERM and SIGINT, or what stands for them.
+/// A listener for shutdown signals: SIGTERM and SIGINT, or the platform's equivalents.
 pub trait Signals: Unpin {
-    /// Ready when somebody asks this process to end; ready again when they ask again.
+    /// Returns `Ready` once for each shutdown request that the process receives.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
-/// Whether SIGHUP is not to be taken over: whoever started this process has it ignored, as `nohup`
-/// does, which only Linux tells; or it means to look at files anew.
+/// Returns whether the runtime must leave SIGHUP alone.
+///
+/// This is the case if the shell uses SIGHUP to reload files, or if the process was started with
+/// SIGHUP ignored, as under `nohup`. The latter is detected only on Linux.
 pub fn ignores_hangup() -> bool {
     #[cfg(unix)]
     if crate::hangup::is_taken() {
@@ -128,9 +144,9 @@ pub fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    // Signal 1 is the lowest bit.
+    // SIGHUP is signal 1, the lowest bit of the mask.
     ignored.is_some_and(|mask| mask & 1 == 1)
 }
 
-/// Bytes that one read takes at most.
+/// Maximum number of bytes returned by one socket read.
 pub const READ_MAX: usize = 64 * 1024;

@@ -1,4 +1,4 @@
-//! The threads of a process, the machines on them, and its signals.
+//! Process-level facilities: driver threads, shutdown signals, randomness and OS limits.
 
 use crate::driver::{Driver, Wiring};
 use crate::platform::{Platform, Signals as _};
@@ -17,23 +17,25 @@ use std::task::{Context, Poll, Waker};
 use std::thread::{Builder, JoinHandle};
 use std::{io, mem};
 
-/// What a thread runs.
+/// A boxed future that runs on the current thread.
 pub(crate) type Task<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 
-/// Threads of a process, each of which drives one machine.
+/// A set of threads, each of which drives one state machine.
 #[derive(Default)]
 pub(crate) struct Threads<T> {
     threads: Vec<JoinHandle<io::Result<T>>>,
     running: Arc<Running>,
 }
 
-/// What all threads hold until they end: the last one wakes whoever waits for that.
+/// A guard that every thread holds until it exits. Dropping the last reference wakes the task that
+/// waits for the threads.
 #[derive(Default)]
 struct Running(Mutex<Option<Waker>>);
 
 impl<T: Send + 'static> Threads<T> {
-    /// Drives a machine on a thread of its own; `end` says what became of it. Returns when the
-    /// driver has begun, or why it could not.
+    /// Spawns a thread that drives the state machine built by `make`. `end` extracts the thread's
+    /// result from the finished state machine. Blocks until the driver has started or failed to
+    /// start.
     pub(crate) fn spawn<P: Platform, H: Host + 'static>(
         &mut self,
         name: String,
@@ -48,7 +50,7 @@ impl<T: Send + 'static> Threads<T> {
         let running = Arc::clone(&self.running);
         let run = async move || {
             let mut driver = Driver::<P, H>::new(make(), wiring)?;
-            // Who spawned it waits for it, or has ended.
+            // Sending fails only if the spawning thread is gone.
             let _ = begun.send(());
             (&mut driver).await;
             Ok(end(driver.host()))
@@ -64,7 +66,7 @@ impl<T: Send + 'static> Threads<T> {
         joined(thread).and_then(|_| Err(io::Error::other("a worker ended before it began")))
     }
 
-    /// Ends when all threads have that were spawned until now.
+    /// Returns a future that completes when all threads spawned so far have exited.
     pub(crate) fn ended(&mut self) -> Task<'static> {
         let running = Arc::downgrade(&mem::take(&mut self.running));
         Box::pin(poll_fn(move |cx| {
@@ -74,7 +76,7 @@ impl<T: Send + 'static> Threads<T> {
         }))
     }
 
-    /// Waits for all threads to end, and returns what became of them or what went wrong first.
+    /// Waits for all threads to exit and returns their results, or the first error.
     pub(crate) fn join(self) -> io::Result<Vec<T>> {
         let ends: Vec<_> = self.threads.into_iter().map(joined).collect();
         ends.into_iter().collect()
@@ -93,14 +95,15 @@ fn joined<T>(thread: JoinHandle<io::Result<T>>) -> io::Result<T> {
     thread.join().unwrap_or_else(|_| Err(io::Error::other("a worker panicked")))
 }
 
-/// A machine on a thread of its own, which has nothing to tell people.
+/// A standalone state machine that runs on its own thread and whose events are discarded.
 pub(crate) struct Alone<L> {
     post: Post<L>,
     threads: Threads<()>,
 }
 
 impl<L: Send + 'static> Alone<L> {
-    /// Drives the machine that `make` makes, with these ports and wires.
+    /// Starts a thread that drives the state machine built by `make`, with the given listeners and
+    /// transports.
     pub(crate) fn start<P: Platform, H: Host<Letter = L> + 'static>(
         name: &str,
         ports: Vec<(Port, TcpListener)>,
@@ -117,7 +120,7 @@ impl<L: Send + 'static> Alone<L> {
         self.post.send(ME, letter);
     }
 
-    /// Waits until it has ended.
+    /// Waits for the state machine's thread to exit.
     pub(crate) fn join(self) -> io::Result<()> {
         self.threads.join().map(|_| ())
     }
@@ -125,15 +128,15 @@ impl<L: Send + 'static> Alone<L> {
 
 const ME: Address = Address::Worker(WorkerId(0));
 
-/// Runs all tasks to their ends. At the first of the signals it calls `drain`; the second one ends the
-/// process at once. Without them, signals are left alone.
+/// Runs all tasks to completion. The first shutdown signal calls the `drain` callback, and the
+/// second one exits the process immediately. If `drain` is `None`, signals are not handled.
 pub(crate) async fn together<P: Platform>(
     tasks: Vec<Task<'_>>,
     mut drain: Option<(P::Signals, impl FnMut())>,
 ) -> io::Result<()> {
     let mut asked = false;
-    // To ask for signals can cost a system call, and most turns are of one task: each is polled only
-    // if it was woken itself.
+    // Polling for signals can cost a system call, and most wakeups concern a single task. Give each
+    // future its own waker, and poll only the futures that were woken.
     let mut tasks: Vec<_> = tasks.into_iter().map(|task| (task, ChildWaker::new())).collect();
     let mut signal = ChildWaker::new();
     poll_fn(move |cx| {
@@ -157,33 +160,33 @@ pub(crate) async fn together<P: Platform>(
     .await
 }
 
-/// Waits for the first signal.
+/// Waits for the first shutdown signal.
 pub(crate) async fn signal<P: Platform>() -> io::Result<()> {
     let mut signals = P::signals()?;
     poll_fn(|cx| signals.poll(cx)).await;
     Ok(())
 }
 
-/// Randomness from the operating system.
+/// Returns 32 random bytes from the operating system.
 pub(crate) fn random() -> io::Result<[u8; 32]> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
     Ok(bytes)
 }
 
-/// That from which all randomness of this process comes.
+/// Generates the seed from which the state machines of this process derive all randomness.
 pub(crate) fn seed() -> io::Result<Seed> {
     random().map(Seed::new)
 }
 
-/// Allows this process as many descriptors as the system lets it have: every connection is one.
-/// Returns how many that are, if there is a bound.
+/// Raises the soft limit on file descriptors to the hard limit, because every connection needs a
+/// descriptor. Returns the resulting limit, or `None` if there is no limit.
 pub(crate) fn raise_descriptors() -> Option<u64> {
     #[cfg(unix)]
     {
         use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
         let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-        // Where it is refused, what there is must do.
+        // If the OS refuses, continue with the current limit.
         let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
         getrlimit(Resource::Nofile).current
     }
@@ -191,7 +194,7 @@ pub(crate) fn raise_descriptors() -> Option<u64> {
     None
 }
 
-/// What this machine is called, or the container that the process runs in.
+/// Returns the host name of this machine or container.
 pub(crate) fn host_name() -> Option<String> {
     #[cfg(unix)]
     let name = rustix::system::uname().nodename().to_str().ok().map(str::to_owned);
@@ -200,7 +203,8 @@ pub(crate) fn host_name() -> Option<String> {
     name.filter(|name| !name.is_empty())
 }
 
-/// How many ports the system has for connections from here to one address, if it tells.
+/// Returns the size of the ephemeral port range, which limits the outgoing connections to one
+/// address. Available only on Linux.
 pub(crate) fn own_ports() -> Option<u64> {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok()?;
     let (first, last) = range.trim().split_once(char::is_whitespace)?;

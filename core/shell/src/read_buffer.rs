@@ -1,21 +1,23 @@
-//! The memory that a driver reads into.
+//! A driver's pool of read buffers.
 
 use crate::platform::READ_MAX;
 use bytes::BytesMut;
 use std::collections::VecDeque;
 use std::mem;
 
-/// Blocks of which each read takes a slice. A block is used again as soon as its slices are gone:
-/// it is in the processor's cache then, and allocators are slow at that size.
+/// A pool of memory blocks from which each socket read takes a slice.
+///
+/// A block is reused as soon as all of its slices are dropped, because it is then still in the CPU
+/// cache and allocations of this size are slow.
 #[derive(Default)]
 pub(crate) struct ReadBuffer {
     block: BytesMut,
-    /// Blocks that were read into before, the latest last.
+    /// Previously used blocks, oldest first.
     used: VecDeque<BytesMut>,
 }
 
 impl ReadBuffer {
-    /// Where the next read goes. What was read is to be split off.
+    /// Returns the buffer for the next read. The caller must split off the bytes that it reads.
     pub(crate) fn space(&mut self) -> &mut BytesMut {
         if !self.block.try_reclaim(READ_MAX) && self.block.capacity() < READ_MIN {
             let free = self.used.iter_mut().rposition(|block| block.try_reclaim(READ_MAX));
@@ -29,15 +31,15 @@ impl ReadBuffer {
         &mut self.block
     }
 
-    /// Gives back what a burst took.
+    /// Frees the extra blocks that were allocated during a burst of traffic.
     pub(crate) fn shrink(&mut self) {
         self.used.clear();
     }
 }
 
-/// Spare bytes below which another block is taken.
+/// Minimum spare capacity for a read. With less, the pool switches to another block.
 const READ_MIN: usize = 16 * 1024;
-/// Blocks that are kept to be used again.
+/// Maximum number of used blocks kept for reuse.
 const KEPT: usize = 32;
 
 #[cfg(test)]

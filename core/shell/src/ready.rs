@@ -1,4 +1,4 @@
-//! Who woke a driver: one list per machine, filled by wakers and taken once per turn.
+//! A driver's ready list: wakers add event sources to it, and the driver takes it once per turn.
 
 use pico_core::id::{AskId, ConnId};
 use std::mem;
@@ -6,35 +6,35 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Wake, Waker};
 
-/// What a driver looks at when it is woken.
+/// Identifies the event source that woke a driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Token {
-    /// A listener, by its place.
+    /// The listener with this index.
     Accept(usize),
-    /// All listeners: this worker is to accept again.
+    /// All listeners: the connection balancer needs this worker to resume accepting.
     Listen,
-    /// A connection that is being dialled, or that may have bytes for us.
+    /// A connection that may be readable or may have finished connecting.
     Read(ConnId),
-    /// A connection that may take bytes again.
+    /// A connection that may be writable again.
     Write(ConnId),
-    /// A name that is being looked up.
+    /// A pending DNS lookup.
     Ask(AskId),
     /// The UDP socket.
     Datagram,
-    /// The timer.
+    /// The driver's timer.
     Alarm,
-    /// The letterbox.
+    /// The driver's mailbox.
     Mail,
 }
 
 impl Token {
-    /// The connection that is to be read, if it is that.
+    /// Returns the connection ID if this is a `Read` token.
     pub(crate) const fn read(&self) -> Option<ConnId> {
         if let Self::Read(conn) = self { Some(*conn) } else { None }
     }
 }
 
-/// The sources that have something new, and the task that looks at them.
+/// The list of ready event sources, and the waker of the task that polls them.
 #[derive(Debug, Default)]
 pub(crate) struct Ready(Mutex<State>);
 
@@ -46,14 +46,14 @@ struct State {
 }
 
 impl Ready {
-    /// A waker that puts `token` on this list, once until it is taken off.
+    /// Creates a waker that adds `token` to this list, unless the token is already queued.
     pub(crate) fn waker(self: &Arc<Self>, token: Token) -> Waker {
         let (queued, ready) = (AtomicBool::new(false), Arc::clone(self));
         Waker::from(Arc::new(SourceWaker { token, queued, ready }))
     }
 
-    /// Begins a turn of `task`: exchanges all that is ready for the empty vector `spare`. Whatever
-    /// becomes ready from now on wakes `task` again.
+    /// Starts a turn of `task` by swapping the ready sources with the empty vector `spare`. Any
+    /// source that becomes ready afterwards wakes `task` again.
     pub(crate) fn take(&self, task: &Waker, spare: &mut Vec<Arc<SourceWaker>>) {
         let mut state = self.lock();
         mem::swap(&mut state.sources, spare);
@@ -73,7 +73,7 @@ impl Ready {
         state.woken = true;
         let task = state.task.clone();
         drop(state);
-        // Without a task the first turn is still to come, and takes everything.
+        // If no task is registered yet, the driver's first turn will pick up this source.
         if let Some(task) = task {
             task.wake();
         }
@@ -84,7 +84,7 @@ impl Ready {
     }
 }
 
-/// The waker of one source.
+/// The waker of one event source, such as a socket or a timer.
 #[derive(Debug)]
 pub(crate) struct SourceWaker {
     token: Token,
@@ -93,7 +93,8 @@ pub(crate) struct SourceWaker {
 }
 
 impl SourceWaker {
-    /// Allows it to be queued again and says whose it is. Call it before the source is polled.
+    /// Clears the queued flag and returns the source's token. Call this before polling the source,
+    /// so that no wakeup is lost.
     pub(crate) fn take(&self) -> Token {
         self.queued.store(false, Ordering::Release);
         self.token
@@ -112,11 +113,13 @@ impl Wake for SourceWaker {
     }
 }
 
-/// The waker of one of several futures that one task polls.
+/// A waker for one of several futures polled by the same task. It records whether that particular
+/// future was woken.
 pub(crate) struct ChildWaker {
     child: Arc<Child>,
     waker: Waker,
-    /// A copy of the child's, which is compared without a lock.
+    /// A copy of the parent task's waker in `child`, kept so that it can be compared without
+    /// locking.
     task: Waker,
 }
 
@@ -126,14 +129,15 @@ struct Child {
 }
 
 impl ChildWaker {
-    /// That of a future which is yet to be polled.
+    /// Creates a waker in the woken state, so that its future gets an initial poll.
     pub(crate) fn new() -> Self {
         let task = Waker::noop().clone();
         let child = Arc::new(Child { woken: true.into(), task: task.clone().into() });
         Self { waker: Arc::clone(&child).into(), child, task }
     }
 
-    /// What `task` is to poll the future with, if that was woken since the last time.
+    /// Returns the waker to poll the future with, if the future was woken since the last call.
+    /// Later wakeups are forwarded to `task`.
     pub(crate) fn take(&mut self, task: &Waker) -> Option<&Waker> {
         if !self.task.will_wake(task) {
             self.task.clone_from(task);

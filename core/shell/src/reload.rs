@@ -1,7 +1,7 @@
-//! What is made of files, and made anew when they change.
+//! Values that are loaded from files and reloaded when the files change.
 //!
-//! Somebody has to look again and again: watches of the system miss what Kubernetes does, which swaps
-//! a link above the files.
+//! Changes are detected by polling. File system watches would miss Kubernetes volume updates, which
+//! swap a symlink in a parent directory.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
-/// A value that some files say.
+/// A value loaded from one or more files, which is reloaded when they change.
 pub(crate) struct Reloaded<T> {
     files: Files,
     make: Make<T>,
@@ -19,31 +19,31 @@ pub(crate) struct Reloaded<T> {
     state: Mutex<State>,
 }
 
-/// Makes the value of the files, or says all that is wrong with them.
+/// Loads the value from the files, or returns all errors found in them.
 type Make<T> = Box<dyn Fn() -> Result<T, Vec<String>> + Send + Sync>;
 
-/// Which files they are: one may name others.
+/// Lists the files to watch. The list can change, because one file may refer to others.
 type Files = Box<dyn Fn() -> Vec<PathBuf> + Send + Sync>;
 
-/// What the files held when they were looked at last, as hashes.
+/// Content hashes of the files, used to detect changes.
 struct State {
-    /// What the value was made of.
+    /// The hash of the contents from which the current value was loaded.
     taken: u64,
-    /// What cannot be used, and whether people were told so.
+    /// The hash of contents that failed to load, and whether that failure has been reported.
     unusable: Option<(u64, bool)>,
 }
 
-/// What came of a look at the files, if anything did.
+/// A change detected while polling the files.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) enum Change {
-    /// They have changed, and so has the value.
+    /// The files changed, and the value now matches them.
     Taken,
-    /// They have changed and cannot be used, for this reason: the value stays.
+    /// The files changed but failed to load with this error. The previous value remains in effect.
     Unusable(String),
 }
 
 impl<T: Clone> Reloaded<T> {
-    /// What these files say, as `make` reads them; or all that is wrong with them.
+    /// Loads a value from `files` using `make`, or returns all errors found in the files.
     pub(crate) fn open(
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
@@ -51,7 +51,7 @@ impl<T: Clone> Reloaded<T> {
         Self::open_with(move || files.clone(), make)
     }
 
-    /// The same of the files that `files` names, whenever it is asked.
+    /// Like [`open`](Self::open), but calls `files` on every poll to get the current list of files.
     pub(crate) fn open_with(
         files: impl Fn() -> Vec<PathBuf> + Send + Sync + 'static,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
@@ -62,7 +62,7 @@ impl<T: Clone> Reloaded<T> {
         Ok(Self { files, make, value, state: Mutex::new(state) })
     }
 
-    /// The same, where the files were read before, and this was their value then.
+    /// Like [`open`](Self::open), but starts with a `value` that the caller has already loaded.
     pub(crate) fn known(
         value: T,
         files: Vec<PathBuf>,
@@ -73,7 +73,7 @@ impl<T: Clone> Reloaded<T> {
         Self { files, make, value: RwLock::new(value), state }
     }
 
-    /// A value that no file changes.
+    /// Wraps a value that is not backed by any file.
     pub(crate) fn fixed(value: T) -> Self {
         let state = State { taken: hash(&[]), unusable: None };
         let make = Box::new(|| Err(Vec::new()));
@@ -85,22 +85,22 @@ impl<T: Clone> Reloaded<T> {
         }
     }
 
-    /// What the files said last that could be used.
+    /// Returns the most recent valid value.
     pub(crate) fn get(&self) -> T {
         self.value.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Puts another value in its place, whatever the files say.
+    /// Replaces the value, regardless of the contents of the files.
     pub(crate) fn set(&self, value: T) {
         *self.value.write().unwrap_or_else(PoisonError::into_inner) = value;
     }
 
-    /// Looks whether the files have changed, and says so once.
+    /// Reloads the value if the files have changed. Each change is reported only once.
     pub(crate) fn look(&self) -> Option<Change> {
         let mut state = self.state();
         let hash = hash(&(self.files)());
         if hash == state.taken {
-            // They are as they were, of which people hear who were told otherwise.
+            // The last valid contents are back. Report the recovery if the failure was reported.
             return state.unusable.take().is_some_and(|(_, told)| told).then_some(Change::Taken);
         }
         match (self.make)() {
@@ -109,7 +109,8 @@ impl<T: Clone> Reloaded<T> {
                 *state = State { taken: hash, unusable: None };
                 Some(Change::Taken)
             }
-            // Whoever renews them writes one file after the other: that is worth a second look.
+            // Related files are usually updated one after another, so report a failure only when a
+            // second poll finds the same contents.
             Err(wrong) => {
                 let told = state.unusable.filter(|(seen, _)| *seen == hash).map(|(_, told)| told);
                 state.unusable = Some((hash, told.is_some()));
@@ -118,7 +119,7 @@ impl<T: Clone> Reloaded<T> {
         }
     }
 
-    /// Whether the files could not be used when they were looked at last.
+    /// Returns whether the files failed to load at the last poll.
     pub(crate) fn is_unusable(&self) -> bool {
         self.state().unusable.is_some()
     }
@@ -128,7 +129,8 @@ impl<T: Clone> Reloaded<T> {
     }
 }
 
-/// Reads a file, or says why it cannot be read. A pipe is read once, and says that for ever.
+/// Reads a file, or returns an error message. A pipe can be read only once, so its result is cached
+/// for the life of the process.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
     static PIPES: Mutex<BTreeMap<PathBuf, Result<Vec<u8>, String>>> = Mutex::new(BTreeMap::new());
     if !file.metadata().is_ok_and(|is| !is.is_file() && !is.is_dir()) {
@@ -158,9 +160,9 @@ fn hash(files: &[PathBuf]) -> u64 {
     hash.finish()
 }
 
-/// How long changed files may go unseen.
+/// The interval at which files are polled for changes.
 pub(crate) const EVERY: Duration = Duration::from_secs(10);
-/// Bytes of a file that are read.
+/// Maximum number of bytes read from a file.
 const FILE_MAX: u64 = 16 << 20;
 
 #[cfg(test)]

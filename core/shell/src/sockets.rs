@@ -1,5 +1,5 @@
-//! Everything of a driver but the machine: what its sockets, names and letters bring to the machine
-//! in one turn, and how they carry out what it asks for.
+//! The I/O half of a driver. In each turn it passes input from sockets, DNS lookups and the mailbox
+//! to the state machine, and performs the actions that the state machine requests.
 
 mod accepting;
 mod read_write;
@@ -30,55 +30,63 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{mem, vec};
 
-/// What a driver holds for its machine.
+/// The sockets and other I/O state that a driver owns on behalf of its state machine.
 pub(crate) struct Sockets<P: Platform, L> {
     pub(crate) me: Address,
     pub(crate) ready: Arc<Ready>,
-    /// What is still to be looked at in this turn.
+    /// Event sources that still have to be polled in this turn.
     pub(crate) todo: VecDeque<Token>,
-    /// What is to be looked at in the next turn, although nothing wakes us for it.
+    /// Event sources to poll in the next turn without waiting for a wakeup.
     pub(crate) later: Vec<Token>,
     pub(crate) done: bool,
     pub(crate) post: Post<L>,
     letters: vec::IntoIter<L>,
     outgoing: Vec<Vec<L>>,
+    /// Whether `outgoing` holds undelivered messages.
     waiting: bool,
     acceptors: Vec<Option<Acceptor<P>>>,
-    /// What says whether it is to accept, if other workers could; and what that said last.
+    /// The connection balancer, which decides whether this worker accepts on shared ports.
     balancer: Option<BalancerHandle>,
+    /// The connection balancer's latest decision on whether this worker accepts.
     listens: bool,
-    /// Out of descriptors: nothing is accepted before one is free, or this time has come.
+    /// Set after `accept` failed, usually for lack of file descriptors. Accepting resumes at this
+    /// time, or earlier if a connection closes.
     accept_after: Option<Instant>,
-    /// How often that is said.
+    /// Rate limit for logging `accept` failures.
     crowded: Throttle,
     datagrams: Option<Datagrams<P>>,
-    /// The system refused to receive: nothing is tried before this time.
+    /// Set after a UDP receive error. Receiving resumes at this time.
     receive_after: Option<Instant>,
     ids: ConnIds,
-    /// Whose slots are free from the next turn on: until then the machine may hold them.
+    /// IDs of closed connections. They are released in the next turn, because the state machine may
+    /// still refer to them until then.
     freed: Vec<ConnId>,
     connections: ConnMap<Connection<P>>,
     wires: Wires,
     handshakes: PendingHandshakes,
-    /// Ports that are closed, while some who connected there are still in a handshake.
+    /// Ports whose listeners are closed but that still have TLS handshakes in progress.
     closed: Vec<Port>,
-    /// Steps of handshakes by TLS in this turn.
+    /// The number of TLS handshake steps performed in this turn.
     handshake_steps: usize,
-    /// Connections that may have something to write. One may stand here twice.
+    /// Connections that may have data to write. May contain duplicates.
     unwritten: VecDeque<ConnId>,
-    /// Those that were read or written, of which the machine is yet to hear.
+    /// Connections read or written in the current batch, whose results the state machine has not
+    /// received yet.
     batch: Vec<ConnId>,
-    /// Those for which the machine had no room in this turn.
+    /// Connections whose reading was paused in this turn because the state machine had no read
+    /// capacity.
     paused: Vec<ConnId>,
     burst: Burst,
     names: Names<P>,
+    /// Inputs queued for the state machine.
     known: VecDeque<Input<L>>,
     buffer: ReadBuffer,
     notes: Notes,
     turn: u64,
     now: Instant,
-    /// What time of day the machine was told last, and when to look at that again.
+    /// The wall-clock time last passed to the state machine.
     wall: Option<Wall>,
+    /// When to read the wall clock again.
     wall_due: Instant,
 }
 
@@ -133,7 +141,7 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Begins a turn.
+    /// Starts an event loop turn: updates the time, expires handshakes and resumes paused sockets.
     pub(crate) fn begin(&mut self, now: Instant, host: &impl Host) {
         self.turn += 1;
         self.now = now;
@@ -147,7 +155,8 @@ impl<P: Platform, L> Sockets<P, L> {
         self.paused.clear();
         self.burst.bytes = 0;
         self.handshake_steps = 0;
-        // The machine has been polled to its end since it heard that these are gone.
+        // The state machine has been fully polled since these connections closed, so their IDs are
+        // safe to reuse.
         for conn in self.freed.drain(..) {
             self.ids.release(conn);
         }
@@ -168,20 +177,24 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// When what the system refused may be tried again.
+    /// Returns the earliest time at which a failed accept or receive is retried or a handshake
+    /// times out.
     pub(crate) fn again(&self) -> Option<Instant> {
         let refused = self.accept_after.into_iter().chain(self.receive_after);
         refused.chain(self.handshakes.deadline()).min()
     }
 
-    /// Moves what was put off to the next turn, and says whether there is any.
+    /// Queues the postponed event sources for the next turn, and returns whether that turn has
+    /// work.
     pub(crate) fn postpone(&mut self) -> bool {
         self.todo.extend(self.later.drain(..));
         !self.todo.is_empty()
     }
 
-    /// Hands the letters that were written to the post. Workers come first: they count the tunnels
-    /// that a revocation ends before the verifier can have them ended.
+    /// Delivers the outgoing messages to their mailboxes.
+    ///
+    /// Workers get theirs first, so that they count the tunnels affected by a revocation before the
+    /// verifier can have those tunnels closed.
     pub(crate) fn deliver(&mut self) {
         if mem::take(&mut self.waiting) {
             for (place, letters) in self.outgoing.iter_mut().enumerate().rev() {
@@ -210,7 +223,7 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// What the first of `todo` has. It is taken off when it has no more.
+    /// Polls the event source at the front of `todo`, and removes it once it has no more input.
     fn poll_source(&mut self, token: Token, host: &impl Host<Letter = L>) -> Option<Input<L>> {
         let found = match token {
             Token::Accept(place) => self.accept(place),
@@ -232,7 +245,7 @@ impl<P: Platform, L> Sockets<P, L> {
                 self.unwritten.push_back(conn);
                 Err(Stop::Pending)
             }
-            // The machine had its tick at the beginning of the turn.
+            // The state machine was already ticked at the start of the turn.
             Token::Alarm => {
                 self.buffer.shrink();
                 Err(Stop::Pending)
@@ -251,7 +264,8 @@ impl<P: Platform, L> Sockets<P, L> {
         None
     }
 
-    /// A connection broke. A machine hears only of those that it knows, or asked for.
+    /// Drops a broken connection. The state machine is notified only if it dialed the connection or
+    /// has already been notified of it.
     fn lose(&mut self, conn: ConnId, fault: Fault) {
         self.distrust(conn, None);
         let Some(Connection { channel, .. }) = self.connections.get(conn) else { return };
@@ -259,7 +273,8 @@ impl<P: Platform, L> Sockets<P, L> {
         self.forget(conn);
     }
 
-    /// Takes a connection up, and says whether the machine knows of it.
+    /// Registers a new connection. Returns whether the state machine can be notified immediately,
+    /// which is the case for an accepted connection that needs no handshake.
     fn open(&mut self, conn: ConnId, socket: Socket<P>, origin: Origin, wire: Wire) -> bool {
         let connection = Connection::new(conn, socket, origin, wire, &self.ready);
         let known = connection.channel.is_known();
@@ -360,10 +375,10 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
     }
 }
 
-/// How long accepting rests when there are no descriptors and none is freed meanwhile, and
-/// receiving when the system refuses it.
+/// The delay before retrying after a failed `accept` or UDP receive. Accepting resumes earlier if a
+/// file descriptor is freed.
 const PAUSE: Duration = Duration::from_millis(100);
-/// For how long the time of day is taken to be the same.
+/// How long a reading of the wall clock is cached.
 const WALL_FOR: Duration = Duration::from_millis(1);
-/// How long nothing more is said of it.
+/// Minimum interval between log lines about `accept` failures.
 const QUIET: Duration = Duration::from_mins(1);

@@ -1,7 +1,8 @@
-//! Names that stand for services: SRV records (RFC 2782), asked of the system's name servers.
+//! DNS SRV lookups (RFC 2782).
 //!
-//! What systems offer to look names up knows addresses only. So this asks the name servers
-//! itself, on a thread that may wait, and looks the targets up as the system does.
+//! The system resolver API returns only addresses. This module therefore queries the system's name
+//! servers directly, on a blocking thread, and then resolves the SRV targets with the system
+//! resolver.
 
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
@@ -14,13 +15,14 @@ use std::task::{Poll, Waker};
 use std::thread::Builder;
 use std::time::Duration;
 
-/// Whether a name is one of a service: those of hosts never begin so (RFC 2782).
+/// Returns whether `name` is an SRV name. These start with an underscore, which host names never do
+/// (RFC 2782).
 pub(crate) fn is_service(name: &str) -> bool {
     name.starts_with('_')
 }
 
-/// Looks up where a service is, and wakes `waker` when that is known. To drop the future is to give
-/// up; the thread ends in its time.
+/// Resolves an SRV name on a new thread and wakes `waker` when the result is ready. Dropping the
+/// future abandons the lookup, and the thread exits when its queries finish or time out.
 pub(crate) fn look_up(
     service: String,
     waker: Waker,
@@ -28,7 +30,7 @@ pub(crate) fn look_up(
     let (sender, found) = channel();
     let failed = sender.clone();
     let thread = Builder::new().name("pico-srv".into()).spawn(move || {
-        // Whoever asked may have given up.
+        // The caller may have abandoned the lookup.
         let _ = sender.send(find(&service, &servers()));
         waker.wake();
     });
@@ -38,12 +40,13 @@ pub(crate) fn look_up(
     poll_fn(move |_| found.try_recv().map_or(Poll::Pending, Poll::Ready))
 }
 
-/// The system's name servers.
+/// Returns the name servers listed in `/etc/resolv.conf`.
 fn servers() -> Vec<SocketAddr> {
     let text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let mut all = listed(&text);
     if all.is_empty() {
-        // As resolvers do that are told of none (resolv.conf(5)).
+        // Like the system resolver, default to localhost if no name server is listed
+        // (resolv.conf(5)).
         all.push((Ipv4Addr::LOCALHOST, PORT).into());
     }
     all
@@ -59,13 +62,14 @@ fn listed(text: &str) -> Vec<SocketAddr> {
     text.lines().filter_map(address).take(SERVERS).collect()
 }
 
-/// Where the service is, whatever the priority of its places: all of them are asked anyway.
+/// Resolves an SRV name to the addresses of all its targets. Priorities are ignored, because the
+/// caller contacts every address anyway.
 fn find(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<SocketAddr>> {
     let mut all = Vec::new();
     for (target, port) in places(service, servers)? {
-        // A target that is not there does not hide the others.
-        // It is a whole name, and no beginning of one in this machine's own domains; a list of hosts
-        // knows names without the dot only.
+        // Skip a target that does not resolve. Try the fully qualified name first, to bypass the
+        // search domains. Then try without the trailing dot, which is the only form that
+        // `/etc/hosts` matches.
         let whole = format!("{target}.");
         let found = [whole.as_str(), target.as_str()].into_iter().find_map(|name| {
             let found: Vec<_> = (name, port).to_socket_addrs().into_iter().flatten().collect();
@@ -77,12 +81,12 @@ fn find(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<SocketAddr>> {
     Ok(all)
 }
 
-/// The hosts and ports of a service.
+/// Queries the SRV records of `service` and returns their target hosts and ports.
 fn places(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16)>> {
     let mut failed = io::Error::from(ErrorKind::NotFound);
     for _ in 0..TRIES {
         for server in servers {
-            // One that cannot say hides no other.
+            // If this name server fails, try the next one.
             match ask(service, *server).and_then(|answer| read(&answer)) {
                 Ok(found) => return found.ok_or_else(|| ErrorKind::NotFound.into()),
                 Err(error) => failed = error,
@@ -92,7 +96,8 @@ fn places(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16)
     Err(failed)
 }
 
-/// What a server answers.
+/// Sends an SRV query to one name server and returns the raw response. Falls back to TCP if the UDP
+/// response is truncated.
 fn ask(service: &str, server: SocketAddr) -> io::Result<Vec<u8>> {
     let id = u16::try_from(getrandom::u32()? & 0xffff).unwrap_or_default();
     let mut query = Packet::new_query(id);
@@ -108,7 +113,7 @@ fn ask(service: &str, server: SocketAddr) -> io::Result<Vec<u8>> {
 fn ask_by_datagram(query: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<u8>> {
     let unspecified = if server.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" };
     let socket = UdpSocket::bind(unspecified)?;
-    // From then on only what this server sends is heard.
+    // A connected UDP socket receives datagrams only from this server.
     socket.connect(server)?;
     socket.set_read_timeout(Some(PATIENCE))?;
     socket.send(query)?;
@@ -137,8 +142,8 @@ fn ask_by_stream(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-/// The places in an answer; nothing, if it is that there is no such name. A target of the root says
-/// that there is no such service.
+/// Parses the targets from an SRV response, or returns `None` for NXDOMAIN. The root target (`.`)
+/// means that the service is not available, and is skipped.
 fn read(answer: &[u8]) -> io::Result<Option<Vec<(String, u16)>>> {
     let answer = Packet::parse(answer).map_err(|error| strange(&error))?;
     let code = answer.rcode();
@@ -161,18 +166,20 @@ fn strange(error: &simple_dns::SimpleDnsError) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, error.to_string())
 }
 
-/// Where name servers listen.
+/// The DNS port.
 const PORT: u16 = 53;
-/// Servers that are asked, as resolvers do, and how often each.
+/// Maximum number of name servers queried, the same as in the system resolver.
 const SERVERS: usize = 3;
+/// The number of attempts per name server.
 const TRIES: u32 = 2;
-/// How long each may take.
+/// The timeout for each network operation of a DNS query.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Datagrams that are looked at, of which only one can be the answer.
+/// Maximum number of datagrams examined while waiting for the response to a query.
 const STRAYS: u32 = 8;
-/// Bytes of the longest datagram; servers send 512 and then tell us to use a stream.
+/// The size of the UDP receive buffer. Name servers truncate responses at 512 bytes, and the query
+/// is then repeated over TCP.
 const DATAGRAM_MAX: usize = 4_096;
-/// Places of one service that are looked up.
+/// Maximum number of SRV targets resolved per name.
 const PLACES: usize = 64;
 
 #[cfg(test)]
@@ -183,7 +190,7 @@ mod tests {
     use std::net::TcpListener;
     use std::thread;
 
-    /// The answer to a query: so many places of the service at this host.
+    /// Builds a response to `query` with one SRV record for each port of `host`.
     fn answer(
         query: &[u8],
         host: &'static str,
@@ -206,7 +213,8 @@ mod tests {
         reply.build_bytes_vec().expect("a reply")
     }
 
-    /// A name server that says so to each question, behind a datagram that is nobody's answer.
+    /// Starts a mock name server that answers every query with these records, after first sending
+    /// an unrelated datagram.
     fn server(
         host: &'static str,
         ports: &'static [u16],
@@ -239,7 +247,7 @@ mod tests {
     fn a_service_that_there_is_not_is_not_found() {
         let at = server("localhost", &[], WHOLE, RCODE::NameError);
         assert_eq!(find(SERVICE, &[at]).expect_err("none").kind(), ErrorKind::NotFound);
-        // The root as a target says so too, in another way.
+        // A root target also means that the service does not exist.
         let at = server("", &[7001], WHOLE, RCODE::NoError);
         assert_eq!(find(SERVICE, &[at]).expect("nothing"), []);
     }
@@ -254,7 +262,7 @@ mod tests {
             let error = find(SERVICE, &[broken]).expect_err("nobody can say");
             assert!(error.to_string().contains(&format!("{code:?}")), "{error}");
         }
-        // That there is none is an answer.
+        // NXDOMAIN is a final answer, so the second name server is not queried.
         let servers = [
             server("localhost", &[], WHOLE, RCODE::NameError),
             server("localhost", &[7001], WHOLE, RCODE::NoError),
@@ -264,7 +272,7 @@ mod tests {
 
     #[test]
     fn an_answer_that_was_cut_is_asked_for_by_a_stream() {
-        // The port is free for both only if nobody else has it for streams.
+        // Retry if the mock server's UDP port is already in use for TCP.
         let (at, listener) = (0..100)
             .find_map(|_| {
                 let at = server("localhost", &[7001], PacketFlag::TRUNCATION, RCODE::NoError);

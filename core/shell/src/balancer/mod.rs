@@ -1,7 +1,7 @@
-//! A load balancer: what stands before the nodes, and knows of them what they say.
+//! A minimal TCP load balancer with readiness checks.
 //!
-//! It is what an operator would put before a cluster, as small as that can be: the local cluster
-//! and the demonstration run it over real sockets, the simulator over invented ones.
+//! It stands in for the load balancer that an operator would put in front of a cluster. The local
+//! cluster and the demo run it on real sockets, and the simulator runs it on simulated ones.
 
 mod relay;
 mod stand;
@@ -14,44 +14,47 @@ pub(crate) use stand::Stand;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// A load balancer that forwards connections, byte by byte, to nodes that it believes ready.
+/// A layer 4 load balancer that forwards connections to the nodes that are ready.
 ///
-/// It asks each node's `/ready` once a second, and goes on sending to one that is not ready any
-/// more for as long as it is late to retire. Connections are dealt in turn; one that cannot be
-/// made is tried at another node, or at the same one again, a few times, and then cut. A letter
-/// ends it.
+/// The balancer probes each node's `/ready` route once per second. After a node stops being ready,
+/// it still receives new connections for the deregistration delay (`retires_late`).
+///
+/// Connections are distributed round-robin. A failed connect is retried a few times, on another
+/// node if possible, and then the incoming connection is reset. Any message stops the balancer.
 #[derive(Debug)]
 pub struct Balancer {
     nodes: Vec<Node>,
     retires_late: Duration,
-    /// Whose turn it is.
+    /// The index of the next node in round-robin order.
     turn: usize,
     io: Io<Self>,
 }
 
-/// Where a node listens.
+/// The listen addresses of a node behind the load balancer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Backend {
-    /// For clients.
+    /// The address of the proxy port, for clients.
     pub proxy: SocketAddr,
-    /// For agents.
+    /// The address of the upstream port, for agents.
     pub upstream: SocketAddr,
-    /// For operators, and this balancer.
+    /// The address of the admin port, for operators and readiness probes.
     pub admin: SocketAddr,
 }
 
-/// What is known of a node.
+/// A backend node and its readiness state.
 #[derive(Debug)]
 struct Node {
     backend: Backend,
     ready: bool,
-    /// Until when it gets connections although it is not ready.
+    /// The end of the deregistration delay: until then, the node receives connections even if it is
+    /// not ready.
     until: Instant,
     probe: Option<ConnId>,
 }
 
 impl Balancer {
-    /// A balancer before these nodes, of which it knows nothing yet.
+    /// Creates a load balancer for `backends`, each of which is unused until it passes a readiness
+    /// probe. `retires_late` is the deregistration delay.
     pub fn new(now: Instant, backends: Vec<Backend>, retires_late: Duration) -> Self {
         let mut balancer = Self { nodes: Vec::new(), retires_late, turn: 0, io: Io::default() };
         let now = balancer.io.clock.advance(now);
@@ -62,20 +65,20 @@ impl Balancer {
         balancer
     }
 
-    /// Whether it sends connections to this node, counted from 0.
+    /// Returns whether the node with this zero-based index currently receives new connections.
     pub fn uses(&self, node: usize) -> bool {
         self.nodes.get(node).is_some_and(|node| node.is_used(self.io.clock.now()))
     }
 
-    /// The connection that somebody made, for which a node is, or was last, dialled by `back`.
+    /// Returns the incoming connection for which the backend connection `back` was dialed.
     pub fn front(&self, back: ConnId) -> Option<ConnId> {
         if let Kind::Back { front } = self.io.conns.get(back)?.own { Some(front) } else { None }
     }
 
-    /// Asks a node whether it is ready.
+    /// Starts a readiness probe of a node and schedules the next one.
     fn ask(&mut self, at: usize) {
         let now = self.io.clock.now();
-        // Who has not answered by now is not ready.
+        // If the previous probe is still unanswered, the node is not ready.
         let old = self.nodes.get(at).and_then(|node| node.probe);
         if let Some(end) = old.and_then(|old| self.drop_conn(old, true)) {
             self.asked(at, &end);
@@ -86,7 +89,7 @@ impl Balancer {
         self.io.timers.set(Key::Ask(at), now + ASK_EVERY);
     }
 
-    /// A node has said that it is ready or not, or nothing.
+    /// Records the result of a readiness probe. An unanswered probe counts as not ready.
     fn learn(&mut self, at: usize, ready: bool) {
         let late = self.io.clock.now() + self.retires_late;
         let Some(node) = self.nodes.get_mut(at) else { return };
@@ -96,8 +99,8 @@ impl Balancer {
         node.ready = ready;
     }
 
-    /// The node that is to get a connection next: one that was not tried for it yet, or else one
-    /// that was, a few times.
+    /// Chooses the next node in round-robin order, preferring one that is not in `tried`. A node is
+    /// tried again only while there have been fewer than [`DIALS_MAX`] attempts.
     fn choose(&mut self, tried: &[usize]) -> Option<usize> {
         let count = self.nodes.len();
         let used = |at: &usize| self.uses(*at);
@@ -108,7 +111,7 @@ impl Balancer {
         Some(chosen)
     }
 
-    /// Forgets a connection, and closes it if it is still there.
+    /// Removes a connection, and closes its socket if that is still open.
     fn drop_conn(&mut self, conn: ConnId, there: bool) -> Option<Held<Self>> {
         self.io.timers.clear(Key::Connect(conn));
         if there { self.close(conn) } else { self.io.forget(conn) }
@@ -163,7 +166,7 @@ impl App for Balancer {
         }
     }
 
-    /// What comes in waits before the other end.
+    /// Applies backpressure: the read capacity is the free space in the paired connection's outbox.
     fn room_for(&self, conn: ConnId) -> usize {
         let Some(end) = self.io.conns.get(conn) else { return 0 };
         let other = end.other().and_then(|other| self.io.conns.get(other));
@@ -171,17 +174,19 @@ impl App for Balancer {
     }
 }
 
-/// Between two questions to a node, and for its answer.
+/// The interval between readiness probes of a node, which is also the probe timeout.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// For a node to take a connection.
+/// The timeout for connecting to a node.
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// Dials for one connection, beyond which only nodes that were not tried yet are.
+/// The number of connect attempts per incoming connection after which only untried nodes are
+/// dialed.
 const DIALS_MAX: usize = 3;
 
-/// What waits in each direction of a connection.
+/// Maximum number of bytes buffered in each direction of a relayed connection.
 const BUFFER_MAX: usize = 64 * 1024;
 
-/// Connections that it holds, of both sides and its questions: descriptors end before.
+/// Maximum number of connections, counting both sides and the probes. In practice the file
+/// descriptor limit is reached first.
 const CONNS_MAX: usize = 1 << 17;

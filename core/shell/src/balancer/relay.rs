@@ -1,33 +1,34 @@
-//! How a balancer carries one connection's bytes to another, and asks its questions.
+//! Connection handling of the load balancer: relaying bytes and running readiness probes.
 
 use super::{Backend, Balancer, CONNECT, CONNS_MAX};
 use pico_core::Outbox;
 use pico_core::host::{App as _, Held, Port, Raw};
 use pico_core::id::ConnId;
 
-/// What a connection is for.
+/// The role of a load balancer connection.
 #[derive(Debug)]
 pub enum Kind {
-    /// Somebody made it, by this port; what comes goes on to the back. The nodes that were
-    /// dialled for it, in order.
+    /// An incoming connection accepted on `port` and relayed to `back`. `tried` lists the nodes
+    /// dialed for it, in order.
     Front { back: Option<ConnId>, port: Port, tried: Vec<usize> },
-    /// To a node, for this front.
+    /// A connection to a node, which relays the incoming connection `front`.
     Back { front: ConnId },
-    /// A question to this node, and the answer until it is understood.
+    /// A readiness probe of `node`. `answer` buffers the response until its status line is
+    /// complete.
     Probe { node: usize, answer: Option<Vec<u8>> },
 }
 
-/// What a balancer waits for.
+/// A timer of the load balancer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Key {
-    /// The next question to a node.
+    /// The next readiness probe of the node with this index.
     Ask(usize),
-    /// A dial that is not answered.
+    /// The connect timeout of a backend connection.
     Connect(ConnId),
 }
 
 impl Kind {
-    /// Where its bytes go.
+    /// Returns the paired connection to which this connection's bytes are relayed.
     pub(super) fn other(&self) -> Option<ConnId> {
         match self {
             Self::Front { back, .. } => *back,
@@ -49,8 +50,8 @@ impl Balancer {
         }
     }
 
-    /// Dials a node for a front; `waits` is what came for it already. Without a node the front is
-    /// cut.
+    /// Dials a node for the incoming connection `front`, passing on the bytes already received from
+    /// it. Resets `front` if no node is available.
     fn dial(&mut self, front: ConnId, waits: Outbox) {
         let Some(Kind::Front { port, tried, .. }) = self.io.conns.get(front).map(|end| &end.own)
         else {
@@ -63,7 +64,7 @@ impl Balancer {
                 Port::Proxy => Some((at, proxy)),
                 Port::Upstream => Some((at, upstream)),
                 Port::Admin => Some((at, admin)),
-                // Nodes reach each other without a balancer, and it has no port to redirect from.
+                // Gossip bypasses the load balancer, and the balancer has no redirect port.
                 Port::Gossip | Port::Redirect => None,
             }
         });
@@ -93,7 +94,7 @@ impl Balancer {
         }
     }
 
-    /// A dial failed, or has taken too long.
+    /// Handles a connect attempt that failed or timed out.
     pub(super) fn unreachable(&mut self, conn: ConnId, late: bool) {
         let Some(end) = self.drop_conn(conn, late) else { return };
         match end.own {
@@ -107,7 +108,7 @@ impl Balancer {
         let Some(end) = self.io.conns.get_mut(conn) else { return };
         match &mut end.own {
             Kind::Probe { node, answer: Some(answer) } => {
-                // The first line says all, and is no longer than a read.
+                // Only the status line matters, and it is no longer than one read.
                 answer.extend_from_slice(bytes);
                 if answer.contains(&b'\n') {
                     let (node, ready) = (*node, answer.starts_with(b"HTTP/1.1 200 "));
@@ -126,7 +127,8 @@ impl Balancer {
         }
     }
 
-    /// The socket took bytes: the other end may bring more.
+    /// Handles a completed write, which frees buffer space so that the paired connection can be
+    /// read again.
     pub(super) fn sent(&mut self, conn: ConnId) {
         let other = self.io.conns.get(conn).and_then(|end| end.other());
         self.tell(conn);
@@ -154,7 +156,7 @@ impl Balancer {
         }
     }
 
-    /// Closes both ends once each has heard the other's FIN.
+    /// Closes both connections of a pair once each has received a FIN and flushed its outbox.
     fn close_if_over(&mut self, conn: ConnId) {
         let over = |end: &Held<Self>| end.ended && end.machine.outbox.is_empty() && end.is_open();
         let Some(end) = self.io.conns.get(conn).filter(|end| over(end)) else { return };
@@ -165,7 +167,7 @@ impl Balancer {
         }
     }
 
-    /// The connection broke: so does the other end.
+    /// Handles a broken connection by also closing its paired connection.
     pub(super) fn lost(&mut self, conn: ConnId) {
         let Some(end) = self.drop_conn(conn, false) else { return };
         match end.own {
@@ -177,7 +179,7 @@ impl Balancer {
         }
     }
 
-    /// A question's connection is over; if it was not answered, the node is not ready.
+    /// Handles the end of a probe connection. If the probe got no response, the node is not ready.
     pub(super) fn asked(&mut self, node: usize, kind: &Kind) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.probe = None;

@@ -1,4 +1,4 @@
-//! A balancer on a thread of its own, before real nodes.
+//! Runs the load balancer on its own thread with real sockets.
 
 use super::{Backend, Balancer};
 use crate::platform::Platform;
@@ -9,17 +9,17 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
-/// A balancer that runs.
+/// Handle to a running load balancer.
 pub(crate) struct Stand {
-    /// Where clients connect.
+    /// The address that clients connect to.
     pub(crate) proxy: SocketAddr,
-    /// Where agents connect.
+    /// The address that agents connect to.
     pub(crate) upstream: SocketAddr,
     balancer: Alone<()>,
 }
 
 impl Stand {
-    /// Begins to carry what comes to these two to the nodes.
+    /// Starts forwarding connections from the two listeners to `backends`.
     pub(crate) fn start<P: Platform>(
         proxy: TcpListener,
         upstream: TcpListener,
@@ -27,13 +27,13 @@ impl Stand {
     ) -> io::Result<Self> {
         let addresses = (proxy.local_addr()?, upstream.local_addr()?);
         let ports = vec![(Port::Proxy, proxy), (Port::Upstream, upstream)];
-        // Nodes say that they are going long before they go.
+        // No deregistration delay is needed: a node fails its readiness probe well before it exits.
         let make = |now| Balancer::new(now, backends, Duration::ZERO);
         let balancer = Alone::start::<P, _>("pico-balancer", ports, Wires::plain(), make)?;
         Ok(Self { proxy: addresses.0, upstream: addresses.1, balancer })
     }
 
-    /// Cuts what it carries, and ends it.
+    /// Stops the load balancer, dropping its open connections, and waits for its thread to exit.
     pub(crate) fn stop(self) -> io::Result<()> {
         self.balancer.tell(());
         self.balancer.join()

@@ -1,5 +1,7 @@
-//! The client side of a connection, whichever version of HTTP is spoken on it. The words are those
-//! of HTTP/1, each with the stream that it is of: by HTTP/1 there is one, which has no number.
+//! A common interface to the HTTP/1 and HTTP/2 client state machines.
+//!
+//! Inputs and actions are those of the HTTP/1 client, tagged with a stream ID. An HTTP/1 connection
+//! always uses stream 0.
 
 use pico_core::host::{Event, Protocol};
 use pico_core::http1::client as http1;
@@ -7,20 +9,20 @@ use pico_core::http2::{StreamId, client as http2};
 use pico_core::{Instant, Limits, Machine, Outbox};
 use std::sync::Arc;
 
-/// One that sends requests one at a time, or several at once.
+/// The state machine of an HTTP client connection.
 #[derive(Debug)]
 pub enum Client {
-    /// By HTTP/1.
+    /// An HTTP/1 connection, which carries one request at a time.
     Http1(Box<http1::Machine>),
-    /// By HTTP/2.
+    /// An HTTP/2 connection, which carries concurrent requests.
     Http2(Box<http2::Machine>),
 }
 
-/// What is said to it.
+/// An input to the HTTP client, with the stream that it applies to.
 #[derive(Debug)]
 pub struct Input(pub(crate) StreamId, pub(crate) http1::Input);
 
-/// What it asks for.
+/// An action requested by the HTTP client, with the stream that it applies to.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Action(pub(crate) StreamId, pub(crate) http1::Action);
 
@@ -33,7 +35,7 @@ impl Client {
         Self::Http2(Box::new(http2::Machine::new(now, limits).with_scheme(scheme)))
     }
 
-    /// The stream of the next request, if it may begin now.
+    /// Returns the stream ID for the next request, or `None` if no request can start now.
     pub(crate) fn next_stream(&self) -> Option<StreamId> {
         match self {
             Self::Http1(http) => http.is_idle().then_some(0),
@@ -41,7 +43,7 @@ impl Client {
         }
     }
 
-    /// Whether other requests may follow on the same connection when one has failed.
+    /// Returns whether the connection can carry further requests after a request has failed.
     pub(crate) const fn outlives_failures(&self) -> bool {
         matches!(self, Self::Http2(_))
     }

@@ -1,4 +1,4 @@
-//! Those who connect to the ports of a driver: accepting them, and their handshakes.
+//! Accepting connections on a driver's listeners, and tracking their handshakes.
 
 use super::{PAUSE, QUIET, Sockets};
 use crate::acceptor::Acceptor;
@@ -59,8 +59,8 @@ impl<P: Platform, L> Sockets<P, L> {
         Err(Stop::Pending)
     }
 
-    /// Whether this driver has room for who waits at a port, and no other worker is to take them. It
-    /// listens at all the ports that it shares, or at none.
+    /// Returns whether this worker should accept on the given listener: it has capacity, and the
+    /// connection balancer has selected it. A worker listens on all of its shared ports or on none.
     fn is_to_accept(&mut self, place: usize) -> bool {
         let Some(Some(acceptor)) = self.acceptors.get_mut(place) else { return false };
         let connections = self.connections.len();
@@ -80,7 +80,7 @@ impl<P: Platform, L> Sockets<P, L> {
         accepts && has_room
     }
 
-    /// A handshake is over: who waited for that at its port may go on.
+    /// Handles the end of a handshake, successful or not, and resumes accepting on its port.
     pub(super) fn end_handshake(&mut self, conn: ConnId, origin: Origin) {
         self.handshakes.forget(conn);
         let Origin::Accepted(port, _) = origin else { return };
@@ -98,7 +98,7 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Tells people, now and then, who is not trusted, if anybody.
+    /// Emits a rate-limited event if the connection has failed its handshake or authentication.
     pub(super) fn distrust(&mut self, conn: ConnId, why: Option<Distrust>) {
         if let Some(connection) = self.connections.get_mut(conn)
             && let Some(note) = self.handshakes.distrust(self.now, &mut connection.channel, why)
@@ -116,8 +116,8 @@ impl<P: Platform, L> Sockets<P, L> {
         self.todo.extend((0..self.acceptors.len()).map(Token::Accept));
     }
 
-    /// Has some of those who were served since that turn go on by other connections, which other workers
-    /// accept.
+    /// Asks some of the connections active since turn `since` to reconnect, so that other workers
+    /// take them over.
     pub(super) fn shed(&mut self, since: u64, host: &impl Host) {
         let (mut clients, mut agents) = (Vec::new(), Vec::new());
         for (conn, one) in self.connections.iter().filter(|(_, one)| one.last_turn() >= since) {

@@ -1,7 +1,8 @@
-//! Reading from connections and writing to them, in batches.
+//! Batched reading and writing of a driver's connections.
 //!
-//! The system's code and the machine's each fill the processor's cache for instructions. So many sockets
-//! are served in a row, and then the machine hears of them all.
+//! The kernel's code and the state machine's code each fill the CPU's instruction cache. To switch
+//! between them less often, the driver reads or writes many sockets in a row and then passes all
+//! results to the state machine.
 
 use super::Sockets;
 use crate::platform::{Platform, READ_MAX};
@@ -13,18 +14,21 @@ use pico_core::{Outbox, prefetch};
 use std::collections::VecDeque;
 use std::{iter, mem};
 
-/// What is read before anything is written. A turn with large bodies has several.
+/// A read burst: the data that is read before the driver switches to writing. A turn that moves
+/// large bodies has several bursts.
 #[derive(Default)]
 pub(super) struct Burst {
     pub(super) bytes: usize,
-    /// Connections that are read on in a later one.
+    /// Connections whose reading is deferred to a later burst.
     pub(super) deferred: VecDeque<ConnId>,
-    /// Whether the machine has had input since it was last polled, and so may have more to write.
+    /// Whether the state machine has received input since it was last polled, and so may have more
+    /// to write.
     pub(super) unpolled: bool,
 }
 
 impl<P: Platform, L> Sockets<P, L> {
-    /// Reads once from each of the first of `todo`. Those that had something stay there.
+    /// Reads once from each connection in a batch at the front of `todo`. Connections that produced
+    /// input stay in `todo`.
     pub(super) fn read_batch(&mut self, host: &impl Host) {
         let mut bytes = 0;
         while bytes < READ_MAX
@@ -37,11 +41,12 @@ impl<P: Platform, L> Sockets<P, L> {
             if self.burst.bytes >= BURST && self.defer(conn) {
                 continue;
             }
-            // In front of what follows from it.
+            // Queue this read's input ahead of any inputs that the read queues as a side effect.
             let place = self.known.len();
             match self.read(conn, host.room(conn)) {
                 Ok(input) => {
-                    // What is no bytes may change what the machine wants of the others.
+                    // Any input other than data ends the batch, because it may change how the state
+                    // machine treats the other connections.
                     bytes += if let Input::Received { bytes, .. } = &input {
                         self.burst.bytes += bytes.len();
                         bytes.len()
@@ -69,8 +74,11 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Leaves it for a later burst if it has brought much in this turn, and says so. All others are read before
-    /// anything is written: a request must not go to a peer whose FIN has come.
+    /// Defers a connection to a later burst if it has already read [`READ_MAX`] bytes in this turn,
+    /// and returns whether it did so.
+    ///
+    /// All other connections are read before anything is written, so that no request is sent to a
+    /// peer whose FIN has already arrived.
     fn defer(&mut self, conn: ConnId) -> bool {
         let Some(connection) = self.connections.get_mut(conn) else { return false };
         connection.deferred = connection.read_in(self.turn) >= READ_MAX;
@@ -78,7 +86,8 @@ impl<P: Platform, L> Sockets<P, L> {
         connection.deferred
     }
 
-    /// Turns to the next of those, if this burst has room for it.
+    /// Resumes the next deferred connection if the current burst is not full. Returns whether there
+    /// was one to resume.
     pub(super) fn read_deferred(&mut self) -> bool {
         let Burst { bytes, deferred, .. } = &mut self.burst;
         let Some(conn) = deferred.pop_front_if(|_| *bytes < BURST) else { return false };
@@ -90,7 +99,8 @@ impl<P: Platform, L> Sockets<P, L> {
         true
     }
 
-    /// While the system serves the first of these, the cache fetches what the next ones need.
+    /// Prefetches the state of the upcoming connections into the CPU cache while the kernel serves
+    /// the first one.
     fn prefetch(&self, host: &impl Host, upcoming: impl Iterator<Item = ConnId> + Clone) {
         upcoming.clone().nth(1).into_iter().for_each(|next| self.connections.prefetch_slot(next));
         prefetch::ahead(host, upcoming);
@@ -100,7 +110,8 @@ impl<P: Platform, L> Sockets<P, L> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
         let open = connection.channel.is_open();
         let shakes = !open && connection.channel.is_tls();
-        // Who has begun goes first: else all of a rush would be late.
+        // TLS handshakes in progress get a larger budget than new ones. Otherwise, every handshake
+        // in a large burst would time out.
         let most = if connection.channel.has_read() { 8 } else { 1 } * HANDSHAKE_STEPS;
         if shakes && self.handshake_steps >= most {
             return Err(Stop::Later);
@@ -114,7 +125,8 @@ impl<P: Platform, L> Sockets<P, L> {
         if connection.channel.is_paused() {
             self.paused.push(conn);
         }
-        // What the machine wrote before can go now; so can what a wire could not send at once.
+        // Schedule a write if the connection has just opened, to send the output buffered so far,
+        // or if the transport has unsent bytes of its own.
         let opened = matches!(found, Ok(Event::Open)) || connection.channel.is_open() != open;
         let write = opened || !connection.channel.is_flushed();
         let origin = connection.channel.origin();
@@ -128,8 +140,8 @@ impl<P: Platform, L> Sockets<P, L> {
         input
     }
 
-    /// Goes on reading where there is room again within the turn in which there was none: the
-    /// machine may not have seen that we stopped, and will not say so.
+    /// Resumes connections that were paused and regained read capacity within the same turn. The
+    /// state machine may not have noticed the pause, in which case it emits no `Action::Read`.
     pub(super) fn resume(&mut self, host: &impl Host) -> bool {
         let mut paused = mem::take(&mut self.paused);
         for conn in paused.extract_if(.., |conn| host.room(*conn) > 0) {
@@ -147,7 +159,8 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Writes once to each of the first of `unwritten`. Those that took something stay there.
+    /// Writes once to each connection in a batch at the front of `unwritten`. Connections that
+    /// accepted bytes stay in `unwritten`.
     pub(super) fn write_batch(&mut self, host: &impl Host) {
         while self.batch.len() < BATCH
             && let Some(conn) = self.unwritten.pop_front()
@@ -166,9 +179,10 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Offers an outbox to its socket, and returns how much that took, if anything.
+    /// Writes a connection's outbox to its socket and returns the number of bytes written, if any.
     fn write(&mut self, conn: ConnId, host: &impl Host) -> Option<usize> {
-        // The machine has yet to hear what it took: its outbox would go out twice.
+        // Skip a connection that is already in this batch: the state machine has not advanced its
+        // outbox yet, so the same bytes would be sent twice.
         let connection =
             self.connections.get_mut(conn).filter(|one| !one.in_batch && !one.deferred)?;
         let outbox = host.outbox(conn);
@@ -176,7 +190,8 @@ impl<P: Platform, L> Sockets<P, L> {
         if let Ok(count) = written {
             connection.in_batch = true;
             connection.took(self.now, count, || host.min_rtt(conn));
-            // The machine hears of others first.
+            // Mark the bytes as committed, because the state machine handles other inputs before it
+            // is notified of this write.
             outbox.inspect(|outbox| outbox.commit(count));
             return Some(count);
         }
@@ -186,8 +201,8 @@ impl<P: Platform, L> Sockets<P, L> {
                 self.later.push(Token::Write(conn));
                 None
             }
-            // The peer may have said something before it broke the connection, which is still to
-            // be read: reading ends in the fault.
+            // The peer may have sent data before it reset the connection. Read that data first; the
+            // read then ends with the same error.
             Err(Stop::Broken(Fault::Reset))
                 if connection.channel.is_reading() && host.room(conn) > 0 =>
             {
@@ -205,7 +220,8 @@ impl<P: Platform, L> Sockets<P, L> {
         let Some(connection) = self.connections.get_mut(conn) else { return };
         connection.channel.finish();
         if outbox.is_none_or(Outbox::is_empty) {
-            // At once: should the machine close it now, or have let go of it, then all was said.
+            // Send the FIN now, so that the shutdown is clean even if the state machine closes the
+            // connection next or has already dropped it.
             let written = connection.write(self.turn, None, &mut self.buffer);
             if let Err(Stop::Broken(fault)) = written
                 && !connection.deferred
@@ -219,11 +235,11 @@ impl<P: Platform, L> Sockets<P, L> {
     }
 }
 
-/// Bytes of large bodies that are read before they are written: so many are still in the processor's cache
-/// then. With fewer, the writes are too short.
+/// The number of bytes of large bodies to read before switching to writing. This much data is still
+/// in the CPU cache when it is written. A smaller value makes the writes too short.
 pub(super) const BURST: usize = 512 * 1024;
-/// Sockets of one batch.
+/// Maximum number of sockets in one read or write batch.
 const BATCH: usize = prefetch::CACHED;
-/// Steps of handshakes by TLS in one turn: one takes up to a millisecond, in which nobody else is
-/// served.
+/// The budget of TLS handshake steps per turn. A step takes up to 1 ms, during which the worker
+/// serves no other connection.
 const HANDSHAKE_STEPS: usize = 8;

@@ -1,4 +1,5 @@
-//! Workers that share their ports, over real sockets, with turns that a test takes for them.
+//! Tests of workers that share their ports. The sockets are real, and each test runs the event loop
+//! turns itself.
 
 mod mock_platform;
 
@@ -32,7 +33,7 @@ fn one_worker_accepts_until_it_is_full() {
 fn a_worker_that_finds_at_one_port_that_it_is_to_accept_does_so_at_all() {
     let mut node = Node::new(2, &Wires::plain());
     node.fill(0);
-    // By that it listens, for all that others know, and none of them will wake it.
+    // After this turn the balancer counts worker 1 as listening, so no other worker will wake it.
     node.workers[1].sockets.todo.push_back(Token::Accept(PROXY));
     node.workers[1].turn();
     let _agent = node.connect(UPSTREAM);
@@ -48,7 +49,7 @@ fn a_worker_that_rests_keeps_the_descriptor_by_which_it_will_listen() {
         let all = fs::read_dir("/proc/self/fd").unwrap().flatten();
         all.filter(|one| fs::read_link(one.path()).is_ok_and(|to| to == socket)).count()
     };
-    // The test's own, and two for each worker.
+    // The test holds one descriptor for the socket, and each worker holds two.
     assert_eq!((node.workers[1].sockets.listens, descriptors()), (false, 5));
     node.fill(0);
     let _client = node.connect(PROXY);
@@ -76,7 +77,7 @@ fn a_port_is_said_to_be_closed_behind_the_last_who_was_in_a_handshake_there() {
 #[test]
 fn clients_that_were_served_of_late_are_shed_and_agents_where_there_are_none() {
     let mut node = Node::new(2, &Wires::plain());
-    // Agents may come by the port for clients too.
+    // Agents can also connect to the proxy port.
     let mut agents = [UPSTREAM, PROXY].map(|port| node.connect(port));
     node.workers[0].host.tunnels = 2;
     let _quiet = [PROXY; 4].map(|port| node.connect(port));
@@ -114,7 +115,7 @@ fn a_large_body_is_passed_on_in_bursts_of_one_turn_once_all_others_are_read() {
     ARRIVED.set([(large, 3 * burst), (small, 1)].into());
     let worker = &mut node.workers[0];
     let [large, small] = [0, 1].map(|nth| Token::Read(worker.host.accepted[nth]));
-    // What is no read keeps them out of one batch.
+    // The timer token between the two reads puts them in separate batches.
     worker.sockets.todo.extend([large, Token::Alarm, small]);
     worker.turn();
     worker.host.polled_after.dedup();
@@ -135,7 +136,7 @@ fn nothing_is_written_to_a_peer_before_all_is_read_that_has_come_of_it() {
     assert_eq!(node.workers[0].host.sent_after, [reads]);
 }
 
-/// The workers of a node, of which the first has the port for operators.
+/// The workers of a test node. Only the first worker listens on the admin port.
 struct Node {
     ports: [(Port, TcpListener); 3],
     workers: Vec<Worker>,
@@ -163,7 +164,7 @@ impl Node {
         Self { ports, workers }
     }
 
-    /// A connection to the port in this place, once a worker has accepted it.
+    /// Connects to the port with this index and waits until a worker has accepted the connection.
     fn connect(&mut self, place: usize) -> TcpStream {
         let all = |node: &Self| node.accepted().iter().sum::<usize>();
         let before = all(self);
@@ -176,7 +177,7 @@ impl Node {
         self.workers.iter().map(|worker| worker.host.accepted.len()).collect()
     }
 
-    /// Has a worker hold all the connections that it may.
+    /// Fills a worker up to its connection limit.
     fn fill(&mut self, worker: usize) {
         let sockets = &mut self.workers[worker].sockets;
         let mut ids = ConnIds::new(Side::Dialed);
@@ -188,7 +189,8 @@ impl Node {
         sockets.balancer.as_ref().unwrap().holds(sockets.connections.len());
     }
 
-    /// Whom the first worker asks to go when these have spoken, by the order in which they connected.
+    /// Sends a byte on each given connection, makes the first worker shed load, and returns the
+    /// shed connections as indexes in accept order.
     fn shed_after<'a>(&mut self, speakers: impl Iterator<Item = &'a mut TcpStream>) -> Vec<usize> {
         self.workers[0].host.received.clear();
         let (since, mut count) = (self.workers[0].sockets.turn + 1, 0);
@@ -217,7 +219,7 @@ struct Worker {
 }
 
 impl Worker {
-    /// One as its driver takes it. No time passes, so no load is measured.
+    /// Runs one turn as the driver would. Time does not advance, so the CPU load is never sampled.
     fn turn(&mut self) {
         let mut sources = Vec::new();
         mock_platform::wake_ready();
@@ -229,20 +231,21 @@ impl Worker {
     }
 }
 
-/// A machine that notes what it hears, and asks for nothing.
+/// A state machine that records its inputs and requests no actions.
 #[derive(Default)]
 struct RecordingHost {
     port_events: Vec<PortEvent>,
     accepted: Vec<ConnId>,
     received: Vec<ConnId>,
-    /// How many those were, each time that it was polled, and that something was written.
+    /// The length of `received` at each poll.
     polled_after: Vec<usize>,
+    /// The length of `received` at each completed write.
     sent_after: Vec<usize>,
-    /// Places in `accepted`.
+    /// The connections asked to reconnect, as indexes into `accepted`.
     expiring: Vec<usize>,
-    /// So many of the first that were accepted are tunnels.
+    /// The number of connections at the start of `accepted` that are treated as tunnels.
     tunnels: usize,
-    /// That of whichever connection is written.
+    /// A single outbox shared by all connections.
     outbox: Outbox,
 }
 
@@ -300,7 +303,8 @@ impl Host for RecordingHost {
     }
 }
 
-/// A server with a certificate of its own making, and a client that trusts it.
+/// Returns a server configuration with a self-signed certificate, and a client configuration that
+/// trusts it.
 fn tls() -> (Arc<ServerConfig>, Arc<ClientConfig>) {
     let made = rcgen::generate_simple_self_signed([NAME.into()]).unwrap();
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
@@ -314,11 +318,11 @@ fn tls() -> (Arc<ServerConfig>, Arc<ClientConfig>) {
     (server.into(), client.with_root_certificates(roots).with_no_client_auth().into())
 }
 
-/// The places of the ports.
+/// Indexes into `Node::ports`.
 const PROXY: usize = 0;
 const UPSTREAM: usize = 1;
 const ADMIN: usize = 2;
-/// Connections of a worker.
+/// The connection limit per worker.
 const LIMIT: usize = 256;
 const NAME: &str = "node.example";
 const PATIENCE: Duration = Duration::from_mins(1);

@@ -1,5 +1,5 @@
-//! The bytes of one connection between its machine and its socket: one loop that reads and one
-//! that writes, for every wire and for every driver, also the simulated one.
+//! Moves one connection's bytes between its state machine and its socket. All transports and all
+//! drivers, including the simulator, share this read loop and write loop.
 
 use super::under_tls::ProxyTls;
 use super::{Event, Wire};
@@ -11,72 +11,79 @@ use pico_core::note::{Distrust, ProxyError};
 use std::mem;
 use std::net::SocketAddr;
 
-/// A socket, as a wire uses it.
+/// A non-blocking socket, as used by a [`Channel`].
 pub trait Socket {
-    /// Takes what has arrived. No bytes are the peer's FIN.
+    /// Returns the received bytes. An empty buffer means end of stream (FIN).
     fn read(&mut self) -> Result<BytesMut, Stop>;
 
-    /// Offers what waits in `outbox`, in one call, and returns how many bytes were taken: at least
+    /// Writes from `outbox` in one call and returns the number of bytes written, which is at least
     /// one.
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop>;
 
-    /// Sends the FIN. One that cannot be sent is one that the peer's reset, still to be read,
-    /// explains.
+    /// Shuts down the write side by sending a FIN. Errors are ignored: they are caused by a reset
+    /// from the peer, which the next read reports.
     fn finish(&mut self);
 }
 
-/// Why there is no more to be had from a socket.
+/// The reason why a socket operation made no progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias = "WouldBlock")]
 pub enum Stop {
-    /// It will wake its driver when there is.
+    /// The operation would block. The socket wakes its driver when it is ready.
     Pending,
-    /// Its share of this turn is used up.
+    /// The socket has used up its budget for this turn. Retry in the next turn.
     Later,
-    /// It is broken.
+    /// The connection failed with this I/O error.
     Broken(Fault),
 }
 
-/// Who began a connection.
+/// The direction of a connection (outbound or inbound) and the peer's address.
 #[derive(Clone, Copy, Debug)]
+#[doc(alias = "Direction")]
 pub enum Origin {
-    /// The machine, which dialled there.
+    /// An outbound connection that the state machine dialed.
     Dialled(SocketAddr),
-    /// Somebody there, by one of our ports: the driver counted it, and must give its identity
-    /// back.
+    /// An inbound connection accepted on this port. The driver allocated the connection ID and must
+    /// release it.
     Accepted(Port, SocketAddr),
 }
 
-/// How far a connection is, whatever its socket.
+/// The transport state of one connection (handshake, encryption and shutdown), independent of the
+/// socket type.
 #[derive(Debug)]
 pub struct Channel {
     wire: Wire,
-    /// What lies below the wire, if it leads through a proxy that speaks TLS itself.
+    /// The outer TLS session, if the connection goes through an HTTPS proxy.
     proxy: Option<Box<ProxyTls>>,
     origin: Origin,
-    /// Whether the machine was told of it.
+    /// Whether the state machine has been notified of this connection.
     known: bool,
-    /// Whether anything has come for the wire.
+    /// Whether the transport session has received any bytes.
     begun: bool,
-    /// What came before it was clear that nothing protects it, or with a proxy's answer.
+    /// Plaintext that was read ahead, either while detecting that the client does not use TLS or
+    /// together with a proxy's CONNECT response.
     early: BytesMut,
     reading: Reading,
     finish: Finish,
-    /// Bytes that the wire has sealed, and the socket has not taken all of: the machine is told of
-    /// them only then, or it would close a connection whose last words are still here.
+    /// The number of plaintext bytes that are encrypted but not yet fully written to the socket.
+    /// They are reported as sent only afterwards, so that the state machine does not close the
+    /// connection with output still buffered here.
     sealed: usize,
-    /// Writing broke it; what the peer had sent before is still to be read.
+    /// The error of a failed write. It is held back until the data that the peer sent earlier has
+    /// been read.
     cut: Option<Fault>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reading {
     On,
-    /// The machine had no room; it will say when it has.
+    /// Reading is paused until the state machine reports that it has read capacity again.
     Paused,
-    /// The peer has said that no more comes.
+    /// The peer has closed its side of the stream.
     Over,
-    /// A handshake has failed, and the peer is told so: what it still sends is thrown away. To
-    /// close while it sends would reset the connection, and it might never read why.
+    /// The TLS handshake failed, and further input is discarded while the error is sent to the
+    /// peer. Closing with unread input would reset the connection, and the peer might never see the
+    /// error.
     Discard,
 }
 
@@ -84,13 +91,13 @@ enum Reading {
 enum Finish {
     No,
     Asked,
-    /// The wire has said so; the socket has still to take that.
+    /// The transport's closing record is queued, but the socket has not accepted it yet.
     Said,
     Done,
 }
 
 impl Channel {
-    /// A connection that was accepted, or is being dialled.
+    /// Creates the channel for a connection that was accepted or is being dialed.
     pub fn new(origin: Origin, wire: Wire) -> Self {
         let known = matches!(origin, Origin::Accepted(..)) && wire.is_open();
         let (reading, finish) = (Reading::On, Finish::No);
@@ -111,14 +118,15 @@ impl Channel {
         }
     }
 
-    /// What was dialled has a socket. Whoever dialled hears of it at once, before any handshake:
-    /// how long it took says how far away the other is.
+    /// Records that the TCP connect has completed. The state machine is notified before any
+    /// handshake, so that it can estimate the round-trip time from the connect time.
     pub fn connected(&mut self) -> Event {
         self.known = true;
         Event::Open
     }
 
-    /// The next that came for a machine with so much `room`.
+    /// Returns the next event of the connection. `room` is the state machine's read capacity: at 0,
+    /// reading pauses unless a handshake is in progress.
     pub fn read(&mut self, socket: &mut impl Socket, room: usize) -> Result<Event, Stop> {
         if self.proxy.as_mut().is_some_and(|proxy| mem::take(&mut proxy.expires)) {
             return Ok(Event::Expiring);
@@ -131,7 +139,7 @@ impl Channel {
 
     fn read_from(&mut self, socket: &mut impl Socket, room: usize) -> Result<Event, Stop> {
         loop {
-            // A handshake is no concern of the machine's, nor of its room.
+            // Handshakes proceed regardless of the state machine's read capacity.
             let full = room == 0 && self.wire.is_open();
             if full && self.reading == Reading::On {
                 self.reading = Reading::Paused;
@@ -169,7 +177,8 @@ impl Channel {
                     if !known || event != Event::Open {
                         return Ok(event);
                     }
-                    // What follows is no bytes, and the machine waits for it before it has any room.
+                    // Deliver the `Negotiated` event now: it carries no data, and the state machine
+                    // grants no read capacity until it has received it.
                     if self.is_tls()
                         && let Some(session) = self.wire.session()
                         && let Ok(Some(event)) = session.poll()
@@ -183,7 +192,8 @@ impl Channel {
                     }
                 }
                 Ok(None) => {
-                    // Its part of a handshake. If that breaks, reading tells.
+                    // Send our pending handshake messages. A write error is reported by a later
+                    // read.
                     let _ = self.flush(socket);
                     let bytes = socket.read()?;
                     match self.wire.session() {
@@ -199,7 +209,7 @@ impl Channel {
                     let _ = self.flush(socket).and_then(|()| self.end(socket));
                 }
                 Err(why) => {
-                    // Why it ends, if the other is to know.
+                    // Send any queued alert, so that the peer can see why the connection failed.
                     let _ = self.flush(socket);
                     return Err(Stop::Broken(fault(why)));
                 }
@@ -207,8 +217,8 @@ impl Channel {
         }
     }
 
-    /// Writes what the socket takes of `outbox`, and the FIN after the last byte if it was asked
-    /// for. Returns how many bytes the socket has taken.
+    /// Writes as much of `outbox` as the socket accepts, and returns the number of bytes consumed.
+    /// Sends the FIN after the last byte if [`finish`](Self::finish) was called.
     pub fn write(
         &mut self,
         socket: &mut impl Socket,
@@ -243,28 +253,33 @@ impl Channel {
         self.sealed = session.seal(outbox);
         let (records, broken) = (session.outbox().len(), is_tls && session.cut().is_some());
         let flushed = self.flush(socket);
-        // What a broken socket has refused whole never arrives. One that seals them again commits them.
+        // Commit the encrypted bytes, unless a broken socket rejected all of their records, in
+        // which case none can reach the peer. Records that the outer proxy TLS session has
+        // committed count as accepted.
         let left = self.wire.session().map(|session| session.outbox());
         if self.cut.is_none() || left.map(|left| left.len() - left.committed()) != Some(records) {
             outbox.commit(self.sealed);
         }
         flushed?;
         match mem::take(&mut self.sealed) {
-            // It can say nothing more, and nobody who waits would hear of that.
+            // The TLS session has failed and can send nothing more. Report that now, or the writer
+            // would wait forever.
             0 if broken => Err(Stop::Broken(Fault::Reset)),
             0 => Err(Stop::Pending),
             taken => Ok(taken),
         }
     }
 
-    /// The machine will say no more: [`write`](Self::write) sends the FIN after the last byte.
+    /// Requests a shutdown of the write side: [`write`](Self::write) sends the FIN after the last
+    /// byte.
     pub fn finish(&mut self) {
         if self.finish == Finish::No {
             self.finish = Finish::Asked;
         }
     }
 
-    /// Sends the FIN if it was asked for. Every byte of the machine must have been taken.
+    /// Sends the transport's closing record and the FIN, if a shutdown was requested. All of the
+    /// state machine's output must have been written first.
     pub fn end(&mut self, socket: &mut impl Socket) -> Result<(), Stop> {
         if !matches!(self.finish, Finish::Asked | Finish::Said) {
             return Ok(());
@@ -284,7 +299,7 @@ impl Channel {
         Ok(())
     }
 
-    /// Goes on reading after there was no room. Returns whether it had stopped.
+    /// Resumes reading after a pause for lack of read capacity. Returns whether reading was paused.
     pub fn resume(&mut self) -> bool {
         let paused = self.is_paused();
         if paused {
@@ -293,7 +308,8 @@ impl Channel {
         paused
     }
 
-    /// Why the other is not trusted, if that is why the connection is broken.
+    /// Returns the handshake or authentication error that broke the connection, if there was one.
+    #[doc(alias = "handshake_error")]
     pub fn distrust(&mut self) -> Option<Distrust> {
         match self.origin {
             Origin::Dialled(_) if !self.known => None,
@@ -301,17 +317,17 @@ impl Channel {
         }
     }
 
-    /// Whether anything has come for the wire.
+    /// Returns whether the transport session has received any bytes.
     pub const fn has_read(&self) -> bool {
         self.begun
     }
 
-    /// Whether it is protected by TLS.
+    /// Returns whether the transport is TLS.
     pub const fn is_tls(&self) -> bool {
         matches!(self.wire, Wire::Tls(_))
     }
 
-    /// How the machine is told of what came.
+    /// Converts a transport event to the corresponding input for the state machine.
     pub fn input<L>(&self, conn: ConnId, event: Event) -> Input<L> {
         match (event, self.origin) {
             (Event::Open, Origin::Dialled(peer)) => Input::Connected { conn, peer },
@@ -324,7 +340,8 @@ impl Channel {
         }
     }
 
-    /// How the machine is told that the connection broke, if it knows of it or asked for it.
+    /// Returns the input that reports a broken connection to the state machine, or `None` for an
+    /// inbound connection that the state machine was never notified of.
     pub fn lost<L>(&self, conn: ConnId, fault: Fault) -> Option<Input<L>> {
         match self.origin {
             _ if self.known => Some(Input::Lost { conn, fault }),
@@ -333,54 +350,56 @@ impl Channel {
         }
     }
 
-    /// Who began it.
+    /// Returns whether the connection was dialed or accepted.
     pub const fn origin(&self) -> Origin {
         self.origin
     }
 
-    /// The address of the other end.
+    /// Returns the peer's address.
     pub const fn peer(&self) -> SocketAddr {
         let (Origin::Dialled(peer) | Origin::Accepted(_, peer)) = self.origin;
         peer
     }
 
-    /// Whether the machine was told of it.
+    /// Returns whether the state machine has been notified of this connection.
     pub const fn is_known(&self) -> bool {
         self.known
     }
 
-    /// Whether its bytes are on the socket as the machine has them.
+    /// Returns whether the transport is plain TCP, without encryption.
     pub const fn is_plain(&self) -> bool {
         matches!(self.wire, Wire::Plain)
     }
 
-    /// Whether what the machine says can go.
+    /// Returns whether the transport is ready to send application data.
     pub fn is_open(&self) -> bool {
         self.wire.is_open()
     }
 
-    /// Whether the wire itself has something to send that the socket did not take.
+    /// Returns whether all of the transport's own buffered output has been written to the socket.
     pub fn is_flushed(&mut self) -> bool {
         self.wire.session().is_none_or(|session| session.outbox().is_empty())
             && self.proxy.as_ref().is_none_or(|proxy| proxy.is_flushed())
     }
 
-    /// Whether more is read: there was room, and the peer has not said that nothing comes.
+    /// Returns whether reading is active: it is not paused, and the stream has not ended.
     pub fn is_reading(&self) -> bool {
         self.reading == Reading::On
     }
 
-    /// Whether reading rests because there was no room.
+    /// Returns whether reading is paused because the state machine has no read capacity.
     pub fn is_paused(&self) -> bool {
         self.reading == Reading::Paused
     }
 
-    /// Whether the FIN was sent, or nothing but the wire's own last word is missing before it.
+    /// Returns whether the FIN has been sent, or is waiting only for the transport's closing record
+    /// to be written.
     pub fn is_finished(&self) -> bool {
         matches!(self.finish, Finish::Said | Finish::Done)
     }
 
-    /// Goes on with what lies behind a proxy, if that has just opened the way.
+    /// Switches to the transport for the server if the proxy has accepted the CONNECT request.
+    /// Returns whether the transport changed.
     fn pass_proxy(&mut self) -> bool {
         let Wire::Connect(connect) = &mut self.wire else { return false };
         let Some(opened) = connect.opened() else { return false };
@@ -388,12 +407,12 @@ impl Channel {
         true
     }
 
-    /// The peer has sent a FIN that it did not announce under the keys.
+    /// Handles a FIN that was not preceded by the transport's authenticated closing record.
     fn truncated(&mut self) -> Result<Event, Stop> {
         if let Some(fault) = self.cut {
             return Err(Stop::Broken(fault));
         }
-        // Many who speak HTTP end so.
+        // Many HTTP implementations close TLS connections without `close_notify`.
         if self.is_tls() && self.is_open() {
             self.reading = Reading::Over;
             return Ok(Event::Truncated);
@@ -402,7 +421,7 @@ impl Channel {
         Err(Stop::Broken(if asks { Fault::Proxy(ProxyError::Ended) } else { Fault::Reset }))
     }
 
-    /// Sends what the wire has sealed, and what it has to say itself.
+    /// Writes the transport's buffered output: encrypted records and handshake messages.
     fn flush(&mut self, socket: &mut impl Socket) -> Result<(), Stop> {
         while let Some(session) = self.wire.session()
             && !session.outbox().is_empty()
@@ -417,7 +436,7 @@ impl Channel {
     }
 }
 
-/// How a machine is told that the other end is not what it should be.
+/// Converts a handshake or authentication error to the I/O error reported to the state machine.
 const fn fault(why: Distrust) -> Fault {
     match why {
         Distrust::Tls(why) => Fault::Tls(why),
@@ -431,7 +450,7 @@ const fn fault(why: Distrust) -> Fault {
     }
 }
 
-/// Waits until a peer that was refused has gone.
+/// Discards input from a rejected peer until it closes the connection.
 fn discard(socket: &mut impl Socket) -> Stop {
     loop {
         match socket.read() {
@@ -443,7 +462,7 @@ fn discard(socket: &mut impl Socket) -> Stop {
 }
 
 impl Stop {
-    /// How it is broken, if it is.
+    /// Returns the I/O error if the socket is broken.
     const fn fault(self) -> Option<Fault> {
         match self {
             Self::Pending | Self::Later => None,

@@ -1,4 +1,4 @@
-//! A way to the server through an HTTP proxy (`spec/proxies.md`).
+//! Connecting to the server through an HTTP proxy with CONNECT (`spec/proxies.md`).
 
 use super::inbox::Inbox;
 use super::under_tls::ProxyTls;
@@ -13,21 +13,22 @@ use pico_core::note::{AuthSchemes, Distrust, ProxyError};
 use std::fmt;
 use std::sync::Arc;
 
-/// How a proxy is asked for the way to a server, and how the server is spoken with.
+/// An HTTP CONNECT request, with the TLS settings for the proxy and for the server behind it.
 #[derive(Clone)]
 pub struct ConnectRequest {
-    /// The request. It may hold a password.
+    /// The serialized request, which may contain a password.
     head: Arc<str>,
-    /// Whether it says who asks.
+    /// Whether the request has a `Proxy-Authorization` header.
     authorized: bool,
-    /// By TLS, if at all.
+    /// The TLS settings for the server, if it uses TLS.
     tls: Option<Profile>,
-    /// How the proxy itself is spoken with, if by TLS.
+    /// The TLS settings for the proxy itself, if it is an HTTPS proxy.
     proxy_tls: Option<Profile>,
 }
 
 impl ConnectRequest {
-    /// To a server, which is named as `host:port`, for the user of these `user:password`.
+    /// Creates a CONNECT request for `server`, given as `host:port`. `user` is an optional
+    /// `user:password` pair for HTTP Basic authentication, and `tls` enables TLS to the server.
     pub fn new(server: &str, user: Option<&[u8]>, tls: Option<Profile>) -> Self {
         let asks = user.map(|user| {
             let user = BASE64.encode(user);
@@ -41,14 +42,14 @@ impl ConnectRequest {
         Self { head: head.into(), authorized: user.is_some(), tls, proxy_tls: None }
     }
 
-    /// The same, of a proxy that speaks TLS itself.
+    /// Enables TLS on the connection to the proxy itself (an HTTPS proxy).
     #[must_use]
     pub fn by_tls(self, proxy: Profile) -> Self {
         Self { proxy_tls: Some(proxy), ..self }
     }
 }
 
-/// Says nothing of the password.
+/// Omits the proxy credentials.
 impl fmt::Debug for ConnectRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let line = self.head.lines().next();
@@ -56,12 +57,13 @@ impl fmt::Debug for ConnectRequest {
     }
 }
 
-/// A connection to a proxy that was asked for the way, until it has answered.
+/// The HTTP CONNECT handshake with a proxy, from sending the request to receiving the final
+/// response.
 #[derive(Debug)]
 pub struct Connect {
     to: ConnectRequest,
     stage: Stage,
-    /// Bytes that its heads may still have.
+    /// The remaining size budget for the proxy's response headers, in bytes.
     left: usize,
     inbox: Inbox,
     outbox: Outbox,
@@ -75,20 +77,21 @@ enum Stage {
 }
 
 impl Connect {
-    /// Asks. The request is in the outbox.
+    /// Starts the handshake by queuing the CONNECT request in the outbox.
     pub fn new(to: ConnectRequest) -> Self {
         let mut outbox = Outbox::new();
         outbox.put(to.head.as_bytes());
         Self { to, stage: Stage::Asked, left: HEADS_MAX, inbox: Inbox::default(), outbox }
     }
 
-    /// What lies below all that is said there, if the proxy speaks TLS itself.
+    /// Creates the outer TLS session if the proxy is an HTTPS proxy.
     pub(super) fn proxy_tls(&self) -> Option<ProxyTls> {
         self.to.proxy_tls.as_ref().map(|profile| ProxyTls::new(profile.dial()))
     }
 
-    /// What the connection goes on with, once the way is open, and what has come for the machine: all
-    /// behind the proxy's answer is the server's.
+    /// Once the proxy has accepted the request, returns the transport to use with the server and
+    /// any plaintext already received for the state machine. All bytes after the proxy's response
+    /// come from the server.
     pub fn opened(&mut self) -> Option<(Wire, BytesMut)> {
         if self.stage != Stage::Open {
             return None;
@@ -104,13 +107,14 @@ impl Connect {
         })
     }
 
-    /// Takes the next head off what came, and says where that leads.
+    /// Parses the next response from the inbox and returns the resulting stage, or `None` if the
+    /// headers are incomplete.
     fn read_head(&mut self) -> Result<Option<Stage>, ProxyError> {
         let came = &self.inbox.bytes;
         let text = came.get(..self.left).unwrap_or(came);
         let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
         let mut head = Response::new(&mut fields);
-        // Little of it matters, so that little has to be right.
+        // Parse leniently, because only the status code and `Proxy-Authenticate` matter.
         let mut config = ParserConfig::default();
         config.allow_spaces_after_header_name_in_responses(true);
         config.allow_obsolete_multiline_headers_in_responses(true);
@@ -121,7 +125,8 @@ impl Connect {
             Ok(Status::Partial) | Err(_) => return Err(ProxyError::Broken),
         };
         let stage = match head.code.unwrap_or_default() {
-            // Whoever answers before it was asked answers somebody else.
+            // A success response that arrives before the request was fully sent cannot belong to
+            // it.
             200..=299 if self.outbox.is_empty() => Stage::Open,
             200..=299 => Stage::Over(ProxyError::Broken),
             100 | 102..=199 => Stage::Asked,
@@ -157,7 +162,7 @@ impl Session for Connect {
         }
     }
 
-    /// What there is to say is for the server.
+    /// Consumes nothing: application data is meant for the server and waits for the next transport.
     fn seal(&mut self, _: &Outbox) -> usize {
         0
     }
@@ -176,24 +181,26 @@ impl Session for Connect {
         false
     }
 
-    /// Who dialled hears of it, and nobody else has to.
+    /// Returns `None`: proxy errors are reported to the dialing state machine and need no separate
+    /// event.
     fn cut(&mut self) -> Option<Distrust> {
         None
     }
 }
 
-/// The schemes by which a proxy wants to be told who asks (RFC 9110, section 11.7.1).
+/// Returns the authentication schemes in the `Proxy-Authenticate` headers (RFC 9110, section
+/// 11.7.1).
 fn offered(fields: &[Header<'_>]) -> AuthSchemes {
     let mut offered = AuthSchemes::default();
     let wanted = fields.iter().filter(|one| one.name.eq_ignore_ascii_case("proxy-authenticate"));
     for challenge in wanted.flat_map(|field| elements(field.value)) {
-        // What is no scheme is a parameter of the one before.
+        // A list element that is not a scheme is a parameter of the preceding challenge.
         offered.add(challenge.split(|byte| b" \t".contains(byte)).next().unwrap_or_default());
     }
     offered
 }
 
-/// Bytes of all heads of a proxy together.
+/// Maximum total size of a proxy's response headers in bytes, including interim (1xx) responses.
 const HEADS_MAX: usize = 16 * 1024;
-/// Fields of one of them.
+/// Maximum number of headers in one proxy response.
 const FIELDS_MAX: usize = 100;

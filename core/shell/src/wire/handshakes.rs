@@ -1,4 +1,4 @@
-//! Handshakes under way, and what people are told of those that fail.
+//! Timeouts and limits for inbound handshakes, and rate-limited reporting of handshake failures.
 
 use super::{Channel, Origin};
 use pico_core::Instant;
@@ -9,35 +9,39 @@ use pico_core::throttle::Throttle;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// The handshakes of those whom a driver has accepted, and of whom no machine knows yet.
+/// The inbound connections that are still in their handshake, and so not yet visible to the state
+/// machine.
 ///
-/// By TLS come strangers, and after a restart all of them at once: nobody is given up for another,
-/// and who is too many waits to be accepted. Of other nodes there are few, and the keys of a
-/// cluster are shown at once: there, the oldest of too many is somebody else.
+/// The two kinds of handshake handle overload differently:
+///
+/// - TLS clients are arbitrary, and all reconnect at once after a restart. No TLS handshake is
+///   evicted for another: at the limit, the driver stops accepting.
+/// - Cluster peers are few, and prove immediately that they have the cluster key. At the limit, the
+///   oldest Noise handshake is unlikely to be a real node and is evicted.
 #[derive(Default, Debug)]
 pub struct PendingHandshakes {
-    /// Until when each of a node may take, oldest first.
+    /// The deadlines of the pending Noise (cluster) handshakes, oldest first.
     waiting: VecDeque<(Instant, ConnId)>,
-    /// The same by TLS, for each port.
+    /// The deadlines of the pending TLS handshakes on each port, oldest first.
     tls: BTreeMap<Port, VecDeque<(Instant, ConnId)>>,
-    /// How often people are told of one that failed.
+    /// Rate limit for reporting failed Noise handshakes.
     told: Throttle,
-    /// The same by TLS, for each port and reason.
+    /// Rate limits for reporting failed TLS handshakes, per port and error.
     told_of_tls: BTreeMap<(Port, TlsError), Throttle>,
 }
 
 impl PendingHandshakes {
-    /// Somebody has connected.
+    /// Starts the timeout of an inbound Noise (cluster) handshake.
     pub fn begin(&mut self, now: Instant, conn: ConnId) {
         self.waiting.push_back((now + HANDSHAKE, conn));
     }
 
-    /// Somebody has connected to a port with TLS.
+    /// Starts the timeout of an inbound TLS handshake on `port`.
     pub fn begin_tls(&mut self, now: Instant, port: Port, conn: ConnId) {
         self.tls.entry(port).or_default().push_back((now + TLS_HANDSHAKE, conn));
     }
 
-    /// It has finished its handshake, or is gone.
+    /// Removes a connection that has completed its handshake or has closed.
     pub fn forget(&mut self, conn: ConnId) {
         for waiting in self.tls.values_mut().chain([&mut self.waiting]) {
             if let Some(at) = waiting.iter().position(|(_, waiting)| *waiting == conn) {
@@ -47,12 +51,14 @@ impl PendingHandshakes {
         self.tls.retain(|_, waiting| !waiting.is_empty());
     }
 
-    /// How many are under way by TLS at this port.
+    /// Returns the number of TLS handshakes in progress on `port`.
     pub fn count(&self, port: Port) -> usize {
         self.tls.get(&port).map_or(0, VecDeque::len)
     }
 
-    /// Somebody who has not finished in time, or is the oldest of too many nodes.
+    /// Returns a connection to drop: one whose handshake has timed out, or the oldest Noise
+    /// handshake if there are too many.
+    #[doc(alias = "expired")]
     pub fn late(&mut self, now: Instant) -> Option<ConnId> {
         if self.is_empty() {
             return None;
@@ -63,7 +69,7 @@ impl PendingHandshakes {
         node.or_else(|| self.oldest().find_map(due))
     }
 
-    /// When somebody will be late.
+    /// Returns the time at which the next handshake times out.
     pub fn deadline(&self) -> Option<Instant> {
         if self.is_empty() { None } else { self.oldest().map(|(due, _)| *due).min() }
     }
@@ -76,18 +82,20 @@ impl PendingHandshakes {
         self.tls.values().chain([&self.waiting]).filter_map(VecDeque::front)
     }
 
-    /// What to tell people of a connection that broke, or is given up for `why`: now and then, who
-    /// is not trusted, if that is the reason.
+    /// Returns the event to log for a connection that broke, or that the driver drops because of
+    /// `why`. Returns `None` if the cause is not a handshake or authentication error, or if the
+    /// event is suppressed by rate limiting.
+    #[doc(alias = "report_failure")]
     pub fn distrust(
         &mut self,
         now: Instant,
         channel: &mut Channel,
         why: Option<Distrust>,
     ) -> Option<Note> {
-        // Who only connects to a public port, and says nothing, is not worth a word.
+        // Do not log TLS handshake timeouts: idle connections to a public port are routine.
         let why = why.filter(|_| !channel.is_tls()).or_else(|| channel.distrust())?;
         if let Distrust::Tls(why) = why {
-            // Who has dialled hears why, and says so.
+            // On an outbound connection, the state machine receives the TLS error and logs it.
             let Origin::Accepted(port, peer) = channel.origin() else { return None };
             let told = self.told_of_tls.entry((port, why)).or_default();
             let suppressed = told.tell(now, QUIET)?;
@@ -98,13 +106,14 @@ impl PendingHandshakes {
     }
 }
 
-/// How long a handshake may take.
+/// The timeout for an inbound Noise handshake.
 const HANDSHAKE: Duration = Duration::from_secs(5);
-/// The same by TLS, where the other may be far away.
+/// The timeout for an inbound TLS handshake, which is longer because the client may be on a
+/// high-latency link.
 const TLS_HANDSHAKE: Duration = Duration::from_secs(10);
-/// Handshakes of nodes under way; one more is too many for the oldest.
+/// Maximum number of pending Noise handshakes. Beyond this, the oldest one is evicted.
 const HANDSHAKES: usize = 256;
-/// How long nothing is told after something was.
+/// Minimum interval between reports of the same kind of handshake failure.
 const QUIET: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

@@ -1,25 +1,26 @@
-//! What a socket has brought and a wire has not understood yet.
+//! The receive buffer of a transport: bytes read from the socket but not parsed yet.
 
 use bytes::BytesMut;
 use std::mem;
 
-/// Bytes that came, up to a part of a record that is still to be completed.
+/// Received bytes, which may end in an incomplete record.
 ///
-/// They lie in the buffer that a driver reads into, which lives for as long as any part of it
-/// does. So who waits for more keeps a copy of the rest: an idle connection holds no buffer. Of what
-/// comes then, only the end of that record is copied.
+/// The bytes are a slice of the driver's read buffer, which stays allocated as long as any slice of
+/// it exists. An incomplete record is therefore copied before waiting for more input, so that an
+/// idle connection does not pin a read buffer. When more input arrives, only the rest of that
+/// record is copied.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
-    /// What can be looked at.
+    /// The contiguous bytes that are available for parsing.
     pub(super) bytes: BytesMut,
-    /// Whether they are a copy.
+    /// Whether `bytes` has been copied out of the driver's read buffer.
     copied: bool,
-    /// What came behind them.
+    /// Input received after `bytes` and not yet appended to it.
     next: BytesMut,
 }
 
 impl Inbox {
-    /// More has come.
+    /// Adds bytes received from the socket.
     pub(super) fn push(&mut self, bytes: BytesMut) {
         if self.bytes.is_empty() {
             (self.bytes, self.copied) = (bytes, false);
@@ -30,9 +31,11 @@ impl Inbox {
         }
     }
 
-    /// Nothing can be made of what there is to look at before it is more: of the first record, which
-    /// is as long as `length` says of its beginning, or of all if that is there. Returns whether more
-    /// had come.
+    /// Extends `bytes` with queued input when the parser needs more, and returns whether any input
+    /// was queued.
+    ///
+    /// `length` computes the size of the first record from its prefix. Only the missing part of
+    /// that record is appended, or all queued input if the record is already complete.
     pub(super) fn complete(&mut self, length: impl Fn(&[u8]) -> usize) -> bool {
         if self.next.is_empty() {
             if !mem::replace(&mut self.copied, true) {
@@ -48,13 +51,13 @@ impl Inbox {
         let missing = missing.map_or(self.next.len(), |missing| missing.min(self.next.len()));
         self.bytes.extend_from_slice(&self.next.split_to(missing));
         if self.next.is_empty() {
-            // Though empty, it would hold the buffer.
+            // Even an empty slice would keep the read buffer allocated.
             self.next = BytesMut::new();
         }
         true
     }
 
-    /// All of it, for somebody else.
+    /// Takes all buffered bytes, to hand them to the next transport.
     pub(super) fn take(&mut self) -> BytesMut {
         let mut all = mem::take(&mut self.bytes);
         all.unsplit(mem::take(&mut self.next));

@@ -1,9 +1,9 @@
-//! What lies between a machine's bytes and those on its socket: nothing, the keys of a cluster, TLS,
-//! or at first a proxy.
+//! The transport layer between a state machine and its socket: plain TCP, Noise with the cluster
+//! keys, or TLS, optionally preceded by an HTTP CONNECT handshake with a proxy.
 //!
-//! What protects a connection is a [`Session`], which is sans-IO, like the machines. A [`Channel`]
-//! moves the bytes between a machine, the session and a [`Socket`]: a real one, or one of the
-//! simulator. Another kind of session is one more type and one more [`Wire`].
+//! Each handshake or encryption protocol is a [`Session`], which is sans-IO like the state
+//! machines. A [`Channel`] moves bytes between the state machine, the session and a real or
+//! simulated [`Socket`]. To add a transport, implement [`Session`] and add a variant to [`Wire`].
 
 mod channel;
 mod connect;
@@ -29,108 +29,117 @@ use pico_core::host::{self, Port};
 use pico_core::note::Distrust;
 use std::sync::Arc;
 
-/// What [`PendingHandshakes`] were called.
+/// The former name of [`PendingHandshakes`].
 #[deprecated(note = "they are `PendingHandshakes`")]
 pub type Trust = PendingHandshakes;
 
-/// How what is said on one connection is protected.
+/// The transport of one connection, which determines how its data is encrypted.
 #[derive(Debug)]
+#[doc(alias = "Transport")]
 pub enum Wire {
-    /// Not at all.
+    /// Plain TCP, without encryption.
     Plain,
-    /// By the keys of a cluster (`spec/link.md`, "Wires").
+    /// Noise with the cluster keys (`spec/link.md`, "Transport encryption").
     Noise(Box<Noise>),
-    /// By TLS (`spec/tls.md`).
+    /// TLS (`spec/tls.md`).
     Tls(Box<Tls>),
-    /// What is said waits for a proxy to open the way. Then another takes its place.
+    /// An HTTP CONNECT handshake with a proxy. Application data waits until the handshake succeeds
+    /// and another transport replaces this one.
     Connect(Box<Connect>),
 }
 
-/// How those are spoken with whom a driver dials by [`host::Wire::Profile`].
+/// The settings for outbound connections that are dialed with [`host::Wire::Profile`].
 #[derive(Clone, Debug)]
 pub enum DialProfile {
-    /// By TLS.
+    /// Connect directly, using TLS.
     Tls(Profile),
-    /// Behind a proxy.
+    /// Connect through an HTTP proxy.
     Connect(ConnectRequest),
 }
 
-/// What protects one connection: its handshake, and what is said after it.
+/// A sans-IO transport session: the handshake and the encryption of one connection.
 pub trait Session {
-    /// The socket has brought bytes. Call [`poll`](Self::poll) until it has no more before
-    /// anything else is read.
+    /// Passes bytes read from the socket to the session. Call [`poll`](Self::poll) until it returns
+    /// `Ok(None)` before reading from the socket again.
     fn received(&mut self, bytes: BytesMut);
 
-    /// What came of it. An error is the end, and stays: the other is not to be trusted. What it
-    /// should know of that is in the outbox.
+    /// Returns the next event, or `None` if more input is needed.
+    ///
+    /// An error is fatal, and later calls return it again. Any alert for the peer is in the outbox.
     fn poll(&mut self) -> Result<Option<Event>, Distrust>;
 
-    /// Seals what there is to say, as much as may wait for the socket, and returns how many bytes
-    /// of `outbox` were taken. None are while what was sealed before still waits.
+    /// Encrypts data from `outbox`, up to the session's buffer limit, and returns the number of
+    /// bytes consumed. Returns 0 while earlier output is still waiting for the socket.
+    #[doc(alias = "encrypt")]
     fn seal(&mut self, outbox: &Outbox) -> usize;
 
-    /// Says that nothing more comes from here, once, however often it is asked to. Then the FIN
-    /// may go, when the outbox is empty.
+    /// Queues the record that marks the end of our stream. Repeated calls have no effect. The FIN
+    /// may be sent once the outbox is empty.
     fn finish(&mut self);
 
-    /// What waits for the socket.
+    /// Returns the bytes waiting to be written to the socket.
     fn outbox(&self) -> &Outbox;
 
-    /// The socket has taken so many bytes of the outbox.
+    /// Reports that `count` bytes of the outbox were written to the socket.
     fn sent(&mut self, count: usize);
 
-    /// Whether [`Event::Open`] was, or is about to be, said, and all is well since.
+    /// Returns whether the handshake has completed and no error has occurred since. [`Event::Open`]
+    /// may still be waiting to be polled.
     fn is_open(&self) -> bool;
 
-    /// The socket has brought a FIN, or is broken, without [the end](Event::End) that the other
-    /// would have sealed: the connection is cut. Before it was open, that says why it never was.
+    /// Reports that the socket reached end of stream or failed without an authenticated
+    /// [`Event::End`]. Returns the handshake or authentication error, if there was one.
     fn cut(&mut self) -> Option<Distrust>;
 }
 
-/// What came over a wire.
+/// An event produced by a transport.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// The other end has the keys. Said once, and before all else.
+    /// The connection is established. Emitted once, before any other event.
     Open,
-    /// It was agreed by TLS how both speak. Said right after `Open`, with the certificate that a
-    /// client has shown.
+    /// TLS negotiation has completed. Emitted right after `Open`, with the client certificate if
+    /// one was presented.
     Negotiated(Option<Bytes>),
-    /// Bytes, at least one.
+    /// Application data, at least one byte.
     Bytes(BytesMut),
-    /// The other does not speak TLS, and need not: what came so far is for the machine.
+    /// The client does not use TLS, and the port allows that. Contains the bytes received so far,
+    /// which are application data.
     Plain(BytesMut),
-    /// No more bytes will come.
+    /// The peer closed its side of the stream cleanly.
     End,
-    /// The same, but only the socket says so: somebody on the way may have made it up.
+    /// The TCP stream ended without TLS `close_notify`, so an attacker on the path may have
+    /// truncated it.
     Truncated,
-    /// The keys protect only so many records, and half of that is used up: another connection is
-    /// needed in time.
+    /// The session keys have encrypted half of the records that they safely can, so the connection
+    /// must be replaced soon.
     Expiring,
 }
 
-/// Makes the wires of one driver.
+/// The transport factory of a driver, which creates a [`Wire`] for each connection.
 #[derive(Clone, Debug)]
+#[doc(alias = "TransportFactory")]
 pub struct Wires {
     cluster: Option<Cluster>,
     seed: Seed,
     made: u64,
     tls: Vec<Arc<TlsPort>>,
-    /// How those are spoken with whom the driver dials, by their numbers.
+    /// The settings for outbound connections, indexed by profile number.
     profiles: Arc<[DialProfile]>,
-    /// Connections that the driver may hold, those included whose handshakes are under way.
+    /// The driver's connection limit, which includes connections that are still in their handshake.
     connections: usize,
 }
 
-/// What the nodes of a cluster share, by which they know each other.
+/// The shared secrets with which the nodes of a cluster authenticate each other.
 #[derive(Clone, Debug)]
 struct Cluster {
     keys: Ring,
-    /// What both ends of a handshake must agree on beside a key.
+    /// The Noise prologue, which contains the cluster name and must match on both sides.
     prologue: Arc<[u8]>,
 }
 
 impl Wires {
-    /// Those of a process that is in no cluster, or in one without keys.
+    /// Creates a factory without cluster keys, for a process that is not in a cluster or is in an
+    /// unencrypted one.
     pub fn plain() -> Self {
         Self {
             cluster: None,
@@ -142,34 +151,41 @@ impl Wires {
         }
     }
 
-    /// Those of a node of the cluster of this name. Every driver needs a seed of its own.
+    /// Creates a factory for a node of the cluster `name`, using Noise unless `keys` is empty. Each
+    /// driver must use a different `seed`.
     pub fn of(keys: &Ring, name: &str, seed: Seed) -> Self {
         let prologue = [PROLOGUE, name.as_bytes()].concat().into();
         let cluster = (!keys.is_empty()).then(|| Cluster { keys: keys.clone(), prologue });
         Self { cluster, seed, made: 0, tls: Vec::new(), profiles: Arc::default(), connections: 0 }
     }
 
-    /// The same, with TLS at these ports, for a driver that may hold so many connections.
+    /// Enables TLS on the given ports. `connections` is the driver's connection limit.
     #[must_use]
+    #[doc(alias = "with_tls")]
     pub fn secured(self, tls: Vec<Arc<TlsPort>>, connections: usize) -> Self {
         Self { tls, connections, ..self }
     }
 
-    /// The same, which also dials so: [`host::Wire::Profile`] is the place in this list.
+    /// Sets the profiles for outbound connections. [`host::Wire::Profile`] holds an index into this
+    /// list.
     #[must_use]
+    #[doc(alias = "with_dial_profiles")]
     pub fn dialling(self, profiles: Arc<[DialProfile]>) -> Self {
         Self { profiles, ..self }
     }
 
-    /// Whether who connects to a port by TLS has to wait, because so many of its handshakes are
-    /// under way, and there are so many connections: at most half of all may be in a handshake at
-    /// one port. Where none is, one may begin: its machine knows who can go.
+    /// Returns whether a TLS port must stop accepting, given its number of pending handshakes and
+    /// the driver's total number of connections.
+    ///
+    /// Handshakes on one port may use at most half of the connection limit, and may exceed that
+    /// limit only by a small reserve. A port without pending handshakes can always start one,
+    /// because the state machine can then evict another connection.
     pub fn is_full(&self, handshakes: usize, connections: usize) -> bool {
         let most = self.connections;
         handshakes > 0 && (connections >= most + RESERVE || handshakes >= most / 2)
     }
 
-    /// One for a connection that is dialled.
+    /// Creates the transport for an outbound connection.
     pub fn dialled(&mut self, wire: host::Wire) -> Wire {
         match wire {
             host::Wire::Plain => Wire::Plain,
@@ -184,7 +200,7 @@ impl Wires {
         }
     }
 
-    /// One for a connection that came in by this port.
+    /// Creates the transport for a connection accepted on `port`.
     pub fn accepted(&mut self, port: Port) -> Wire {
         if let Some(tls_port) = self.tls.iter().find(|tls_port| tls_port.port() == port) {
             let tls = Tls::accept(tls_port.config()).expect("what was loaded can be used");
@@ -204,7 +220,7 @@ impl Wires {
 }
 
 impl Wire {
-    /// What protects it, if anything does.
+    /// Returns the transport's session, or `None` for plain TCP.
     pub fn session(&mut self) -> Option<&mut dyn Session> {
         match self {
             Self::Plain => None,
@@ -214,7 +230,8 @@ impl Wire {
         }
     }
 
-    /// Whether the machine may be told of the connection.
+    /// Returns whether the transport is ready for application data, so that the state machine can
+    /// be notified of the connection.
     pub fn is_open(&self) -> bool {
         match self {
             Self::Plain => true,
@@ -225,9 +242,9 @@ impl Wire {
     }
 }
 
-/// Connections beyond the limit that may be in a handshake: only then does the machine know of them,
-/// and make room.
+/// The number of connections above the limit that may be in a handshake. The state machine sees a
+/// connection, and evicts another one for it, only after the handshake.
 const RESERVE: usize = 32;
 
-/// The first bytes of every prologue; the cluster's name follows.
+/// The fixed prefix of the Noise prologue, which is followed by the cluster name.
 const PROLOGUE: &[u8] = b"pico.node.v1 ";

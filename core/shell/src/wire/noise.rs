@@ -1,4 +1,5 @@
-//! A connection under the keys of a cluster: `Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s`, in records.
+//! Encryption of connections between nodes with the cluster keys, using
+//! `Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s` and length-prefixed records.
 
 use super::inbox::Inbox;
 use super::{Cluster, Event, Session};
@@ -12,44 +13,45 @@ use snow::types::{Cipher, Dh, Hash, Random};
 use snow::{Builder, Error, HandshakeState, TransportState};
 use std::fmt;
 
-/// One end of such a connection.
+/// One side of a Noise session between two nodes.
 pub struct Noise {
     stage: Stage,
-    /// What came and was not looked at yet: less than a read and a record.
+    /// Received bytes that have not been processed yet: less than one read plus one record.
     inbox: Inbox,
-    /// What is to be sent.
+    /// Handshake messages and encrypted records waiting for the socket.
     outbox: Outbox,
 }
 
 enum Stage {
-    /// We accepted, and wait for the first message.
+    /// The responder is waiting for the first handshake message.
     Accepting(Cluster, Seed),
-    /// We dialled, and wait for the answer.
+    /// The initiator is waiting for the handshake response.
     Asking(Box<HandshakeState>),
-    /// Both have the keys.
+    /// The handshake is complete, and both sides have the transport keys.
     Talking(Box<Talk>),
-    /// The other cannot be trusted.
+    /// The session failed with this error.
     Over(Distrust),
 }
 
 struct Talk {
     keys: TransportState,
-    /// Records that were sealed and opened under the present keys.
+    /// The number of records encrypted since the last rekey.
     sealed: u64,
+    /// The number of records decrypted since the last rekey.
     opened: u64,
-    /// Whether it is certain that the other is there now: what it said in the handshake could
-    /// have been recorded, if it was it that dialled.
+    /// Whether the peer has proven that it is live. The initiator's handshake message could be a
+    /// replay, so the responder waits for the first valid record.
     proven: bool,
-    /// A record that was opened and not handed on yet.
+    /// A decrypted record that has not been returned yet.
     kept: Option<BytesMut>,
-    /// The other has said that no more comes.
+    /// Whether the peer has sent its end-of-stream record.
     ended: bool,
-    /// We have.
+    /// Whether we have queued our end-of-stream record.
     finished: bool,
 }
 
 impl Noise {
-    /// The end that has dialled. What it has to send first is in its outbox.
+    /// Creates the initiator, with the first handshake message in its outbox.
     pub(super) fn dial(cluster: &Cluster, seed: Seed) -> Self {
         let key = cluster.keys.first().expect("a cluster with keys has a first one");
         let mut state = builder(cluster, key, seed).build_initiator().expect(PARTS);
@@ -60,7 +62,7 @@ impl Noise {
         noise
     }
 
-    /// The end that has accepted.
+    /// Creates the responder for an accepted connection.
     pub(super) fn accept(cluster: &Cluster, seed: Seed) -> Self {
         Self::new(Stage::Accepting(cluster.clone(), seed))
     }
@@ -70,44 +72,44 @@ impl Noise {
     }
 }
 
-/// Its methods as they were before there were other sessions, for who does not know [`Session`].
+/// Inherent versions of the [`Session`] methods, kept for callers that predate the trait.
 impl Noise {
-    /// As [`Session::received`].
+    /// Passes received bytes to the session. See [`Session::received`].
     pub fn hear(&mut self, bytes: BytesMut) {
         Session::received(self, bytes);
     }
 
-    /// As [`Session::poll`].
+    /// Returns the next event. See [`Session::poll`].
     pub fn poll(&mut self) -> Result<Option<Event>, Distrust> {
         Session::poll(self)
     }
 
-    /// As [`Session::seal`].
+    /// Encrypts data from `outbox`. See [`Session::seal`].
     pub fn seal(&mut self, outbox: &Outbox) -> usize {
         Session::seal(self, outbox)
     }
 
-    /// As [`Session::finish`].
+    /// Queues the end-of-stream record. See [`Session::finish`].
     pub fn finish(&mut self) {
         Session::finish(self);
     }
 
-    /// As [`Session::outbox`].
+    /// Returns the bytes waiting for the socket. See [`Session::outbox`].
     pub fn outbox(&self) -> &Outbox {
         Session::outbox(self)
     }
 
-    /// As [`Session::sent`].
+    /// Reports bytes written to the socket. See [`Session::sent`].
     pub fn sent(&mut self, count: usize) {
         Session::sent(self, count);
     }
 
-    /// As [`Session::is_open`].
+    /// Returns whether the session is established. See [`Session::is_open`].
     pub fn is_open(&self) -> bool {
         Session::is_open(self)
     }
 
-    /// As [`Session::cut`].
+    /// Reports that the socket closed unexpectedly. See [`Session::cut`].
     pub fn cut(&mut self) -> Option<Distrust> {
         Session::cut(self)
     }
@@ -205,7 +207,7 @@ impl Session for Noise {
 }
 
 impl Noise {
-    /// The body of the next record, if all of it is here.
+    /// Removes the next record from the inbox and returns its body, or `None` if it is incomplete.
     fn record(&mut self) -> Result<Option<BytesMut>, Distrust> {
         let wrong = match &self.stage {
             Stage::Over(why) => return Err(*why),
@@ -271,7 +273,7 @@ impl Noise {
     }
 }
 
-/// Says nothing of the keys.
+/// Omits the keys.
 impl fmt::Debug for Noise {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let stage = match &self.stage {
@@ -298,7 +300,7 @@ impl Talk {
         Event::Bytes(bytes)
     }
 
-    /// A whole record.
+    /// Encrypts `plain` into a complete record, including the length prefix.
     fn seal(&mut self, plain: &[u8]) -> BytesMut {
         let length = u16::try_from(plain.len() + TAG).expect("a record is short");
         let mut record = BytesMut::zeroed(2 + usize::from(length));
@@ -326,12 +328,14 @@ impl Talk {
     }
 }
 
-/// How long the record is that begins so, or as much of it as says that.
+/// Returns the total length of the record with this prefix, or the size of the length field if that
+/// field is incomplete.
 fn record_length(record: &[u8]) -> usize {
     record.first_chunk().map_or(2, |head| 2 + usize::from(u16::from_be_bytes(*head)))
 }
 
-/// What the first message opens with, and the answer to it.
+/// Tries each cluster key on the initiator's handshake message. Returns the transport keys and the
+/// handshake response if a key matches.
 fn greet(cluster: &Cluster, seed: &Seed, first: &[u8]) -> Option<(TransportState, Vec<u8>)> {
     let fits = |key| {
         let mut state = builder(cluster, key, seed.clone()).build_responder().expect(PARTS);
@@ -350,10 +354,10 @@ fn builder<'a>(cluster: &'a Cluster, key: &'a Key, seed: Seed) -> Builder<'a> {
     builder.prologue(&cluster.prologue).and_then(|one| one.psk(0, key.bytes())).expect(PARTS)
 }
 
-/// What is said if a handshake cannot be made: it does not depend on what is put in.
+/// The panic message for building a Noise handshake, which cannot fail because of any input.
 const PARTS: &str = "a handshake with these parts can be made";
 
-/// The primitives, with randomness that comes from a seed.
+/// Provides snow's default cryptographic primitives with an RNG derived from a seed.
 struct Resolver(Seed);
 
 impl CryptoResolver for Resolver {
@@ -389,13 +393,13 @@ impl Random for Rolled {
 }
 
 const PROTOCOL: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
-/// Bytes of each of the two messages of a handshake: a public key and a tag.
+/// The size of each of the two handshake messages: a public key and an authentication tag.
 const HELLO: usize = 48;
-/// Bytes by which a record is longer than what is in it.
+/// The size of the authentication tag that encryption adds to a record.
 const TAG: usize = 16;
-/// Bytes in one record at most.
+/// Maximum plaintext bytes per record.
 const RECORD: usize = 16 * 1024;
-/// Bytes that are sealed before the socket takes them.
+/// The number of plaintext bytes to encrypt ahead of writing to the socket.
 const AHEAD: usize = 4 * RECORD;
-/// Records in one direction after which its key is made anew.
+/// The number of records in one direction after which that direction is rekeyed.
 const REKEY: u64 = 1 << 16;

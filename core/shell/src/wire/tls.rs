@@ -1,4 +1,5 @@
-//! A connection under TLS 1.2 or 1.3 (`spec/tls.md`). No other file drives rustls.
+//! TLS 1.2 and 1.3 sessions (`spec/tls.md`). This is the only module that drives rustls
+//! connections.
 
 use super::inbox::Inbox;
 use super::{Event, Session};
@@ -17,23 +18,23 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-/// One end of such a connection.
+/// The client or server side of a TLS session.
 pub struct Tls {
     side: Side,
     stage: Stage,
-    /// Whether a client may speak HTTP without TLS.
+    /// Whether a client may use plain HTTP instead of TLS.
     or_plain: bool,
-    /// Whether the other has said that no more comes.
+    /// Whether the peer has sent `close_notify`.
     ended: bool,
-    /// Whether we have.
+    /// Whether we have queued `close_notify`.
     finished: bool,
-    /// Records that may be sealed before the machine hears that the connection is to end.
+    /// The number of records that can still be encrypted before [`Event::Expiring`] is emitted.
     records_left: u64,
-    /// What came and is no whole record yet.
+    /// Received bytes that rustls has not consumed yet, such as an incomplete record.
     inbox: Inbox,
-    /// What is to be sent.
+    /// TLS records waiting for the socket.
     outbox: Outbox,
-    /// What came and was not told yet.
+    /// Events that `poll` has not returned yet.
     heard: VecDeque<Event>,
 }
 
@@ -44,14 +45,14 @@ enum Side {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// Nothing has come from the other.
+    /// No bytes have been received from the peer yet.
     Fresh,
     Handshake,
     Open,
     Over(Distrust),
 }
 
-/// What is to be said as soon as rustls takes it.
+/// The output to encrypt as soon as rustls is ready to write.
 #[derive(Clone, Copy)]
 enum Say<'a> {
     Nothing,
@@ -59,17 +60,17 @@ enum Say<'a> {
     End,
 }
 
-/// What one step of rustls came to.
+/// The outcome of one step of the rustls state machine.
 enum Step {
-    /// It has more to do.
+    /// rustls has more work to do.
     Again,
-    /// So much was sealed, and nothing can be done before more comes.
+    /// rustls encrypted this much output and is now waiting for more input.
     Rest(Sealed),
-    /// No more comes from the other.
+    /// The peer has sent `close_notify`.
     End,
 }
 
-/// What was sealed at once.
+/// The amount of plaintext encrypted in one step.
 #[derive(Default)]
 struct Sealed {
     bytes: usize,
@@ -77,13 +78,13 @@ struct Sealed {
 }
 
 impl Tls {
-    /// The end that has accepted.
+    /// Creates the server side of a session, for an accepted connection.
     pub fn accept(config: Arc<ServerConfig>) -> Result<Self, Error> {
         UnbufferedServerConnection::new(config).map(|server| Self::new(Side::Server(server)))
     }
 
-    /// The end that has dialled, and wants to reach who is called so. What it has to send first is
-    /// in its outbox.
+    /// Creates the client side of a session with the server `name`. The `ClientHello` is queued in
+    /// the outbox.
     pub fn dial(config: Arc<ClientConfig>, name: ServerName<'static>) -> Result<Self, Error> {
         let client = UnbufferedClientConnection::new(config, name)?;
         let mut tls = Self::new(Side::Client(client));
@@ -91,7 +92,7 @@ impl Tls {
         Ok(tls)
     }
 
-    /// The same, which also takes clients that speak plain HTTP, if they may.
+    /// Sets whether clients that use plain HTTP instead of TLS are also accepted.
     #[must_use]
     pub fn or_plain(self, or_plain: bool) -> Self {
         Self { or_plain, ..self }
@@ -122,7 +123,7 @@ impl Session for Tls {
             if let Some(event) = self.heard.pop_front() {
                 return Ok(Some(event));
             }
-            // Once opened and told, an empty list holds no memory.
+            // Free the drained event queue, so that an idle connection holds no memory for it.
             self.heard = VecDeque::new();
             if let Stage::Over(why) = self.stage {
                 return Err(why);
@@ -133,7 +134,8 @@ impl Session for Tls {
             }
             self.run(Say::Nothing);
             if self.heard.is_empty() && !matches!(self.stage, Stage::Over(_)) {
-                // rustls waits for all of a message, in however many records it comes.
+                // rustls waits for a complete message, however many records it spans, so limit the
+                // buffered input.
                 if self.inbox.bytes.len() > WHOLE_MAX {
                     return Err(self.end(TlsError::Broken));
                 }
@@ -145,7 +147,7 @@ impl Session for Tls {
     }
 
     fn seal(&mut self, outbox: &Outbox) -> usize {
-        // After its end rustls would take bytes, and send none.
+        // After `close_notify`, rustls would accept data without sending it.
         if !self.outbox.is_empty() || !self.is_open() || self.finished {
             return 0;
         }
@@ -171,8 +173,8 @@ impl Session for Tls {
         self.stage == Stage::Open
     }
 
-    /// Who goes away is nobody's distrust: that is how many clients end, and how load balancers
-    /// see whether a port is open.
+    /// A disconnect alone is not a TLS error: many clients close this way, and so do the TCP health
+    /// checks of load balancers.
     fn cut(&mut self) -> Option<Distrust> {
         match self.stage {
             Stage::Over(why) => Some(why),
@@ -182,17 +184,18 @@ impl Session for Tls {
 }
 
 impl Tls {
-    /// Understands what came, and then says what is to be said: what the other wants may have to be
-    /// said first, such as new keys. Returns how many bytes were taken.
+    /// Processes the received records and then encrypts the given output. Input comes first because
+    /// it may require a reply, such as a key update, ahead of the output. Returns the number of
+    /// plaintext bytes consumed.
     fn run(&mut self, say: Say<'_>) -> usize {
-        // What several records hold is told at once, as it would be without TLS.
+        // Merge the plaintext of all records into one event, as a read without TLS would.
         let (mut bytes, mut end) = (BytesMut::new(), false);
         let sealed = loop {
             if self.speaks_clear() {
                 self.answer_clear();
                 break Sealed::default();
             }
-            // Only the first byte of all decides that.
+            // Only the first byte of the connection is used to detect plain HTTP.
             if self.stage == Stage::Fresh && !self.inbox.bytes.is_empty() {
                 self.stage = Stage::Handshake;
             }
@@ -208,9 +211,9 @@ impl Tls {
                 Ok(Step::Rest(sealed)) => break sealed,
                 Ok(Step::End) => end = true,
                 Err(error) => {
-                    // The alert that tells the other. A step more than that, and rustls would stumble
-                    // over the same bytes again. If its keys are used up it would say that all is
-                    // well, and what is cut must not look complete.
+                    // Collect the alert for the peer, but take no further step: rustls would fail
+                    // on the same bytes again. Send nothing if the keys are exhausted, because
+                    // rustls would send `close_notify` and make the truncated stream look complete.
                     let mut speaks = !self.finished && error != Error::EncryptError;
                     while speaks && self.has_words() {
                         speaks = self.step(Say::Nothing, &mut BytesMut::new()).is_ok();
@@ -235,9 +238,9 @@ impl Tls {
         sealed.bytes
     }
 
-    /// Whether the other begins with a word, as HTTP does, and not with a record.
+    /// Returns whether the peer's first byte looks like plain HTTP rather than a TLS record.
     fn speaks_clear(&self) -> bool {
-        // Some clients begin with an empty line.
+        // Some HTTP clients send an empty line before the request.
         let speaks =
             |byte: &u8| byte.is_ascii_alphabetic() || self.or_plain && b"\r\n".contains(byte);
         self.stage == Stage::Fresh && self.inbox.bytes.first().is_some_and(speaks)
@@ -260,7 +263,8 @@ impl Tls {
         }
     }
 
-    /// How many records its keys may protect. Those of TLS 1.3 are renewed before they are used up.
+    /// Returns the number of records that the session keys can safely encrypt. TLS 1.3 has no
+    /// limit, because it updates its keys in time.
     fn records_max(&self) -> u64 {
         let suite = match &self.side {
             Side::Server(server) => server.negotiated_cipher_suite(),
@@ -272,13 +276,13 @@ impl Tls {
         }
     }
 
-    /// What a client has shown for itself.
+    /// Returns the client's leaf certificate, if the client presented one.
     fn certificate(&self) -> Option<Bytes> {
         let Side::Server(server) = &self.side else { return None };
         server.peer_certificates()?.first().map(|shown| Bytes::copy_from_slice(shown))
     }
 
-    /// Whether rustls has something to send that it has not handed out.
+    /// Returns whether rustls has pending output that is not in the outbox yet.
     fn has_words(&self) -> bool {
         match &self.side {
             Side::Server(server) => server.wants_write(),
@@ -286,19 +290,19 @@ impl Tls {
         }
     }
 
-    /// rustls forgets an error once it was told.
+    /// Fails the session and stores the error, because rustls reports an error only once.
     fn end(&mut self, why: TlsError) -> Distrust {
         self.stage = Stage::Over(Distrust::Tls(why));
         self.inbox = Inbox::default();
         Distrust::Tls(why)
     }
 
-    /// Adds to `bytes` what a record holds.
+    /// Runs one step of the rustls state machine, appending any decrypted data to `bytes`.
     fn step(&mut self, say: Say<'_>, bytes: &mut BytesMut) -> Result<Step, Error> {
         let (records, outbox) = (&mut self.inbox.bytes, &mut self.outbox);
         let most = records.len();
         let read = |record: &[u8]| {
-            // Once, for all that may come of these records.
+            // Allocate once for the plaintext of all buffered records.
             bytes.reserve(if bytes.is_empty() { most } else { record.len() });
             bytes.extend_from_slice(record);
         };
@@ -311,14 +315,15 @@ impl Tls {
     }
 }
 
-/// Says nothing of the keys.
+/// Omits the keys.
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Tls").field(&self.stage).finish()
     }
 }
 
-/// Does what rustls asks for. Returns how many bytes of the records it is done with, too.
+/// Handles one rustls connection state. Returns the number of input bytes to discard and the
+/// outcome of the step.
 fn take<D>(
     status: UnbufferedStatus<'_, '_, D>,
     say: Say<'_>,
@@ -352,13 +357,14 @@ fn take<D>(
         ConnectionState::BlockedHandshake | ConnectionState::Closed => {
             Ok(Step::Rest(Sealed::default()))
         }
-        // Early data is not taken.
+        // Early data (0-RTT) is not supported.
         ConnectionState::ReadEarlyData(_) | _ => Err(Error::General("an unknown state".into())),
     });
     (discard, step)
 }
 
-/// How long the first record is that begins so, or as much of it as says that.
+/// Returns the total length of the first TLS record, or the header size if the header is
+/// incomplete.
 fn record_length(records: &[u8]) -> usize {
     match records {
         [_, _, _, high, low, ..] => HEAD + usize::from(u16::from_be_bytes([*high, *low])),
@@ -366,7 +372,8 @@ fn record_length(records: &[u8]) -> usize {
     }
 }
 
-/// A message of the handshake, whose length only a failure tells.
+/// Encodes a handshake message into `outbox`. rustls reports the required size only through an
+/// error, so the first attempt uses an empty buffer.
 fn encode<D>(mut message: EncodeTlsData<'_, D>, outbox: &mut Outbox) -> Result<(), Error> {
     let Err(EncodeError::InsufficientSize(size)) = message.encode(&mut []) else { return Ok(()) };
     let mut bytes = BytesMut::zeroed(size.required_size);
@@ -376,8 +383,8 @@ fn encode<D>(mut message: EncodeTlsData<'_, D>, outbox: &mut Outbox) -> Result<(
     Ok(())
 }
 
-/// Seals what there is to say, as much as may wait for the socket. Pieces are sealed as they lie,
-/// but for short ones, which share a record.
+/// Encrypts up to [`AHEAD`] bytes of `from` into `to`. Long segments are encrypted directly from
+/// the outbox, and short ones are copied together to share a record.
 fn seal<D>(
     traffic: &mut WriteTraffic<'_, D>,
     from: &Outbox,
@@ -411,7 +418,8 @@ fn seal<D>(
     Ok(sealed)
 }
 
-/// Adds what `write` makes of `length` bytes, for which it may need more room than is likely.
+/// Appends the record that `write` produces for `length` bytes of plaintext. Retries with a larger
+/// buffer if the estimated size is too small.
 fn put(
     outbox: &mut Outbox,
     length: usize,
@@ -423,13 +431,14 @@ fn put(
         bytes = BytesMut::zeroed(size.required_size);
         written = write(&mut bytes);
     }
-    // The room is enough by now: the keys may protect no more records.
+    // The buffer is large enough now, so an error means that the keys have reached their record
+    // limit.
     bytes.truncate(written.map_err(|_| Error::EncryptError)?);
     outbox.push(bytes);
     Ok(())
 }
 
-/// What people are told of an error.
+/// Maps a rustls error to the error that is reported to the user.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the list is open, and long")]
 fn reason(error: &Error) -> TlsError {
     match error {
@@ -454,21 +463,22 @@ fn reason(error: &Error) -> TlsError {
     }
 }
 
-/// Bytes that may wait until a message is whole: the longest one, in records of its own size.
+/// Maximum bytes buffered for an incomplete TLS message: enough for the largest message and the
+/// framing of its records.
 const WHOLE_MAX: usize = 128 * 1024;
-/// Bytes that say of what kind a record is, and how long.
+/// The size of a TLS record header.
 const HEAD: usize = 5;
-/// Bytes in one record at most.
+/// Maximum plaintext bytes per TLS record.
 const RECORD: usize = 16 * 1024;
-/// Bytes that are sealed before the socket takes them.
+/// Maximum plaintext bytes encrypted ahead of writing to the socket.
 const AHEAD: usize = 4 * RECORD;
-/// Bytes by which a record is longer than what is in it, in any version.
+/// An upper bound on the bytes that a record adds to its plaintext, in any TLS version.
 const OVERHEAD: usize = 64;
-/// Bytes that are copied to share a record, rather than sealed in one of their own.
+/// Segments up to this size are copied into a shared record instead of getting their own.
 const SHORT: usize = 4 * 1024;
-/// Bytes of an alert.
+/// The payload size of a TLS alert.
 const ALERT: usize = 2;
-/// What a client is told that asks by plain HTTP, as by `spec/errors.md`.
+/// The response to a client that sends plain HTTP to a TLS port, in the format of `spec/errors.md`.
 const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\n\
     content-type: application/json\r\n\
     content-length: 102\r\n\

@@ -1,5 +1,5 @@
-//! A socket under TLS, on which another wire lies as on any other: the way to a proxy that speaks TLS
-//! itself (`spec/proxies.md`).
+//! The outer TLS layer of a connection to an HTTPS proxy (`spec/proxies.md`). It implements
+//! [`Socket`], so that any other transport can run on top of it.
 
 use super::channel::{Socket, Stop};
 use super::{Event, Session as _, Tls};
@@ -8,27 +8,28 @@ use pico_core::Outbox;
 use pico_core::host::Fault;
 use pico_core::note::{Distrust, ProxyError};
 
-/// TLS with a proxy, for as long as the connection lasts.
+/// The TLS session with an HTTPS proxy, which lasts for the whole connection.
 #[derive(Debug)]
 pub(super) struct ProxyTls {
     tls: Tls,
-    /// Bytes that were sealed, and the socket has not taken all of.
+    /// The number of plaintext bytes that are encrypted but not yet fully written to the socket.
     sealed: usize,
     finish: Finish,
-    /// Whether its keys will be used up, which the machine is still to hear.
+    /// Whether an [`Event::Expiring`] from this session still has to be passed to the state
+    /// machine.
     pub(super) expires: bool,
 }
 
-/// How far the FIN is.
+/// The shutdown state of the write side.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Finish {
     No,
-    /// It goes when all that was sealed has gone.
+    /// The FIN is sent once all encrypted records have been written.
     Asked,
     Done,
 }
 
-/// What is read and written there as if there were no TLS.
+/// A socket adapter that transparently encrypts and decrypts with the proxy's TLS session.
 pub(super) struct UnderTls<'a, S> {
     proxy: &'a mut ProxyTls,
     socket: &'a mut S,
@@ -39,15 +40,15 @@ impl ProxyTls {
         Self { tls, sealed: 0, finish: Finish::No, expires: false }
     }
 
-    /// The socket that a wire sees. What waits from before goes first.
+    /// Wraps `socket` in this TLS session, after trying to flush pending output.
     pub(super) fn over<'a, S: Socket>(&'a mut self, socket: &'a mut S) -> UnderTls<'a, S> {
         let mut under = UnderTls { proxy: self, socket };
-        // If that breaks, reading tells.
+        // A write error is reported by a later read.
         let _ = under.flush();
         under
     }
 
-    /// Whether the socket has taken all that was sealed.
+    /// Returns whether all encrypted records have been written to the socket.
     pub(super) fn is_flushed(&self) -> bool {
         self.tls.outbox().is_empty()
     }
@@ -73,22 +74,23 @@ impl<S: Socket> Socket for UnderTls<'_, S> {
             match self.proxy.tls.poll() {
                 Ok(Some(Event::Bytes(bytes) | Event::Plain(bytes))) => return Ok(bytes),
                 Ok(Some(Event::End | Event::Truncated)) => return Ok(BytesMut::new()),
-                // Now the proxy can be asked, which comes before its answer.
+                // The handshake is done. Yield, so that the CONNECT request is sent before its
+                // response is read.
                 Ok(Some(Event::Open)) => return Err(Stop::Later),
                 Ok(Some(Event::Negotiated(_))) => {}
                 Ok(Some(Event::Expiring)) => self.proxy.expires = true,
                 Ok(None) => {
                     let _ = self.flush();
                     let bytes = self.socket.read()?;
-                    // Without a last word of TLS it is a FIN all the same: what lies above knows its own
-                    // end.
+                    // Treat a FIN without `close_notify` as end of stream: the inner protocol
+                    // detects truncation itself.
                     if bytes.is_empty() {
                         return Ok(bytes);
                     }
                     self.proxy.tls.received(bytes);
                 }
                 Err(why) => {
-                    // The proxy is told why.
+                    // Send the TLS alert to the proxy.
                     let _ = self.flush();
                     let Distrust::Tls(why) = why else { return Err(Stop::Broken(Fault::Reset)) };
                     return Err(Stop::Broken(Fault::Proxy(ProxyError::Tls(why))));
@@ -97,7 +99,7 @@ impl<S: Socket> Socket for UnderTls<'_, S> {
         }
     }
 
-    /// Bytes count as taken when the socket has taken all that they were sealed in.
+    /// Reports plaintext as written only after the socket has accepted all records that contain it.
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
         self.flush()?;
         if self.proxy.sealed == 0 {

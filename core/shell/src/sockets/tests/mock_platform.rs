@@ -1,5 +1,4 @@
-//! A platform that never waits: it wakes those who can go on when a test asks it to. It has TCP and
-//! nothing else.
+//! A TCP-only mock platform that never blocks. Wakers fire only when a test calls [`wake_ready`].
 
 use crate::platform::{self, Platform, SockRef};
 use bytes::BytesMut;
@@ -15,7 +14,7 @@ use std::task::{Context, Poll, Waker};
 
 pub(super) struct MockPlatform;
 
-/// What it does not have.
+/// Stub for the UDP, timer and signal types that the mock platform does not implement.
 pub(super) struct Unsupported;
 
 impl Platform for MockPlatform {
@@ -59,7 +58,8 @@ impl Platform for MockPlatform {
     }
 }
 
-/// Wakes those whose sockets have something to be read or accepted. Tests write too little to wait.
+/// Fires the wakers of all sockets that are ready to read or accept. Write readiness is not
+/// tracked, because the tests write too little to block.
 pub(super) fn wake_ready() {
     WAITING.with_borrow_mut(|waiting| {
         waiting.retain(|(socket, waker)| {
@@ -74,7 +74,7 @@ pub(super) fn wake_ready() {
     });
 }
 
-/// What a socket has said, unless that is to wait.
+/// Converts the result of a socket call to a `Poll`, registering the waker on `WouldBlock`.
 fn or_wait<T>(
     socket: &Rc<impl AsFd + 'static>,
     cx: &Context<'_>,
@@ -88,12 +88,13 @@ fn or_wait<T>(
     Poll::Pending
 }
 
-/// Bytes of a full read.
+/// The number of bytes returned by a full read.
 pub(super) const READ: usize = 4096;
 
 thread_local! {
     static WAITING: RefCell<Vec<(Weak<dyn AsFd>, Waker)>> = const { RefCell::new(Vec::new()) };
-    /// How many full reads seem to have come from a peer, whatever the system's buffers hold.
+    /// The number of full reads to simulate for each peer, independent of the kernel's socket
+    /// buffers.
     pub(super) static ARRIVED: RefCell<BTreeMap<SocketAddr, usize>> = RefCell::default();
 }
 
