@@ -1,6 +1,6 @@
-//! The JSON of the status API, as `spec/openapi.json` describes it: written by a node, read by
-//! `pico status`.
-#![expect(clippy::struct_field_names, reason = "they are the names in the JSON")]
+//! JSON types of the status API, as described in `spec/openapi.json`. A node serializes them, and
+//! `pico status` deserializes them.
+#![expect(clippy::struct_field_names, reason = "field names must match the JSON keys")]
 
 use pico_core::auth;
 use pico_core::gossip::{Counts, Lag, State};
@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What the node of this name found out. Metrics have formats of their own.
+/// Renders a report of the node with ID `node` as JSON. Metrics are rendered by the `metrics`
+/// module instead.
 pub(super) fn write(node: &str, report: &Report) -> Written {
     let node = node.to_owned();
     match report {
@@ -31,13 +32,14 @@ pub(super) fn write(node: &str, report: &Report) -> Written {
 }
 
 fn text(value: &impl Serialize) -> Written {
-    let mut text = serde_json::to_string_pretty(value).expect("texts, numbers and lists of them");
+    let mut text = serde_json::to_string_pretty(value).expect("status types always serialize");
     text.push('\n');
     Written { kind: "application/json", bytes: text.into() }
 }
 
-/// An object of the JSON. `Name from row: Row` is made of what core found out; each field says its
-/// name in the JSON, its type there, and its value.
+/// Defines a serializable struct and its `From` conversion from a core type. `Name from row: Row`
+/// gives the struct's name and the source binding and type. Each field gives its JSON key, its type
+/// and the expression that computes it.
 macro_rules! object {
     ($(#[$doc:meta])* $name:ident from $row:tt: $of:ty {
         $($field:ident: $kind:ty = $value:expr,)+
@@ -57,7 +59,7 @@ macro_rules! object {
 }
 
 object! {
-    /// `/status/nodes`.
+    /// The response body of `/status/nodes`.
     Nodes from (node, list): (String, &Listing<NodeRow>) {
         node: String = node,
         total: usize = list.total,
@@ -68,7 +70,7 @@ object! {
 }
 
 object! {
-    /// One node of the cluster.
+    /// One node in the list of cluster members.
     Node from row: &NodeRow {
         id: String = row.id.clone(),
         boot: String = hex(row.boot),
@@ -84,7 +86,7 @@ object! {
 }
 
 object! {
-    /// Links of a node's workers to another node.
+    /// The number of links from the responding node's workers to another node, by state.
     Links from [up, dialing, avoided]: [u16; 3] {
         up: u16 = up,
         dialing: u16 = dialing,
@@ -93,7 +95,7 @@ object! {
 }
 
 object! {
-    /// `/status/endpoints`.
+    /// The response body of `/status/endpoints`.
     Endpoints from (node, list): (String, &Listing<status::EndpointRow>) {
         node: String = node,
         total: usize = list.total,
@@ -103,7 +105,7 @@ object! {
 }
 
 object! {
-    /// One endpoint in a list.
+    /// One entry in the list of endpoints.
     EndpointRow from row: &status::EndpointRow {
         endpoint: String = row.endpoint.to_string(),
         upstreams: u64 = row.upstreams,
@@ -113,7 +115,7 @@ object! {
 }
 
 object! {
-    /// `/status/endpoints/<id>`.
+    /// The response body of `/status/endpoints/<id>`.
     Endpoint from (node, report): (String, &EndpointReport) {
         node: String = node,
         endpoint: String = report.row.endpoint.to_string(),
@@ -134,7 +136,7 @@ object! {
 }
 
 object! {
-    /// `/status/tunnels`.
+    /// The response body of `/status/tunnels`.
     Tunnels from (node, list): (String, &Listing<TunnelRow>) {
         node: String = node,
         total: usize = list.total,
@@ -145,7 +147,7 @@ object! {
 }
 
 object! {
-    /// One tunnel of an agent.
+    /// One entry in the list of agent tunnels.
     Tunnel from row: &TunnelRow {
         endpoint: String = row.endpoint.to_string(),
         id: String = format!("{}-{}", row.id.0.0, row.id.1),
@@ -162,7 +164,7 @@ object! {
 }
 
 object! {
-    /// What an agent says of itself.
+    /// The ID and software version that an agent reports.
     Agent from identity: &Identity {
         id: String = identity.id.clone(),
         software: String = identity.agent.clone(),
@@ -170,7 +172,7 @@ object! {
 }
 
 object! {
-    /// `/status/revocations`.
+    /// The response body of `/status/revocations`.
     Revocations from (node, list): (String, &Listing<auth::Revocation>) {
         node: String = node,
         total: usize = list.total,
@@ -180,7 +182,7 @@ object! {
 }
 
 object! {
-    /// Something that was ended.
+    /// One entry in the list of active revocations.
     Revocation from revocation: &auth::Revocation {
         of: String = revocation.of.word().into(),
         name: String = revocation.name.text(),
@@ -190,7 +192,8 @@ object! {
 }
 
 object! {
-    /// What was ended just now, and how many tunnels of the node with it.
+    /// The response to a revoke or disconnect request: the new revocation, and the number of this
+    /// node's tunnels that it closes.
     Ended from (revocation, tunnels): (&auth::Revocation, usize) {
         of: String = revocation.of.word().into(),
         name: String = revocation.name.text(),
@@ -201,7 +204,7 @@ object! {
 }
 
 object! {
-    /// `/status/gossip`.
+    /// The response body of `/status/gossip`.
     Gossip from (node, numbers): (String, &Numbers) {
         node: String = node,
         ready: bool = numbers.ready,
@@ -213,7 +216,7 @@ object! {
 }
 
 object! {
-    /// The cluster, as the node sees it.
+    /// The responding node's view of the cluster, and its gossip counters.
     Cluster from gossip: &GossipNumbers {
         name: String = gossip.cluster.clone(),
         boot: String = hex(gossip.me.boot),
@@ -235,7 +238,7 @@ object! {
 }
 
 object! {
-    /// How far a node knows to be behind the logs of others.
+    /// How far a node is known to lag behind the other nodes' directory logs.
     Behind from lag: Lag {
         logs: usize = lag.logs,
         changes: u64 = lag.ops,
@@ -243,7 +246,7 @@ object! {
 }
 
 object! {
-    /// Datagrams in one direction.
+    /// Gossip datagram and byte counts for one direction.
     Traffic from (datagrams, bytes): (u64, u64) {
         datagrams: u64 = datagrams,
         bytes: u64 = bytes,
@@ -251,14 +254,14 @@ object! {
 }
 
 object! {
-    /// Datagrams that were not listened to.
+    /// Counts of rejected gossip datagrams, by reason.
     Rejected from counts: Counts {
         strange: u64 = counts.strange,
         malformed: u64 = counts.malformed,
     }
 }
 
-/// The word for a state, here and in the metrics.
+/// Returns the name of a membership state, as used in JSON and in metric labels.
 pub(super) const fn state(state: State) -> &'static str {
     match state {
         State::Alive => "alive",
@@ -277,12 +280,12 @@ const fn standing(standing: PeerHealth) -> &'static str {
     }
 }
 
-/// A run of a node.
+/// Formats a node's instance ID as 16 hexadecimal digits.
 fn hex(boot: Boot) -> String {
     format!("{:016x}", boot.0)
 }
 
-/// Milliseconds, to the microsecond.
+/// Converts a duration to milliseconds, rounded to the nearest microsecond.
 fn millis(span: Duration) -> f64 {
     (span.as_secs_f64() * 1e6).round() / 1e3
 }

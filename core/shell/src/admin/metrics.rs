@@ -1,4 +1,5 @@
-//! What a node counted, as Prometheus or `OpenMetrics` text. `spec/metrics.md` lists it all.
+//! Encodes a node's metrics as Prometheus or `OpenMetrics` text. `spec/metrics.md` lists every
+//! metric.
 
 use super::json::state;
 use pico_core::Reason;
@@ -12,7 +13,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::{Registry, Unit};
 use std::fmt::Result;
 
-/// Writes them.
+/// Encodes `metrics` in the given exposition format.
 pub(super) fn write(metrics: &Metrics, format: Format) -> Written {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Scrape(metrics.clone())));
@@ -23,13 +24,13 @@ pub(super) fn write(metrics: &Metrics, format: Format) -> Written {
         }
         Format::OpenMetrics => (OPEN, text::encode(&mut out, &registry)),
     };
-    done.expect("a string takes any text");
+    done.expect("writing to a String cannot fail");
     Written { kind, bytes: out.into() }
 }
 
 const OPEN: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// One scrape.
+/// A Prometheus collector that holds the values for one scrape.
 #[derive(Debug)]
 struct Scrape(Metrics);
 
@@ -47,149 +48,161 @@ impl Collector for Scrape {
 impl Scrape {
     fn process(&self, page: &mut Sheet<'_>) -> Result {
         let Metrics { about, workers, silent, numbers, .. } = &self.0;
-        let help = "The program that runs.";
+        let help = "Version and async runtime of the running binary.";
         let mut info = page.0.encode_descriptor("pico_build", help, None, MetricType::Info)?;
         info.encode_info(&[("version", about.version), ("runtime", about.runtime)])?;
         let started = f64::from(u32::try_from(about.started_ms / 1_000).unwrap_or(u32::MAX));
-        let help = "When the process started, in seconds since 1970.";
+        let help = "Start time of the process, in seconds since the Unix epoch.";
         let unit = Some(&Unit::Seconds);
         let name = "process_start_time";
         page.0.encode_descriptor(name, help, unit, MetricType::Gauge)?.encode_gauge(&started)?;
-        page.gauge("pico_ready", "1 while the node takes requests.", numbers.ready.into())?;
-        page.gauge("pico_draining", "1 while the node stops.", numbers.draining.into())?;
-        page.gauge("pico_workers", "Threads that carry requests.", (*workers).into())?;
-        let help = "Workers that did not answer this scrape in time: their last counts stand.";
+        page.gauge(
+            "pico_ready",
+            "1 if the node is ready to accept requests, otherwise 0.",
+            numbers.ready.into(),
+        )?;
+        page.gauge(
+            "pico_draining",
+            "1 if the node is draining, otherwise 0.",
+            numbers.draining.into(),
+        )?;
+        page.gauge("pico_workers", "Number of worker threads.", (*workers).into())?;
+        let help = "Workers that timed out during this scrape. Their last values are used.";
         page.gauge("pico_workers_silent", help, (*silent).into())?;
-        let help = "Endpoints that are served somewhere in the cluster.";
+        let help = "Endpoints served by any node in the cluster.";
         page.gauge("pico_endpoints", help, wide(numbers.endpoints))?;
-        let help = "Endpoints that agents of this node serve.";
+        let help = "Endpoints served by agents connected to this node.";
         page.gauge("pico_endpoints_here", help, wide(numbers.endpoints_here))
     }
 
     fn requests(&self, page: &mut Sheet<'_>) -> Result {
         let requests = &self.0.tally.requests;
-        let help = "Requests of clients that came: answered, failed and in flight together.";
+        let help = "Client requests received: the sum of answered, failed and in flight.";
         page.counter("pico_requests_accepted", help, requests.accepted)?;
-        let help = "Requests that a service answered in full.";
+        let help = "Client requests that received a complete response from a service.";
         page.counter("pico_requests_answered", help, requests.answered)?;
-        let help = "Requests that ended otherwise, by the code of the reason.";
+        let help = "Client requests that ended without a complete service response, by code.";
         page.by_code("pico_requests_failed", help, &requests.failed)?;
-        let help = "Requests that are under way.";
+        let help = "Client requests currently in flight.";
         page.gauge("pico_requests_in_flight", help, requests.in_flight)?;
-        let help = "Requests that are over, by the status of the response.";
+        let help = "Finished client requests, by HTTP status code.";
         let statuses = requests.statuses.iter();
         let statuses = statuses.map(|(status, count)| {
             (status.map_or_else(|| "other".to_owned(), |status| status.to_string()), count)
         });
         page.counters("pico_responses", help, None, "status", statuses)?;
-        let help = "From the end of a request's head to the head of its response.";
+        let help = "Latency from the end of the request headers to the response headers.";
         page.times("pico_response_first_byte", help, &requests.first)?;
-        let help = "From the end of a request's head to the end of its response.";
+        let help = "Latency from the end of the request headers to the end of the response.";
         page.times("pico_request_duration", help, &requests.whole)?;
-        let help = "Bytes of request bodies that came from clients.";
+        let help = "Request body bytes received from clients.";
         page.bytes("pico_request_body", help, requests.body_in)?;
-        let help = "Bytes of response bodies that were sent to clients.";
+        let help = "Response body bytes sent to clients.";
         page.bytes("pico_response_body", help, requests.body_out)
     }
 
     fn connections(&self, page: &mut Sheet<'_>) -> Result {
         let tally = &self.0.tally;
         let ports = tally.ports.each();
-        let help = "Connections that are open, by port; `link` are those dialled to other nodes.";
+        let help = "Open connections, by port; `link` counts outbound links to other nodes.";
         page.gauges("pico_connections", help, "port", ports.map(|(of, port)| (of, port.open)))?;
-        let help = "Connections that were accepted, or for `link` dialled.";
+        let help = "Connections accepted, by port; `link` counts outbound links dialed.";
         let accepted = ports.map(|(of, port)| (of, port.accepted));
         page.counters("pico_connections_accepted", help, None, "port", accepted)?;
-        let help = "Connections that were dropped because there were too many.";
+        let help = "Connections dropped because of a connection limit or quota, by port.";
         let dropped = ports.map(|(of, port)| (of, port.dropped));
         page.counters("pico_connections_dropped", help, None, "port", dropped)?;
         let unit = Some(&Unit::Bytes);
-        let help = "Bytes that came, of whatever kind.";
+        let help = "Bytes received, including protocol overhead, by port.";
         let received = ports.map(|(of, port)| (of, port.received));
         page.counters("pico_received", help, unit, "port", received)?;
-        let help = "Bytes that sockets took, of whatever kind.";
+        let help = "Bytes sent, including protocol overhead, by port.";
         let sent = ports.map(|(of, port)| (of, port.sent));
         page.counters("pico_sent", help, unit, "port", sent)?;
-        let help = "When the first of a port's certificates ends, in seconds since 1970.";
+        let help = "Earliest certificate expiry on the port, in seconds since the Unix epoch.";
         let unit = Some(&Unit::Seconds);
         let name = "pico_certificate_expiry";
         let mut ends = page.0.encode_descriptor(name, help, unit, MetricType::Gauge)?;
         for (of, port) in ports.iter().filter(|(_, port)| port.certificate_ends > 0) {
             ends.encode_family(&[("port", *of)])?.encode_gauge(&port.certificate_ends)?;
         }
-        let help = "Files that have changed and cannot be used: what they said before holds.";
+        let help = "Files that failed to reload. Their previous contents remain in effect.";
         page.gauge("pico_files_unusable", help, tally.unusable_files)?;
-        let help = "Connections and handshakes that were refused, by the code of the reason.";
+        let help = "Connections and handshakes refused, by error code.";
         page.by_code("pico_refused", help, &tally.refused)?;
-        page.gauge("pico_tunnels", "Tunnels of agents that serve.", tally.tunnels.serving)?;
-        let help = "Tunnels whose token ends soon, and whose agents have shown no other.";
+        page.gauge(
+            "pico_tunnels",
+            "Agent tunnels currently serving an endpoint.",
+            tally.tunnels.serving,
+        )?;
+        let help = "Tunnels whose token expires soon and has not been renewed by the agent.";
         page.gauge("pico_tunnels_ending", help, tally.tunnels.ending)?;
-        let help = "Tunnels that serve as shortcuts, for those of other nodes.";
+        let help = "Tunnels that are shortcuts to agents registered on other nodes.";
         page.gauge("pico_shortcuts", help, tally.tunnels.shortcuts)?;
-        let help = "Shortcuts to other nodes that run through this one.";
+        let help = "Shortcuts to other nodes that are spliced through this node.";
         page.gauge("pico_splices", help, tally.tunnels.splices)?;
-        let help = "Tunnels of agents that came to serve.";
+        let help = "Agent tunnels opened.";
         page.counter("pico_tunnels_opened", help, tally.tunnels.opened)?;
-        let help = "Tunnels of agents that ended, by the code of the reason.";
+        let help = "Agent tunnels closed, by error code.";
         page.by_code("pico_tunnels_closed", help, &tally.tunnels.closed)?;
         let links = tally.links;
         let states = [("up", links.up), ("dialing", links.dialing), ("avoided", links.avoided)];
-        let help = "Links to other nodes; `avoided` are nodes to which one failed a moment ago.";
+        let help = "Links to other nodes, by state; `avoided` means the link failed recently.";
         page.gauges("pico_links", help, "state", states)?;
-        page.counter("pico_links_opened", "Links that came up.", links.opened)?;
-        page.counter("pico_links_lost", "Links that broke, or never came up.", links.lost)
+        page.counter("pico_links_opened", "Links established.", links.opened)?;
+        page.counter("pico_links_lost", "Links that broke or failed to connect.", links.lost)
     }
 
     fn calls(&self, page: &mut Sheet<'_>) -> Result {
         let (calls, relayed) = (self.0.tally.calls, self.0.tally.relayed);
-        let help = "Calls that were begun: on tunnels of this node, or on links to others.";
+        let help = "Calls started, on a tunnel of this node or on a link to another node.";
         let begun = [("tunnel", calls.by_tunnel), ("link", calls.by_link)];
         page.counters("pico_calls", help, None, "via", begun)?;
-        let help = "Calls that are under way, each a stream of its tunnel or link.";
+        let help = "Calls in flight. Each call is one stream on a tunnel or link.";
         let streams = [("tunnel", calls.on_tunnels), ("link", calls.on_links)];
         page.gauges("pico_streams", help, "via", streams)?;
-        page.counter("pico_retries", "Calls that were made a second time.", calls.retried)?;
-        let help = "Times that a body had used up its credit before it was over.";
+        page.counter("pico_retries", "Calls that were retried.", calls.retried)?;
+        let help = "Number of times an unfinished body ran out of flow-control credit.";
         page.counter("pico_credit_stalls", help, calls.stalls)?;
-        let help = "Calls that other nodes forwarded here.";
+        let help = "Calls forwarded to this node by other nodes.";
         page.counter("pico_relayed_accepted", help, relayed.accepted)?;
-        let help = "Calls forwarded here that were answered in full.";
+        let help = "Calls from other nodes that received a complete response.";
         page.counter("pico_relayed_answered", help, relayed.answered)?;
-        let help = "Calls forwarded here that were not.";
+        let help = "Calls from other nodes that ended without a complete response.";
         page.counter("pico_relayed_failed", help, relayed.failed)?;
-        let help = "Calls forwarded here that are under way.";
+        let help = "Calls from other nodes that are currently in flight.";
         page.gauge("pico_relayed_in_flight", help, relayed.in_flight)
     }
 }
 
 fn cluster(page: &mut Sheet<'_>, gossip: &GossipNumbers) -> Result {
     let GossipNumbers { counts, states, health, lag, .. } = gossip;
-    let help = "Nodes that this one knows, itself included, by state.";
+    let help = "Known cluster members, including this node, by state.";
     let states = states.map(|(of, count)| (state(of), wide(count)));
     page.gauges("pico_cluster_nodes", help, "state", states)?;
-    let help = "How little this node trusts its own eyes: 0 is well, 8 the worst.";
+    let help = "Lifeguard local health score, from 0 (healthy) to 8 (most degraded).";
     page.gauge("pico_gossip_health", help, (*health).into())?;
-    let help = "Other nodes' directories of which this node knows to lack something.";
+    let help = "Nodes whose endpoint directory is known to be out of date on this node.";
     page.gauge("pico_gossip_behind_logs", help, wide(lag.logs))?;
-    let help = "Changes of other nodes' directories that this node knows to lack.";
+    let help = "Known endpoint directory changes that this node has not yet received.";
     page.gauge("pico_gossip_behind_changes", help, lag.ops)?;
-    page.counter("pico_gossip_sent_datagrams", "Datagrams that were sent.", counts.sent)?;
-    page.bytes("pico_gossip_sent", "Bytes of datagrams that were sent.", counts.sent_bytes)?;
-    let help = "Datagrams that came and were listened to.";
+    page.counter("pico_gossip_sent_datagrams", "Gossip datagrams sent.", counts.sent)?;
+    page.bytes("pico_gossip_sent", "Gossip datagram bytes sent.", counts.sent_bytes)?;
+    let help = "Gossip datagrams received and accepted.";
     page.counter("pico_gossip_received_datagrams", help, counts.received)?;
-    page.bytes("pico_gossip_received", "Bytes of these.", counts.received_bytes)?;
-    let help = "Datagrams that were not listened to, or not to their end.";
+    page.bytes("pico_gossip_received", "Gossip datagram bytes accepted.", counts.received_bytes)?;
+    let help = "Gossip datagrams rejected in whole or in part, by reason.";
     let rejected = [("strange", counts.strange), ("malformed", counts.malformed)];
     page.counters("pico_gossip_rejected", help, None, "reason", rejected)?;
-    let help = "Nodes that this one found dead by itself.";
+    let help = "Nodes declared dead by this node's own failure detector.";
     page.counter("pico_gossip_deaths", help, counts.deaths)?;
-    let help = "Suspicions that this node raised.";
+    let help = "Suspicions that this node raised about other nodes.";
     page.counter("pico_gossip_suspicions", help, counts.suspicions)?;
-    let help = "Suspicions of this node that it refuted.";
+    let help = "Suspicions about this node that it refuted.";
     page.counter("pico_gossip_refuted", help, counts.refuted)
 }
 
-/// Where metrics are written.
+/// Wraps the Prometheus encoder with one helper method for each kind of metric.
 struct Sheet<'a>(DescriptorEncoder<'a>);
 
 impl Sheet<'_> {
@@ -235,7 +248,8 @@ impl Sheet<'_> {
         Ok(())
     }
 
-    /// A counter for every reason there is, so that none appears only when it has happened.
+    /// Encodes one counter per error code, including zero counts, so that each series exists before
+    /// its first increment.
     fn by_code(&mut self, name: &str, help: &str, cells: &ByReason) -> Result {
         let values = Reason::ALL.map(|reason| (reason.told().code, cells.get(reason)));
         self.counters(name, help, None, "code", values)

@@ -1,4 +1,4 @@
-//! What operators are shown, written out: each page is a function of what the node found out.
+//! Renders the responses of the admin port: the status page, the JSON status API and the metrics.
 
 pub(crate) mod json;
 mod metrics;
@@ -6,7 +6,7 @@ mod metrics;
 use bytes::Bytes;
 use pico_core::server::status::{Page, Report, Written};
 
-/// Writes a page of the admin port: for
+/// Renders a page of the admin port. Use this function as
 /// [`Settings::write`](pico_core::server::Settings::write).
 pub fn write(page: Page<'_>) -> Written {
     match page {

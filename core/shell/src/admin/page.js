@@ -1,10 +1,10 @@
-// Shows what the status API says, and asks again every two seconds.
+// Renders the status API as tables, and refreshes them every two seconds.
 "use strict";
 
 const EVERY = 2000;
 const at = (id) => document.getElementById(id);
 
-// Which node is asked, and behind which item each list begins.
+// The selected node, and the pagination cursor of each list.
 let asked = "";
 const after = { nodes: "", endpoints: "", tunnels: "" };
 
@@ -17,7 +17,7 @@ const span = (seconds) => {
 };
 const millis = (ms) => (ms === null ? "" : `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`);
 
-// A cell: a text, or a text and the class that it is shown in.
+// Creates a table cell from a text, or from a [text, CSS class] pair.
 const cell = (content) => {
   const [text, kind] = Array.isArray(content) ? content : [content, ""];
   const td = document.createElement("td");
@@ -41,7 +41,7 @@ const links = ({ up, dialing, avoided }) => {
 
 const rows = {
   nodes: (list) => list.nodes.map((node) => row([
-    node.this ? `${node.id} (this)` : node.id,
+    node.this ? `${node.id} (this node)` : node.id,
     [node.state, node.state],
     node.address ?? "",
     node.version ?? "",
@@ -66,7 +66,8 @@ const rows = {
   ])),
 };
 
-// Where operators have to show a token, it is asked for once, and kept for as long as the tab.
+// If the admin port requires a token, prompt for one and keep it until the tab is closed. Do not
+// prompt again after the user cancels.
 let declined = false;
 const get = (url) => {
   const token = sessionStorage.getItem("token");
@@ -76,7 +77,7 @@ const get = (url) => {
 async function fetched(url) {
   const answer = await get(url);
   if (answer.status !== 401 || declined) return answer;
-  const token = prompt("A token for this port (pico token create --port admin):");
+  const token = prompt("Enter an admin token (create one with: pico token create --port admin)");
   declined = !token;
   if (token) sessionStorage.setItem("token", token.trim());
   return token ? get(url) : answer;
@@ -112,7 +113,7 @@ async function show(name) {
   return list;
 }
 
-// The choice of nodes, as the node of this page knows them.
+// Fills the node selector with the live members known to the node that serves this page.
 async function choose() {
   const list = await ask("nodes", { limit: "1000" });
   const live = list.nodes.filter((node) => !["dead", "left"].includes(node.state));
@@ -140,7 +141,7 @@ async function refresh() {
     if (summary.textContent !== text) summary.textContent = text;
     summary.className = gossip.ready ? "alive" : "warn";
   } catch (error) {
-    summary.textContent = `No answer: ${error.message}`;
+    summary.textContent = `Failed to load status: ${error.message}`;
     summary.className = "bad";
   }
 }
