@@ -129,7 +129,7 @@ object! {
     /// A node that serves an endpoint.
     Place from row: &PlaceRow {
         node: String = row.node.clone(),
-        state: String = standing(row.standing).into(),
+        state: String = health(row.standing).into(),
         this: bool = row.this,
         upstreams: u64 = row.upstreams,
     }
@@ -272,8 +272,8 @@ pub(super) const fn state(state: State) -> &'static str {
     }
 }
 
-const fn standing(standing: PeerHealth) -> &'static str {
-    match standing {
+const fn health(health: PeerHealth) -> &'static str {
+    match health {
         PeerHealth::Alive => "alive",
         PeerHealth::Suspect => "suspect",
         PeerHealth::Leaving => "leaving",

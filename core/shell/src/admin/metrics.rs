@@ -22,13 +22,13 @@ pub(super) fn write(metrics: &Metrics, format: Format) -> Written {
         Format::Prometheus => {
             (prometheus_text::CONTENT_TYPE, prometheus_text::encode(&mut out, &registry))
         }
-        Format::OpenMetrics => (OPEN, text::encode(&mut out, &registry)),
+        Format::OpenMetrics => (OPENMETRICS_CONTENT_TYPE, text::encode(&mut out, &registry)),
     };
     done.expect("writing to a String cannot fail");
     Written { kind, bytes: out.into() }
 }
 
-const OPEN: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const OPENMETRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// A Prometheus collector that holds the values for one scrape.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ struct Scrape(Metrics);
 
 impl Collector for Scrape {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let mut page = Sheet(encoder);
+        let mut page = MetricWriter(encoder);
         self.process(&mut page)?;
         self.requests(&mut page)?;
         self.connections(&mut page)?;
@@ -46,7 +46,7 @@ impl Collector for Scrape {
 }
 
 impl Scrape {
-    fn process(&self, page: &mut Sheet<'_>) -> Result {
+    fn process(&self, page: &mut MetricWriter<'_>) -> Result {
         let Metrics { about, workers, silent, numbers, .. } = &self.0;
         let help = "Version and async runtime of the running binary.";
         let mut info = page.0.encode_descriptor("pico_build", help, None, MetricType::Info)?;
@@ -70,12 +70,12 @@ impl Scrape {
         let help = "Workers that timed out during this scrape. Their last values are used.";
         page.gauge("pico_workers_silent", help, (*silent).into())?;
         let help = "Endpoints served by any node in the cluster.";
-        page.gauge("pico_endpoints", help, wide(numbers.endpoints))?;
+        page.gauge("pico_endpoints", help, to_u64(numbers.endpoints))?;
         let help = "Endpoints served by agents connected to this node.";
-        page.gauge("pico_endpoints_here", help, wide(numbers.endpoints_here))
+        page.gauge("pico_endpoints_here", help, to_u64(numbers.endpoints_here))
     }
 
-    fn requests(&self, page: &mut Sheet<'_>) -> Result {
+    fn requests(&self, page: &mut MetricWriter<'_>) -> Result {
         let requests = &self.0.tally.requests;
         let help = "Client requests received: the sum of answered, failed and in flight.";
         page.counter("pico_requests_accepted", help, requests.accepted)?;
@@ -92,16 +92,16 @@ impl Scrape {
         });
         page.counters("pico_responses", help, None, "status", statuses)?;
         let help = "Latency from the end of the request headers to the response headers.";
-        page.times("pico_response_first_byte", help, &requests.first)?;
+        page.histogram("pico_response_first_byte", help, &requests.first)?;
         let help = "Latency from the end of the request headers to the end of the response.";
-        page.times("pico_request_duration", help, &requests.whole)?;
+        page.histogram("pico_request_duration", help, &requests.whole)?;
         let help = "Request body bytes received from clients.";
         page.bytes("pico_request_body", help, requests.body_in)?;
         let help = "Response body bytes sent to clients.";
         page.bytes("pico_response_body", help, requests.body_out)
     }
 
-    fn connections(&self, page: &mut Sheet<'_>) -> Result {
+    fn connections(&self, page: &mut MetricWriter<'_>) -> Result {
         let tally = &self.0.tally;
         let ports = tally.ports.each();
         let help = "Open connections, by port; `link` counts outbound links to other nodes.";
@@ -153,7 +153,7 @@ impl Scrape {
         page.counter("pico_links_lost", "Links that broke or failed to connect.", links.lost)
     }
 
-    fn calls(&self, page: &mut Sheet<'_>) -> Result {
+    fn calls(&self, page: &mut MetricWriter<'_>) -> Result {
         let (calls, relayed) = (self.0.tally.calls, self.0.tally.relayed);
         let help = "Calls started, on a tunnel of this node or on a link to another node.";
         let begun = [("tunnel", calls.by_tunnel), ("link", calls.by_link)];
@@ -175,15 +175,15 @@ impl Scrape {
     }
 }
 
-fn cluster(page: &mut Sheet<'_>, gossip: &GossipNumbers) -> Result {
+fn cluster(page: &mut MetricWriter<'_>, gossip: &GossipNumbers) -> Result {
     let GossipNumbers { counts, states, health, lag, .. } = gossip;
     let help = "Known cluster members, including this node, by state.";
-    let states = states.map(|(of, count)| (state(of), wide(count)));
+    let states = states.map(|(of, count)| (state(of), to_u64(count)));
     page.gauges("pico_cluster_nodes", help, "state", states)?;
     let help = "Lifeguard local health score, from 0 (healthy) to 8 (most degraded).";
     page.gauge("pico_gossip_health", help, (*health).into())?;
     let help = "Nodes whose endpoint directory is known to be out of date on this node.";
-    page.gauge("pico_gossip_behind_logs", help, wide(lag.logs))?;
+    page.gauge("pico_gossip_behind_logs", help, to_u64(lag.logs))?;
     let help = "Known endpoint directory changes that this node has not yet received.";
     page.gauge("pico_gossip_behind_changes", help, lag.ops)?;
     page.counter("pico_gossip_sent_datagrams", "Gossip datagrams sent.", counts.sent)?;
@@ -203,9 +203,9 @@ fn cluster(page: &mut Sheet<'_>, gossip: &GossipNumbers) -> Result {
 }
 
 /// Wraps the Prometheus encoder with one helper method for each kind of metric.
-struct Sheet<'a>(DescriptorEncoder<'a>);
+struct MetricWriter<'a>(DescriptorEncoder<'a>);
 
-impl Sheet<'_> {
+impl MetricWriter<'_> {
     fn gauge(&mut self, name: &str, help: &str, value: u64) -> Result {
         self.0.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)
     }
@@ -225,12 +225,12 @@ impl Sheet<'_> {
     }
 
     fn counter(&mut self, name: &str, help: &str, value: u64) -> Result {
-        count(self.0.encode_descriptor(name, help, None, MetricType::Counter)?, value)
+        encode_counter(self.0.encode_descriptor(name, help, None, MetricType::Counter)?, value)
     }
 
     fn bytes(&mut self, name: &str, help: &str, value: u64) -> Result {
         let unit = Some(&Unit::Bytes);
-        count(self.0.encode_descriptor(name, help, unit, MetricType::Counter)?, value)
+        encode_counter(self.0.encode_descriptor(name, help, unit, MetricType::Counter)?, value)
     }
 
     fn counters<L: AsRef<str>>(
@@ -243,34 +243,34 @@ impl Sheet<'_> {
     ) -> Result {
         let mut metric = self.0.encode_descriptor(name, help, unit, MetricType::Counter)?;
         for (of, value) in values {
-            count(metric.encode_family(&[(label, of.as_ref())])?, value)?;
+            encode_counter(metric.encode_family(&[(label, of.as_ref())])?, value)?;
         }
         Ok(())
     }
 
     /// Encodes one counter per error code, including zero counts, so that each series exists before
     /// its first increment.
-    fn by_code(&mut self, name: &str, help: &str, cells: &ByReason) -> Result {
-        let values = Reason::ALL.map(|reason| (reason.told().code, cells.get(reason)));
+    fn by_code(&mut self, name: &str, help: &str, counts: &ByReason) -> Result {
+        let values = Reason::ALL.map(|reason| (reason.told().code, counts.get(reason)));
         self.counters(name, help, None, "code", values)
     }
 
-    fn times(&mut self, name: &str, help: &str, times: &Histogram) -> Result {
+    fn histogram(&mut self, name: &str, help: &str, times: &Histogram) -> Result {
         let unit = Some(&Unit::Seconds);
         let mut metric = self.0.encode_descriptor(name, help, unit, MetricType::Histogram)?;
         let bound = |bound: Option<std::time::Duration>| {
             bound.map_or(f64::INFINITY, |bound| bound.as_secs_f64())
         };
-        let cells: Vec<(f64, u64)> = times.iter().map(|(to, count)| (bound(to), count)).collect();
+        let buckets: Vec<(f64, u64)> = times.iter().map(|(to, count)| (bound(to), count)).collect();
         let sum = times.sum_of_times().as_secs_f64();
-        metric.encode_histogram::<NoLabelSet>(sum, times.count(), &cells, None)
+        metric.encode_histogram::<NoLabelSet>(sum, times.count(), &buckets, None)
     }
 }
 
-fn count(mut metric: MetricEncoder<'_>, value: u64) -> Result {
+fn encode_counter(mut metric: MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_counter::<NoLabelSet, u64, u64>(&value, None)
 }
 
-fn wide(count: usize) -> u64 {
+fn to_u64(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }

@@ -1,14 +1,14 @@
 // Renders the status API as tables, and refreshes them every two seconds.
 "use strict";
 
-const EVERY = 2000;
+const REFRESH_MS = 2000;
 const at = (id) => document.getElementById(id);
 
 // The selected node, and the pagination cursor of each list.
-let asked = "";
+let selectedNode = "";
 const after = { nodes: "", endpoints: "", tunnels: "" };
 
-const span = (seconds) => {
+const formatDuration = (seconds) => {
   if (seconds === null) return "";
   for (const [size, unit] of [[86400, "d"], [3600, "h"], [60, "min"]]) {
     if (seconds >= size) return `${Math.floor(seconds / size)} ${unit}`;
@@ -48,7 +48,7 @@ const rows = {
     [node.endpoints, "number"],
     [millis(node.rtt_ms), "number"],
     links(node.links),
-    [span(node.age_seconds), "number"],
+    [formatDuration(node.age_seconds), "number"],
   ])),
   endpoints: (list) => list.endpoints.map((endpoint) => {
     const more = endpoint.nodes_total - endpoint.nodes.length;
@@ -62,7 +62,7 @@ const rows = {
     tunnel.peer,
     [tunnel.calls, "number"],
     [millis(tunnel.rtt_ms), "number"],
-    [span(tunnel.age_seconds), "number"],
+    [formatDuration(tunnel.age_seconds), "number"],
   ])),
 };
 
@@ -74,27 +74,27 @@ const get = (url) => {
   const headers = token ? { authorization: `Bearer ${token}` } : {};
   return fetch(url, { cache: "no-store", headers });
 };
-async function fetched(url) {
-  const answer = await get(url);
-  if (answer.status !== 401 || declined) return answer;
+async function getWithAuth(url) {
+  const response = await get(url);
+  if (response.status !== 401 || declined) return response;
   const token = prompt("Enter an admin token (create one with: pico token create --port admin)");
   declined = !token;
   if (token) sessionStorage.setItem("token", token.trim());
-  return token ? get(url) : answer;
+  return token ? get(url) : response;
 }
 
-async function ask(path, parameters) {
+async function getStatus(path, parameters) {
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries(parameters)) if (value) query.set(name, value);
   const text = query.size > 0 ? `?${decodeURIComponent(query)}` : "";
-  const answer = await fetched(`status/${path}${text}`);
-  const body = await answer.json();
-  if (!answer.ok) throw new Error(`${body.error} (${body.code})`);
+  const response = await getWithAuth(`status/${path}${text}`);
+  const body = await response.json();
+  if (!response.ok) throw new Error(`${body.error} (${body.code})`);
   return body;
 }
 
 async function show(name) {
-  const list = await ask(name, { node: asked, after: after[name], limit: "100" });
+  const list = await getStatus(name, { node: selectedNode, after: after[name], limit: "100" });
   const found = rows[name](list);
   const body = at(name);
   if (found.length > 0) {
@@ -114,25 +114,25 @@ async function show(name) {
 }
 
 // Fills the node selector with the live members known to the node that serves this page.
-async function choose() {
-  const list = await ask("nodes", { limit: "1000" });
+async function updateNodeSelector() {
+  const list = await getStatus("nodes", { limit: "1000" });
   const live = list.nodes.filter((node) => !["dead", "left"].includes(node.state));
   const names = live.map((node) => node.id);
   const select = at("ask");
   const shown = Array.from(select.options, (option) => option.value);
-  if (asked === "") asked = list.node;
-  if (!names.includes(asked)) names.push(asked);
+  if (selectedNode === "") selectedNode = list.node;
+  if (!names.includes(selectedNode)) names.push(selectedNode);
   if (shown.join() !== names.join()) {
-    select.replaceChildren(...names.map((name) => new Option(name, name, false, name === asked)));
+    select.replaceChildren(...names.map((name) => new Option(name, name, false, name === selectedNode)));
   }
 }
 
 async function refresh() {
   const summary = at("summary");
   try {
-    await choose();
+    await updateNodeSelector();
     const [gossip] = await Promise.all(
-      [ask("gossip", { node: asked }), ...Object.keys(rows).map(show)],
+      [getStatus("gossip", { node: selectedNode }), ...Object.keys(rows).map(show)],
     );
     at("node").textContent = gossip.node;
     const state = gossip.draining ? "draining" : gossip.ready ? "ready" : "not ready";
@@ -146,13 +146,13 @@ async function refresh() {
   }
 }
 
-async function turn() {
+async function poll() {
   if (at("live").checked && !document.hidden) await refresh();
-  setTimeout(turn, EVERY);
+  setTimeout(poll, REFRESH_MS);
 }
 
 at("ask").addEventListener("change", (event) => {
-  asked = event.target.value;
+  selectedNode = event.target.value;
   Object.keys(after).forEach((name) => { after[name] = ""; });
   refresh();
 });
@@ -162,4 +162,4 @@ for (const name of Object.keys(rows)) {
     refresh();
   });
 }
-refresh().then(() => setTimeout(turn, EVERY));
+refresh().then(() => setTimeout(poll, REFRESH_MS));
