@@ -1,5 +1,5 @@
-# Of the chart: an agent alone, for services that it reaches in this cluster. agent.yaml is made
-# with it.
+# Chart values that install only an agent, which exposes services in this Kubernetes cluster through
+# a remote Pico server. agent.yaml is rendered from these values.
 server:
   replicas: 0
 agent:

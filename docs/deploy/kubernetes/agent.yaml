@@ -43,7 +43,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       imagePullSecrets: []
-      # Otherwise names of Services become variables such as PICO_PORT, which are ours.
+      # Otherwise Kubernetes injects Service variables such as PICO_PORT, and Pico reads PICO_*.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -51,7 +51,7 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: { type: RuntimeDefault }
-      # Longer than grace-period (1 min) and the 5 s in which connections close.
+      # Must exceed grace-period (1 min) plus 5 s for closing connections.
       terminationGracePeriodSeconds: 75
       containers:
         - name: pico

@@ -32,7 +32,7 @@ data:
     gossip:
       bind-addr: :8004
 ---
-# Where clients and agents connect, to nodes that are ready.
+# The Service for clients and agents. It routes only to ready nodes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -49,8 +49,8 @@ spec:
     - { name: clients, port: 80, targetPort: clients }
     - { name: agents, port: 8002, targetPort: agents }
 ---
-# Where nodes find each other. A node is ready only once it has looked for the others: without
-# publishNotReadyAddresses, nodes that start together would find nobody, and each serve alone.
+# The headless Service for node discovery. A node becomes ready only after it has tried to join the
+# cluster. Without publishNotReadyAddresses, nodes that start together would not find each other.
 apiVersion: v1
 kind: Service
 metadata:
@@ -81,7 +81,7 @@ spec:
     matchLabels:
       app.kubernetes.io/name: pico-server
       app.kubernetes.io/instance: pico
-  # One after the other, and the next when agents have had time to spread.
+  # Replace one node at a time, and give agents time to rebalance in between.
   strategy:
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   minReadySeconds: 10
@@ -97,7 +97,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       imagePullSecrets: []
-      # Otherwise names of Services become variables such as PICO_PORT, which are ours.
+      # Otherwise Kubernetes injects Service variables such as PICO_PORT, and Pico reads PICO_*.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -105,7 +105,7 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: { type: RuntimeDefault }
-      # Longer than grace-period (1 min) and the 5 s in which connections close.
+      # Must exceed grace-period (1 min) plus 5 s for closing connections.
       terminationGracePeriodSeconds: 75
       topologySpreadConstraints:
         - maxSkew: 1
@@ -147,7 +147,7 @@ spec:
           volumeMounts:
             - { name: pico, mountPath: /etc/pico, readOnly: true }
       volumes:
-        # Files that change here are taken within a minute or two, without a restart.
+        # Changes to the mounted Secrets take effect within a minute or two, without a restart.
         - name: pico
           projected:
             defaultMode: 0440

@@ -1,4 +1,5 @@
-# A service with an agent beside it: clients reach it as `shop`, and it needs no Service or Ingress.
+# An application with a Pico agent as a sidecar. Clients reach it as the endpoint `shop`, so it needs
+# no Service or Ingress.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -11,10 +12,10 @@ spec:
     metadata:
       labels: { app: shop }
     spec:
-      # Otherwise names of Services become variables such as PICO_PORT, which are Pico's.
+      # Otherwise Kubernetes injects Service variables such as PICO_PORT, and Pico reads PICO_*.
       enableServiceLinks: false
       securityContext: { fsGroup: 65532 }
-      # As long as the agent may take to finish what is under way: its grace-period, and 5 s.
+      # Must exceed the agent's grace-period (1 min) plus 5 s for closing connections.
       terminationGracePeriodSeconds: 75
       containers:
         - name: shop
@@ -22,8 +23,8 @@ spec:
           ports:
             - containerPort: 3000
           lifecycle:
-            # All containers are told to stop at once. The agent takes no new requests from then on,
-            # and needs the service for those that it has begun: as long as the longest one takes.
+            # Kubernetes stops all containers at once. The agent then accepts no new requests, but
+            # needs the application for those in flight. Sleep as long as the slowest request takes.
             preStop:
               sleep: { seconds: 10 }
         - name: pico

@@ -3,7 +3,7 @@ rule_files: [alerts.yaml]
 evaluation_interval: 30s
 
 tests:
-  - name: a cluster that is well says nothing, also while its nodes are restarted one by one
+  - name: a healthy cluster fires no alerts, even during a rolling restart
     interval: 30s
     input_series:
       - { series: 'up{job="pico", instance="1"}', values: "1x20 0 1x20" }
@@ -27,13 +27,13 @@ tests:
       - { eval_time: 19m, alertname: PicoTunnelsAreCut }
       - { eval_time: 19m, alertname: PicoCertificateEnds }
 
-  - name: a program that is not Pico may be away for as long as it likes
+  - name: a target that is not Pico fires no alerts when it is down
     interval: 30s
     input_series:
       - { series: 'up{job="other", instance="1"}', values: "0x40" }
     alert_rule_test: *silent
 
-  - name: what is wrong is told
+  - name: cluster failures fire alerts
     interval: 30s
     input_series:
       - { series: 'up{job="pico", instance="1"}', values: "1x10 0x30" }
@@ -54,49 +54,49 @@ tests:
         exp_alerts:
           - exp_labels: { job: pico, instance: "1", severity: ticket }
             exp_annotations:
-              summary: 1 does not answer
-              description: The process has ended, or nobody reaches its admin port.
+              summary: 1 is down or unreachable
+              description: The process has exited, or Prometheus cannot reach its admin port.
       - eval_time: 19m
         alertname: PicoRequestsFail
         exp_alerts:
           - exp_labels: { job: pico, severity: page }
             exp_annotations:
-              summary: 10 requests a second fail at pico
-              description: The codes say why, in pico_requests_failed_total and in spec/errors.md.
+              summary: 10 requests per second are failing in pico
+              description: Check the code label of pico_requests_failed_total, and look it up in spec/errors.md.
       - eval_time: 19m
         alertname: PicoClusterInPieces
         exp_alerts:
           - exp_labels: { job: pico, severity: page }
             exp_annotations:
-              summary: Some nodes of pico do not see the others
+              summary: Cluster pico is partitioned
               description: >-
-                They answer no_upstream for what the others serve. See to cluster.join, the keys, and
-                whether the gossip port is open between all nodes, for UDP and TCP.
+                Some nodes return no_upstream for endpoints that other nodes serve. Check cluster.join,
+                the cluster keys, and that the gossip port is open between all nodes for UDP and TCP.
       - eval_time: 19m
         alertname: PicoNodeDied
         exp_alerts:
           - exp_labels: { job: pico, severity: ticket }
             exp_annotations:
-              summary: A node of pico vanished without a word
-              description: "`pico status nodes` says which. One that is told to stop says so, and is no death."
+              summary: A node in pico was declared dead
+              description: "Run `pico status nodes` to identify the node. A graceful shutdown does not trigger this alert."
       - eval_time: 19m
         alertname: PicoTunnelsAreCut
         exp_alerts:
           - exp_labels: { job: pico, severity: ticket }
             exp_annotations:
-              summary: Agents of pico lose their tunnels all the time
+              summary: Agents in pico are repeatedly losing their tunnels
               description: >-
-                A proxy or a load balancer on their way may end connections after a fixed time, such as
-                30 s (docs/deploy/proxies).
+                A proxy or load balancer in front of the nodes may be closing connections after a fixed
+                time, such as 30 s. See docs/deploy/proxies.
       - eval_time: 19m
         alertname: PicoCertificateEnds
         exp_alerts:
           - exp_labels: { job: pico, instance: "2", port: proxy, severity: page }
             exp_annotations:
-              summary: A certificate of port proxy at 2 ends in 1d 0h 0m 0s
-              description: Renewed files are taken within 10 s, so nobody has renewed them.
+              summary: A certificate for port proxy on 2 expires in 1d 0h 0m 0s
+              description: Renew the certificate. Pico reloads changed certificate files within 10 s.
 
-  - name: what a node says of itself is told
+  - name: problems that a node reports about itself fire alerts
     interval: 30s
     input_series:
       - { series: 'pico_ready{job="pico", instance="1"}', values: "0x40" }
@@ -110,36 +110,36 @@ tests:
         exp_alerts:
           - exp_labels: { job: pico, instance: "1", severity: ticket }
             exp_annotations:
-              summary: 1 takes no requests
-              description: It runs, but load balancers are told to pass it by.
+              summary: 1 is not ready
+              description: The process is running, but /ready returns 503, so load balancers skip the node.
       - eval_time: 19m
         alertname: PicoNobodyReady
         exp_alerts:
           - exp_labels: { job: pico, severity: page }
-            exp_annotations: { summary: No node of pico takes requests }
+            exp_annotations: { summary: No node in pico is ready }
       - eval_time: 19m
         alertname: PicoGossipBehind
         exp_alerts:
           - exp_labels: { job: pico, instance: "1", severity: ticket }
-            exp_annotations: { summary: 1 does not know all that others serve }
+            exp_annotations: { summary: 1 is missing endpoint updates from other nodes }
       - eval_time: 19m
         alertname: PicoLinksFail
         exp_alerts:
           - exp_labels: { job: pico, instance: "1", state: avoided, severity: ticket }
             exp_annotations:
-              summary: 1 cannot forward to some of the others
-              description: Gossip reaches them, but connections to their gossip port fail.
+              summary: 1 cannot forward requests to some nodes
+              description: Gossip reaches these nodes, but TCP connections to their gossip port fail.
       - eval_time: 19m
         alertname: PicoConnectionsDropped
         exp_alerts:
           - exp_labels: { job: pico, instance: "1", severity: page }
             exp_annotations:
-              summary: 1 has more connections than it may
-              description: Raise proxy.limit.connections and the limit on open files, or add nodes.
+              summary: 1 is dropping connections because of a limit
+              description: Raise proxy.limit.connections and the file descriptor limit, or add nodes.
       - eval_time: 19m
         alertname: PicoWorkerStuck
         exp_alerts:
           - exp_labels: { job: pico, instance: "1", severity: page }
             exp_annotations:
-              summary: A worker of 1 has stopped answering
-              description: Its clients wait. Restart the node, and report what its log says.
+              summary: A worker on 1 is not responding
+              description: Requests on this worker are stalled. Restart the node, and report a bug with its log.

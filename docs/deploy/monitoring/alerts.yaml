@@ -1,5 +1,6 @@
-# Alerts for Prometheus. The nodes of one cluster are one job, of any name; what is counted is in
-# spec/metrics.md. `page` is for what clients notice, `ticket` for what they would notice later.
+# Prometheus alerting rules. Scrape all nodes of a cluster as one job, with any name. The metrics are
+# listed in spec/metrics.md. Severity `page` means that clients are affected, and `ticket` means that
+# they may be affected later.
 groups:
   - name: pico
     rules:
@@ -8,26 +9,27 @@ groups:
         for: 2m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: The process has ended, or nobody reaches its admin port.
+          summary: "{{ $labels.instance }} is down or unreachable"
+          description: The process has exited, or Prometheus cannot reach its admin port.
 
       - alert: PicoNodeNotReady
         expr: pico_ready == 0
-        for: 3m               # a node that is told to stop is not ready for as long as it drains
+        for: 3m               # a node is also not ready while it drains during a graceful shutdown
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} takes no requests"
-          description: It runs, but load balancers are told to pass it by.
+          summary: "{{ $labels.instance }} is not ready"
+          description: The process is running, but /ready returns 503, so load balancers skip the node.
 
       - alert: PicoNobodyReady
         expr: sum by (job) (pico_ready) == 0
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: "No node of {{ $labels.job }} takes requests"
+          summary: "No node in {{ $labels.job }} is ready"
 
       - alert: PicoRequestsFail
-        # Not by their clients' fault. A few of few may be one client that asks for what is not there.
+        # Excludes client errors. Requires more than one request per second, because at lower rates a
+        # single client that requests a missing endpoint could trigger the alert.
         expr: |
           sum by (job) (rate(pico_requests_failed_total{code=~"no_upstream|upstream_lost|service_unreachable|bad_response|upstream_timeout|overloaded|draining|internal|verifier_unavailable"}[5m]))
             > 0.02 * sum by (job) (rate(pico_requests_accepted_total[5m]))
@@ -35,43 +37,43 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value | humanize }} requests a second fail at {{ $labels.job }}"
-          description: The codes say why, in pico_requests_failed_total and in spec/errors.md.
+          summary: "{{ $value | humanize }} requests per second are failing in {{ $labels.job }}"
+          description: Check the code label of pico_requests_failed_total, and look it up in spec/errors.md.
 
       - alert: PicoClusterInPieces
         expr: min by (job) (pico_cluster_nodes{state="alive"}) < count by (job) (pico_ready == 1)
         for: 3m
         labels: { severity: page }
         annotations:
-          summary: "Some nodes of {{ $labels.job }} do not see the others"
+          summary: "Cluster {{ $labels.job }} is partitioned"
           description: >-
-            They answer no_upstream for what the others serve. See to cluster.join, the keys, and
-            whether the gossip port is open between all nodes, for UDP and TCP.
+            Some nodes return no_upstream for endpoints that other nodes serve. Check cluster.join,
+            the cluster keys, and that the gossip port is open between all nodes for UDP and TCP.
 
       - alert: PicoNodeDied
         expr: max by (job) (increase(pico_gossip_deaths_total[10m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "A node of {{ $labels.job }} vanished without a word"
-          description: "`pico status nodes` says which. One that is told to stop says so, and is no death."
+          summary: "A node in {{ $labels.job }} was declared dead"
+          description: "Run `pico status nodes` to identify the node. A graceful shutdown does not trigger this alert."
 
       - alert: PicoGossipBehind
         expr: pico_gossip_behind_logs > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} does not know all that others serve"
+          summary: "{{ $labels.instance }} is missing endpoint updates from other nodes"
 
       - alert: PicoLinksFail
         expr: pico_links{state="avoided"} > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} cannot forward to some of the others"
-          description: Gossip reaches them, but connections to their gossip port fail.
+          summary: "{{ $labels.instance }} cannot forward requests to some nodes"
+          description: Gossip reaches these nodes, but TCP connections to their gossip port fail.
 
       - alert: PicoTunnelsAreCut
-        # On average no tunnel lasts for five minutes, though no node was started or stopped.
+        # Fires if the mean tunnel lifetime is under five minutes, ignoring normal closes and drains.
         expr: |
           sum by (job) (rate(pico_tunnels_closed_total{code!~"closed|draining"}[10m])) * 300
             > sum by (job) (pico_tunnels)
@@ -79,39 +81,39 @@ groups:
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "Agents of {{ $labels.job }} lose their tunnels all the time"
+          summary: "Agents in {{ $labels.job }} are repeatedly losing their tunnels"
           description: >-
-            A proxy or a load balancer on their way may end connections after a fixed time, such as
-            30 s (docs/deploy/proxies).
+            A proxy or load balancer in front of the nodes may be closing connections after a fixed
+            time, such as 30 s. See docs/deploy/proxies.
 
       - alert: PicoConnectionsDropped
         expr: increase(pico_connections_dropped_total[5m]) > 0
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} has more connections than it may"
-          description: Raise proxy.limit.connections and the limit on open files, or add nodes.
+          summary: "{{ $labels.instance }} is dropping connections because of a limit"
+          description: Raise proxy.limit.connections and the file descriptor limit, or add nodes.
 
       - alert: PicoWorkerStuck
         expr: pico_workers_silent > 0
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "A worker of {{ $labels.instance }} has stopped answering"
-          description: Its clients wait. Restart the node, and report what its log says.
+          summary: "A worker on {{ $labels.instance }} is not responding"
+          description: Requests on this worker are stalled. Restart the node, and report a bug with its log.
 
       - alert: PicoCertificateEnds
         expr: pico_certificate_expiry_seconds - time() < 7 * 86400
         labels: { severity: page }
         annotations:
-          summary: "A certificate of port {{ $labels.port }} at {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          description: Renewed files are taken within 10 s, so nobody has renewed them.
+          summary: "A certificate for port {{ $labels.port }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: Renew the certificate. Pico reloads changed certificate files within 10 s.
 
       - alert: PicoFilesUnusable
         expr: pico_files_unusable > 0
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: "A changed file at {{ $labels.instance }} cannot be used"
+          summary: "{{ $labels.instance }} failed to reload a changed file"
           description: >-
-            The rules, keys or certificates of before hold, until it is mended or the node is
-            restarted, which would fail. The log says what is wrong.
+            The previous rules, keys or certificates remain in effect, but the node would fail to
+            restart. Check the log for the cause, and fix the file.

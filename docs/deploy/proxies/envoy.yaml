@@ -1,5 +1,5 @@
-# Envoy in front of two nodes: clients at https://<endpoint>.example.com, agents at
-# https://tunnel.example.com. What is not said here may be as you like it.
+# Envoy as a load balancer for two Pico nodes. Clients connect to https://<endpoint>.example.com,
+# and agents to https://tunnel.example.com. Settings that are not shown are up to you.
 
 static_resources:
   listeners:
@@ -20,10 +20,10 @@ static_resources:
                 "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
                 stat_prefix: pico
                 upgrade_configs: [{ upgrade_type: websocket }]
-                # Envoy is the first proxy: X-Forwarded-For is what it sees itself.
+                # Envoy is the edge proxy, so use the peer address for X-Forwarded-For.
                 use_remote_address: true
-                # Longer than Pico's own times, so that a client is told by a code what was late: 5 min
-                # otherwise. Tunnels are never silent for more than 10 s.
+                # Longer than Pico's timeouts, so that clients receive Pico's error code. The default
+                # is 5 min. Heartbeats keep tunnels from being idle for more than 15 s.
                 stream_idle_timeout: 3900s
                 max_request_headers_kb: 64
                 http_filters:
@@ -31,7 +31,7 @@ static_resources:
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
                 route_config:
-                  # Clients can write into these what they like.
+                  # Remove these headers, because clients can forge them.
                   request_headers_to_remove: [x-forwarded-host, x-forwarded-port, x-forwarded-user]
                   virtual_hosts:
                     - name: agents
@@ -45,8 +45,8 @@ static_resources:
                         - match: { prefix: / }
                           route:
                             cluster: clients
-                            timeout: 0s         # 15 s otherwise, for the whole response
-                            # A connection that was refused is made to the other node.
+                            timeout: 0s         # the default limits the whole response to 15 s
+                            # Retry on the other node if the connection fails.
                             retry_policy:
                               retry_on: connect-failure
                               retry_host_predicate:
@@ -57,8 +57,8 @@ static_resources:
     - name: clients
       type: STRICT_DNS
       connect_timeout: 2s
-      # Who is asked: /ready at the port for operators. A node that drains says 503 there, and serves
-      # on for drain-delay: longer than two of these checks take.
+      # Check /ready on the admin port. A draining node returns 503 but keeps serving for
+      # drain-delay, which must be longer than two of these checks.
       health_checks: &ready
         - timeout: 1s
           interval: 1s

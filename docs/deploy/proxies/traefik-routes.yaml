@@ -1,4 +1,4 @@
-# The part of Traefik's configuration that may change while it runs: /etc/traefik/routes.yaml.
+# Traefik's dynamic configuration. Install it as /etc/traefik/routes.yaml.
 
 tls:
   certificates:
@@ -21,12 +21,12 @@ http:
       tls: {}
 
   middlewares:
-    # Clients can write into X-Forwarded-* what they like. Traefik sets those that it knows itself;
-    # name here what else a service behind believes.
+    # Clients can forge X-Forwarded-* headers. Traefik overwrites the standard ones. List here any
+    # others that your services trust, so that Traefik removes them.
     only-what-is-seen:
       headers:
         customRequestHeaders: { X-Forwarded-User: "" }
-    # A connection that a node refused is made to the other one.
+    # Retry on the other node if the connection fails.
     other-node:
       retry:
         attempts: 2
@@ -34,8 +34,8 @@ http:
   services:
     clients:
       loadBalancer:
-        # Who is asked: /ready at the port for operators. A node that drains says 503 there, and
-        # serves on for drain-delay: longer than it takes to ask again.
+        # Check /ready on the admin port. A draining node returns 503 but keeps serving for
+        # drain-delay, which must be longer than the check interval.
         healthCheck: &ready
           path: /ready
           port: 8003

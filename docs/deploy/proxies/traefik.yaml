@@ -1,12 +1,12 @@
-# Traefik in front of two nodes: clients at https://<endpoint>.example.com, agents at
-# https://tunnel.example.com. What is not said here may be as you like it.
+# Traefik as a load balancer for two Pico nodes. Clients connect to https://<endpoint>.example.com,
+# and agents to https://tunnel.example.com. Settings that are not shown are up to you.
 
 entryPoints:
   https:
     address: :443
     transport:
       respondingTimeouts:
-        readTimeout: 0                      # 60 s if it is not said, which cuts long uploads
+        readTimeout: 0                      # the default of 60 s aborts long uploads
         writeTimeout: 0
         idleTimeout: 180s
 

@@ -1,4 +1,5 @@
-# What `pico agent start` is told by its service. All keys: pico config reference, or man pico-agent-start.
+# Configuration for pico-agent.service. For all keys, see `pico config reference` or
+# `man pico-agent-start`.
 # After a change: pico config check /etc/pico/agent.yaml && systemctl restart pico-agent
 
 connect:
@@ -6,7 +7,7 @@ connect:
 #  url: https://tunnel.example.com
 #  token-file: /etc/pico/agent.token
 
-# What is served: under which name, and where the service is.
+# The services to expose: an endpoint ID and the service's address for each.
 listeners:
   - endpoint: my-endpoint
     addr: 3000

@@ -1,8 +1,9 @@
-# What `pico server` is told by its service. All keys: pico config reference, or man pico-server.
+# Configuration for pico-server.service. For all keys, see `pico config reference` or
+# `man pico-server`.
 # After a change: pico config check /etc/pico/server.yaml && systemctl restart pico-server
 
-# Clients connect to port 8001, agents to 8002, and operators on this machine to 8003. All three take
-# everybody, in the clear, until you say otherwise:
+# Clients connect to port 8001 and agents to port 8002. The admin port, 8003, listens on loopback
+# only. By default, none of the three uses TLS or authentication. To enable TLS and agent tokens:
 
 #proxy:
 #  bind-addr: :443
@@ -11,7 +12,7 @@
 #  tls: { cert: /etc/pico/example.com.pem, key: /etc/pico/example.com.key }
 #  auth: { keys-file: /etc/pico/tokens.keys }
 
-# Several nodes are one cluster if they have the same keys, and each knows where to find another:
+# To form a cluster, give all nodes the same keys, and give each the address of another node:
 
 #cluster:
 #  node-id: pico-1

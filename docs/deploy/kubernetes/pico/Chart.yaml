@@ -1,6 +1,6 @@
 apiVersion: v2
 name: pico
-description: A reverse proxy for services that nobody can dial
+description: A clustered reverse tunnel for HTTP services behind NAT or a firewall
 type: application
 version: 0.1.0
 appVersion: 0.1.0

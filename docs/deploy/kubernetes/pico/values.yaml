@@ -1,17 +1,23 @@
-# The image that docs/deploy/package writes, where you have pushed it.
+# The Pico container image. Build it with docs/deploy/package and push it to your registry.
 image: registry.example.com/pico:0.1.0
 imagePullSecrets: []
 
 server:
-  # 0 leaves the server away, for an agent alone.
+  # Number of nodes. Set to 0 to install only an agent.
   replicas: 3
-  # Any key of `pico server`, nested at the dots (spec/configuration.md).
+  # Configuration for `pico server` (spec/configuration.md). Write dotted keys as nested maps.
   config: {}
-  # The names of Secrets; the first one is needed.
+  # Names of existing Kubernetes Secrets.
   secrets:
-    cluster: pico-cluster     # `keys`, from `pico keygen`
-    tokens: ""                # `keys`, from another `pico keygen`: agents then need tokens of these
-    tls: ""                   # `tls.crt` and `tls.key`, as cert-manager writes them, for both ports
+    # Required. Its `keys` entry holds the cluster keys, from `pico keygen`.
+    cluster: pico-cluster
+    # Optional. Its `keys` entry holds the token signing keys, from a separate `pico keygen` run.
+    # If set, agents must present a token signed with one of these keys.
+    tokens: ""
+    # Optional. A TLS Secret with `tls.crt` and `tls.key`, such as cert-manager creates. Enables TLS
+    # on the proxy and upstream ports.
+    tls: ""
+  # The Service that exposes the proxy and upstream ports.
   service:
     type: ClusterIP
     annotations: {}
@@ -19,13 +25,17 @@ server:
     requests: { cpu: 100m, memory: 64Mi }
 
 agent:
-  # What is served: a list of `endpoint` and `addr`. Without any there is no agent.
+  # The services to expose, each with an `endpoint` ID and the service's `addr`. If the list is
+  # empty, no agent is installed.
   listeners: []
   replicas: 2
-  # Any key of `pico agent start`. Without connect.url it connects to the server of this release.
+  # Configuration for `pico agent start`. connect.url defaults to the server of this Helm release.
   config: {}
+  # Names of existing Kubernetes Secrets.
   secrets:
-    token: ""                 # `token`, from `pico token create`
-    ca: ""                    # `ca.crt`: who has issued the server's certificate, if it is not a public one
+    # Optional. Its `token` entry holds the agent's token, from `pico token create`.
+    token: ""
+    # Optional. Its `ca.crt` entry holds the private CA that issued the server's certificate.
+    ca: ""
   resources:
     requests: { cpu: 50m, memory: 32Mi }

@@ -3,7 +3,7 @@ app.kubernetes.io/name: pico-{{ .part }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
-{{/* What both kinds of pods may do: nothing but to speak over the network. */}}
+{{/* Image and security context for server and agent containers, which need only network access. */}}
 {{- define "pico.container" -}}
 image: {{ .Values.image }}
 securityContext:
@@ -15,7 +15,7 @@ securityContext:
 {{- define "pico.pod" -}}
 automountServiceAccountToken: false
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
-# Otherwise names of Services become variables such as PICO_PORT, which are ours.
+# Otherwise Kubernetes injects Service variables such as PICO_PORT, and Pico reads PICO_*.
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
@@ -23,6 +23,6 @@ securityContext:
   runAsGroup: 65532
   fsGroup: 65532
   seccompProfile: { type: RuntimeDefault }
-# Longer than grace-period (1 min) and the 5 s in which connections close.
+# Must exceed grace-period (1 min) plus 5 s for closing connections.
 terminationGracePeriodSeconds: 75
 {{- end }}

@@ -25,7 +25,7 @@ data:
   server.yaml: |
     {{- $config | nindent 4 }}
 ---
-# Where clients and agents connect, to nodes that are ready.
+# The Service for clients and agents. It routes only to ready nodes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -41,8 +41,8 @@ spec:
     - { name: clients, port: {{ if $server.secrets.tls }}443{{ else }}80{{ end }}, targetPort: clients }
     - { name: agents, port: 8002, targetPort: agents }
 ---
-# Where nodes find each other. A node is ready only once it has looked for the others: without
-# publishNotReadyAddresses, nodes that start together would find nobody, and each serve alone.
+# The headless Service for node discovery. A node becomes ready only after it has tried to join the
+# cluster. Without publishNotReadyAddresses, nodes that start together would not find each other.
 apiVersion: v1
 kind: Service
 metadata:
@@ -75,7 +75,7 @@ spec:
   replicas: {{ $server.replicas }}
   selector:
     matchLabels: {{- include "pico.labels" $it | nindent 6 }}
-  # One after the other, and the next when agents have had time to spread.
+  # Replace one node at a time, and give agents time to rebalance in between.
   strategy:
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   minReadySeconds: 10
@@ -119,7 +119,7 @@ spec:
           volumeMounts:
             - { name: pico, mountPath: /etc/pico, readOnly: true }
       volumes:
-        # Files that change here are taken within a minute or two, without a restart.
+        # Changes to the mounted Secrets take effect within a minute or two, without a restart.
         - name: pico
           projected:
             defaultMode: 0440
