@@ -1,4 +1,4 @@
-# Values of the chart that use each of its parts.
+# Chart values that enable every optional part of the templates.
 imagePullSecrets: [{ name: registry }]
 server:
   config: { proxy: { agents: true }, drain-delay: 15s }

@@ -1,6 +1,8 @@
-"""Builds the static binary, optimised by a profile: it is built once so that it counts what runs,
-runs under load for some seconds, and is built again with what was counted. What is hot is then in
-one place and in one piece."""
+"""Builds the static binary with profile-guided optimization (PGO).
+
+An instrumented build runs under load for several seconds, and the compiler then uses the recorded
+profile to lay out the hot code contiguously in a second build.
+"""
 
 import contextlib
 import http.client
@@ -22,10 +24,10 @@ PATIENCE = 60
 
 
 def build(with_profile):
-    """The binary of this tree."""
+    """Builds and strips the static binary from this source tree, and returns its path."""
     if not shutil.which("musl-gcc"):
-        raise SystemExit("musl-gcc is missing, the C compiler for static binaries: "
-                         "apt-get install musl-tools, or name a binary with --binary")
+        raise SystemExit("musl-gcc is required to build a static binary: run "
+                         "`apt-get install musl-tools`, or pass an existing binary with --binary")
     if shutil.which("rustup"):
         subprocess.run(["rustup", "target", "add", TARGET], cwd=ROOT, check=True)
     folder = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / TARGET
@@ -41,7 +43,7 @@ def build(with_profile):
             counts = list(scratch.glob("*.profraw"))
             subprocess.run([merge, "merge", "--output", profile, *counts], check=True)
             binary = install(folder, f"-Cprofile-use={profile}")
-    # What debuggers read is more than half of it.
+    # Debug information makes up more than half of the binary.
     subprocess.run(["strip", binary], check=True)
     return binary
 
@@ -58,20 +60,20 @@ def install(folder, *flags):
 
 
 def profdata():
-    """What merges counts, of the compiler's own version."""
+    """Returns the path of the `llvm-profdata` tool that matches the Rust compiler."""
     if shutil.which("rustup"):
         subprocess.run(["rustup", "component", "add", "llvm-tools"], cwd=ROOT, check=True)
     sysroot = subprocess.run(["rustc", "--print", "sysroot"], cwd=ROOT, check=True, text=True,
                              capture_output=True).stdout.strip()
     found = next(pathlib.Path(sysroot).glob("lib/rustlib/*/bin/llvm-profdata"), None)
     if not found:
-        raise SystemExit("llvm-profdata is missing, which comes with `rustup component add llvm-tools`: "
-                         "install it, or build with --without-profile")
+        raise SystemExit("llvm-profdata not found: run `rustup component add llvm-tools`, "
+                         "or build with --without-profile")
     return found
 
 
 class Service(http.server.BaseHTTPRequestHandler):
-    """Takes any body, and answers with a short or a long one."""
+    """A test service that accepts any request body and sends a small or a large response."""
 
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -96,15 +98,16 @@ class Server(http.server.ThreadingHTTPServer):
     request_queue_size = 1024
 
     def handle_error(self, *_):
-        """A load may end in the middle of a request."""
+        """Ignores errors, because the load generator may stop in the middle of a request."""
 
 
 def run_under_load(pico, scratch):
-    """Has two nodes, one of them with TLS, and an agent at each pass on requests of most kinds."""
+    """Runs the training workload: sends common kinds of requests through two nodes, one of them
+    with TLS, each with an agent."""
     service = Server(("127.0.0.1", 0), Service)
     threading.Thread(target=service.serve_forever, daemon=True).start()
     place = f"127.0.0.1:{service.server_port}"
-    # Nothing of what this machine's own Pico is told: it may name other nodes, or a proxy.
+    # Do not inherit the environment, which may configure other nodes or an HTTP proxy.
     environment = {"LLVM_PROFILE_FILE": f"{scratch}/%p.profraw"}
     running = []
 
@@ -144,12 +147,12 @@ def run_under_load(pico, scratch):
         ask(plain[0], "plain", "--http2", "--connections=4", "--streams=16")
         ask(plain[0], "plain", "--connections=4", path="large")
         ask(plain[0], "plain", "--connections=4", "--body=1MiB")
-        # Over a link, and by a shortcut, which only the other agent opens.
+        # Exercise a link, and then a shortcut, which only the "plain" agent opens.
         ask(plain[0], "safe", "--connections=8")
         ask(safe[0], "plain", f"--{trust}", "--connections=8", scheme="https", seconds=3)
         ask(safe[0], "safe", f"--{trust}", "--connections=200", scheme="https")
         ask(safe[0], "safe", f"--{trust}", "--connections=4", scheme="https", path="large")
-        # Counts are written at the end, and agents end before their nodes.
+        # Each process writes its profile on exit. Stop the agents before their nodes.
         for process in reversed(running):
             process.terminate()
             if process.wait(PATIENCE) != 0:
@@ -161,7 +164,7 @@ def run_under_load(pico, scratch):
 
 
 def ports(count):
-    """Such as nobody has now."""
+    """Returns `count` TCP ports that are currently free."""
     held = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
     numbers = [one.getsockname()[1] for one in held]
     for one in held:
@@ -170,7 +173,7 @@ def ports(count):
 
 
 def get(port, path, endpoint="-"):
-    """Asks, by a connection of its own, until the answer is 200."""
+    """Retries a GET request, each time on a new connection, until it returns 200."""
     deadline = time.monotonic() + PATIENCE
     while time.monotonic() < deadline:
         conn = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
@@ -181,4 +184,4 @@ def get(port, path, endpoint="-"):
             if answer.status == 200:
                 return
         time.sleep(0.05)
-    raise SystemExit(f"{path} at port {port} was not answered in {PATIENCE} s")
+    raise SystemExit(f"GET {path} on port {port} did not return 200 within {PATIENCE} s")

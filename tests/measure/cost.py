@@ -1,36 +1,39 @@
 #!/usr/bin/env python3
-"""What a request costs: processor time of nodes and agents for each request, in one run.
+"""Measures the CPU time that nodes and agents use per request.
 
-Run it by hand, on Linux, with `wrk`, `h2load` and `nginx` installed: ./cost.py PICO [--seconds S]
-[--rounds R] [--connections C] [--against OTHER | --endpoints N | --tls | --nginx | --workers |
---idle N]. The cases take turns of a twentieth of a second, so that what else the machine does meets
-them alike, and their ratios are what counts:
+Run it manually on Linux, with `wrk`, `h2load` and `nginx` installed:
 
-  local    the client's node holds the upstream
-  remote   another node does, and the agent reaches no other: soon a shortcut runs through that
-  linked   as remote, without shortcuts: each request crosses a link
-  relayed  as local, with the tunnel through a `haproxy`, if there is one, that passes its bytes on unread
-  other    as local, by the binary OTHER: what a change has gained
-  other2   as remote, by that
-  peers    as local, at a node of a cluster that is as large as the next one (without N left out)
-  crowded  as local, at a node of a cluster in which N endpoints are served besides
+    ./cost.py PICO [--seconds S] [--rounds R] [--connections C]
+                   [--against OTHER | --endpoints N | --tls | --nginx | --workers | --idle N]
 
-With --tls it is measured instead what TLS costs a node and its agent, beside an nginx that passes
-requests on: for a request over C kept connections, for one of a mebibyte over 8, and for one on a
-connection of its own. That nginx has buffers as large as a record of TLS. By its usual ones of half
-that size it writes twice as often without TLS as with it, and what TLS adds looks like less than it
-is.
+By default, these cases alternate in slices of 50 ms, so that background load affects them equally.
+Compare their ratios, not the absolute figures. Each ratio is the median over the rounds.
 
-With --nginx it is measured what requests of several kinds cost a node and its agent, beside two nginx
-in a row, which pass them on as they are; with --workers, what the same cost a node with more workers
-beside one. With --idle it is what N tunnels take while nothing goes by them.
+  local    the entry node holds the tunnel
+  remote   another node holds the tunnel and is the only node that the agent can reach, so a
+           shortcut is soon spliced through it
+  linked   like remote, with shortcuts disabled, so that each request crosses a link
+  relayed  like local, with the tunnel passing through `haproxy` in TCP mode, if it is installed
+  other    like local, with the binary OTHER, to measure the effect of a change
+  other2   like remote, with the binary OTHER
+  peers    like local, in a cluster with as many nodes as crowded, but without the N endpoints
+  crowded  like local, in a cluster that serves N more endpoints
 
-So what N endpoints change is the ratio of the last two: what a larger cluster costs is in both.
-Each node, and the agents at it, has one worker. No limits of the system are changed: for N
-endpoints there are as many nodes and agents as its limit on descriptors asks for, and they hold
-equally many, so that none is asked to move. Heartbeats are rare, lest those of N tunnels take the
-processor. What the processes take without requests is measured too, each time, and is not in what
-a request costs. A ratio is the median of those of the rounds.
+The ratio of crowded to peers isolates the cost of N endpoints from that of a larger cluster. The
+script changes no system limits: it spreads the endpoints over as many nodes and agents as the file
+descriptor limit requires, and does so evenly to avoid rebalancing. Heartbeats are infrequent, so
+that those of N tunnels do not dominate. Each node and agent has one worker. Idle CPU time is measured
+in every round, and subtracted from the cost of a request.
+
+Other modes:
+
+  --tls      The cost of TLS for a node and its agent, compared with an nginx proxy. It measures small
+             requests on C keep-alive connections, 1 MiB responses on 8 connections, and one request
+             per connection. nginx uses buffers as large as a TLS record. With its usual buffers of
+             half that size it writes twice as often without TLS, which understates the cost of TLS.
+  --nginx    The cost of several kinds of requests, compared with a chain of two nginx proxies.
+  --workers  The cost of the same requests on nodes with more workers, compared with one worker.
+  --idle N   The memory and CPU time of N idle tunnels.
 """
 import argparse, http.client, operator, os, resource, shutil, signal, statistics, subprocess, sys
 import tempfile, time
@@ -50,10 +53,11 @@ ARGS = ARGS.parse_args()
 PATIENCE = 600
 BODY = 1024
 IDLE = 2
-# Seconds of one turn, and those in which the last requests of it are answered.
+# The length of one time slice, and the time allowed for its last requests to finish, in seconds.
 TURN, SETTLE = 0.05, ARGS.connections / 10_000
 HEARTBEAT = "10s" if ARGS.idle else "10m"
-# Connections to one address for which Linux finds a port quickly, as it is usually set up.
+# The number of connections to one address for which Linux finds an ephemeral port quickly, with
+# default settings.
 PORTS = 14_000
 PORT = 24_000
 FOLDER = tempfile.mkdtemp(prefix="pico-cost-")
@@ -66,11 +70,11 @@ client_body_temp_path {folder}/1; proxy_temp_path {folder}/2; fastcgi_temp_path 
 uwsgi_temp_path {folder}/4; scgi_temp_path {folder}/5;
 server {{ listen 127.0.0.1:{port}; location / {{ return 200 "{body}"; }}
 location /large {{ root {folder}; }}
-# Answers when it has the whole body.
+# Respond only after the whole request body has arrived.
 location /upload {{ client_body_buffer_size 2m; proxy_request_buffering on; proxy_pass_request_body off;
 proxy_set_header Content-Length ''; proxy_pass http://127.0.0.1:{port}/; }} }} {more} }}
 """
-# What passes requests on.
+# The nginx configuration for a reverse proxy.
 PASSING = """upstream service {{ server 127.0.0.1:{port}; keepalive 512; keepalive_requests 1000000000; }}
 server {{ listen 127.0.0.1:{plain} backlog=4096; {more}
 proxy_buffer_size 16k; proxy_buffers 16 16k; proxy_busy_buffers_size 64k;
@@ -101,14 +105,14 @@ def wait(what, holds):
     while not holds():
         for process in PROCESSES:
             if (process.poll() or 0) > 0:
-                sys.exit(f"cost.py: ended with {process.returncode}: {' '.join(process.args)}")
+                sys.exit(f"cost.py: process exited with {process.returncode}: {' '.join(process.args)}")
         if time.time() > end:
-            sys.exit(f"cost.py: not in {PATIENCE} s: {what}")
+            sys.exit(f"cost.py: timed out after {PATIENCE} s waiting until {what}")
         time.sleep(0.1)
 
 
 class Node:
-    """A node of the cluster."""
+    """One `pico server` process."""
 
     def __init__(self, number, join=None, more=(), workers=1, pico=ARGS.pico):
         self.pico = pico
@@ -143,7 +147,7 @@ class Node:
 
 
 def cpu(pids):
-    """Nanoseconds that all threads of the processes had of a processor."""
+    """Returns the CPU time used by all threads of the processes, in nanoseconds."""
     total = 0
     for pid in pids:
         for task in os.listdir(f"/proc/{pid}/task"):
@@ -153,14 +157,15 @@ def cpu(pids):
 
 
 def quiet(pids):
-    """Nanoseconds of a processor that they take in a second without requests."""
+    """Returns the idle CPU usage of the processes, in nanoseconds per second."""
     before, begun = cpu(pids), time.monotonic()
     time.sleep(IDLE)
     return (cpu(pids) - before) / (time.monotonic() - begun)
 
 
 def load(url, pids, connections=ARGS.connections, fields=(), script=None):
-    """Nanoseconds of a processor, requests, and seconds."""
+    """Runs `wrk`. Returns the CPU nanoseconds of `pids`, the request count and the elapsed
+    seconds."""
     command = ["wrk", "-t1", f"-c{connections}", f"-d{ARGS.seconds}s", url]
     command += ["-s", script] if script else []
     for field in ("x-pico-endpoint: web", *fields):
@@ -172,15 +177,15 @@ def load(url, pids, connections=ARGS.connections, fields=(), script=None):
 
 
 def requests(out):
-    """How many `wrk` says that it has made."""
+    """Returns the request count from the output of `wrk`. Exits if any request failed."""
     if "Non-2xx" in out or "Socket errors" in out:
-        sys.exit(f"cost.py: some failed:\n{out}")
+        sys.exit(f"cost.py: some requests failed:\n{out}")
     return next(int(line.split()[0]) for line in out.splitlines() if " requests in " in line)
 
 
 def load_in_turns(cases):
-    """What `load` says, for each case. Each has a `wrk` that is stopped while it is another's turn: a
-    shared machine changes its speed from one second to the next."""
+    """Returns the result of `load` for each case. Each case has its own `wrk`, which is paused
+    outside its time slice, because the speed of a shared machine varies from second to second."""
     command = ["wrk", "-t1", f"-c{ARGS.connections}", "-d1h", "-H", "x-pico-endpoint: web"]
     loaders, spent, took = {}, dict.fromkeys(cases, 0), dict.fromkeys(cases, 0)
     for left in reversed(range(round(ARGS.seconds / TURN))):
@@ -202,25 +207,25 @@ def load_in_turns(cases):
 
 
 def load_by_http2(url, pids, connections, streams):
-    """What `load` says, with so many requests at once on each connection."""
+    """Like `load`, but over HTTP/2, with `streams` concurrent requests per connection."""
     command = ["h2load", f"-c{connections}", f"-m{streams}", f"-D{ARGS.seconds}", url]
     before, begun = cpu(pids), time.monotonic()
     out = subprocess.check_output([*command, "-H", "x-pico-endpoint: web"], text=True)
     spent, took = cpu(pids) - before, time.monotonic() - begun
     if " 0 failed, 0 errored" not in out:
-        sys.exit(f"cost.py: some failed:\n{out}")
+        sys.exit(f"cost.py: some requests failed:\n{out}")
     return spent, int(out.split(" succeeded")[0].split()[-1]), took
 
 
 def memory(pid):
-    """KiB that a process holds."""
+    """Returns the resident memory of a process, in KiB."""
     with open(f"/proc/{pid}/status") as file:
         return next(int(line.split()[1]) for line in file if line.startswith("VmRSS"))
 
 
 def crowd(first, nodes, endpoints):
-    """A node with an upstream, in a cluster with so many other nodes, at which so many endpoints
-    are served."""
+    """Starts a node with an agent, plus `nodes` more nodes that serve `endpoints` endpoints in
+    total. Returns the first node, and the PIDs of that node and its agent."""
     holder = Node(first)
     agent = holder.agent("web")
     for at in range(nodes):
@@ -271,9 +276,9 @@ def nginx(name, port, more=""):
     os.makedirs(f"{FOLDER}/{name}")
     with open(f"{FOLDER}/{name}/nginx.conf", "w") as file:
         file.write(NGINX.format(folder=FOLDER, port=port, body="x" * BODY, more=more))
-    # The master only starts its one worker, and ends it.
+    # Return the PID of the single worker. The master process handles no requests.
     master = start("nginx", "-e", "stderr", "-p", FOLDER, "-c", f"{FOLDER}/{name}/nginx.conf")
-    wait("nginx answers", lambda: answers(port, "/")[0] == 200)
+    wait("nginx responds", lambda: answers(port, "/")[0] == 200)
     with open(f"/proc/{master}/task/{master}/children") as file:
         return int(file.read().split()[0])
 
@@ -287,7 +292,7 @@ def compare_tls():
         both.write(cert.read())
     node = Node(0, more=["--proxy.tls.cert", pem, "--proxy.tls.accept-plain", "true"])
     agent = node.agent("web")
-    wait("requests are answered", lambda: answers(node.proxy, "/", "web")[0] == 200)
+    wait("requests succeed", lambda: answers(node.proxy, "/", "web")[0] == 200)
     ports = {"plain": PORT + 2, "tls": PORT + 3}
     tls = f"""listen 127.0.0.1:{ports['tls']} ssl; ssl_certificate {pem}; ssl_certificate_key {pem};
     ssl_session_cache off; ssl_session_tickets off;"""
@@ -308,23 +313,23 @@ def compare_tls():
                     costs.setdefault((name, wire), []).append(spent / count / 1000)
         cost = {key: statistics.median(all) for key, all in costs.items()}
         adds = [cost[name, "tls"] - cost[name, "plain"] for name in systems]
-        told = ", ".join(f"{name} {cost[name, 'plain']:.0f} and {cost[name, 'tls']:.0f} us by TLS"
+        told = "; ".join(f"{name} {cost[name, 'plain']:.0f} us plain, {cost[name, 'tls']:.0f} us TLS"
                          for name in systems)
         total = cost["pico", "tls"] / cost["nginx", "tls"]
-        print(f"{kind:10} {told}: TLS adds {adds[0] / adds[1]:.2f} of what it adds to nginx, and all "
-              f"is {total:.2f} of it", flush=True)
+        print(f"{kind:10} {told}; relative to nginx: TLS overhead {adds[0] / adds[1]:.2f}, "
+              f"total {total:.2f}", flush=True)
 
 
 def pair(number=0, workers=1):
-    """A node and its agent: the processes, and the ports for HTTP/1 and HTTP/2."""
+    """Starts a node and its agent. Returns their PIDs, and the ports for HTTP/1 and HTTP/2."""
     node = Node(number, workers=workers)
     agent = node.agent("web")
-    wait("requests are answered", lambda: answers(node.proxy, "/", "web")[0] == 200)
+    wait("requests succeed", lambda: answers(node.proxy, "/", "web")[0] == 200)
     return [node.pid, agent], node.proxy, node.proxy
 
 
 def two_nginx():
-    """The same of two nginx in a row."""
+    """Starts a chain of two nginx proxies. Returns the same values as `pair`."""
     second = nginx("second", PORT + 1, PASSING.format(port=PORT, plain=PORT + 2, more=""))
     more = f"listen 127.0.0.1:{PORT + 5} http2;"
     first = nginx("first", PORT + 3, PASSING.format(port=PORT + 2, plain=PORT + 4, more=more))
@@ -332,7 +337,8 @@ def two_nginx():
 
 
 def compare(systems):
-    """What each kind of request costs each of them, and that beside the first."""
+    """Prints the cost of each kind of request for each system, and its ratio to the first
+    system."""
     upload = f"{FOLDER}/upload.lua"
     with open(upload, "w") as file:
         file.write('wrk.method = "POST" wrk.body = string.rep("x", 1048576)')
@@ -340,15 +346,15 @@ def compare(systems):
         "one at a time": (load, "/", 1),
         "64 connections": (load, "/", 64),
         "512 connections": (load, "/", 512),
-        "a connection for each": (load, "/", 32, ["Connection: close"]),
-        "64 KiB of answer": (load, "/large.64", 64),
-        "1 MiB of answer": (load, "/large", 8),
-        "1 MiB of request": (load, "/upload", 8, [], upload),
+        "without keep-alive": (load, "/", 32, ["Connection: close"]),
+        "64 KiB response": (load, "/large.64", 64),
+        "1 MiB response": (load, "/large", 8),
+        "1 MiB request": (load, "/upload", 8, [], upload),
         "HTTP/2, one at a time": (load_by_http2, "/", 1, 1),
-        "HTTP/2, 32 at once": (load_by_http2, "/", 1, 32),
+        "HTTP/2, 32 streams": (load_by_http2, "/", 1, 32),
         "HTTP/2, 32 connections": (load_by_http2, "/", 32, 1),
     }
-    print("KiB at the start:", {name: memory(pids[0]) for name, (pids, *_) in systems.items()})
+    print("initial memory, KiB:", {name: memory(pids[0]) for name, (pids, *_) in systems.items()})
     for kind, (by, path, *how) in kinds.items():
         costs = {name: [] for name in systems}
         for _ in range(ARGS.rounds):
@@ -368,13 +374,13 @@ def at_rest():
     node = Node(0)
     many = [node.pid, node.agent(*(f"e{one}" for one in range(ARGS.idle)))]
     wait("all endpoints are known", lambda: node.endpoints() >= ARGS.idle)
-    # Until they are at rest, and then for four of their pings.
+    # Wait for the tunnels to become idle, then measure over four heartbeats.
     time.sleep(80)
     before = [cpu([pid]) for pid in many]
     time.sleep(60)
     for name, pid, alone, spent in zip(("node", "agent"), many, few, before):
         each = (memory(pid) - memory(alone)) / ARGS.idle
-        print(f"{name:5} {each:.1f} KiB a tunnel, {(cpu([pid]) - spent) / 60e9:.1%} of a core for all")
+        print(f"{name:5} {each:.1f} KiB per tunnel, {(cpu([pid]) - spent) / 60e9:.1%} of a core in total")
 
 
 def main():
@@ -393,7 +399,7 @@ def main():
     made = cases()
     idle, costs, rates = ({name: [] for name in made} for _ in range(3))
     for at in range(ARGS.rounds):
-        # There and back: none is always the one behind another.
+        # Reverse the order in every other round, so that no case always follows the same case.
         order = dict(list(made.items())[:: -1 if at % 2 else 1])
         for name, (spent, count, took) in load_in_turns(order).items():
             idle[name].append(quiet(made[name][1]))
@@ -405,8 +411,8 @@ def main():
         cost, rate = statistics.median(costs[name]), statistics.median(rates[name])
         spread = " ".join(f"{cost:.1f}" for cost in costs[name])
         rest = statistics.median(idle[name]) / 1e6
-        print(f"{name:8} {cost:6.1f} us a request, {ratio:.2f} of {of}, {rate:6.0f} a second, "
-              f"and {rest:.1f} ms a second without any   ({spread})")
+        print(f"{name:8} {cost:6.1f} us per request, {ratio:.2f} of {of}, {rate:6.0f} requests/s, "
+              f"idle CPU {rest:.1f} ms/s   ({spread})")
 
 
 try:

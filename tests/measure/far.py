@@ -1,17 +1,19 @@
 #!/usr/bin/env python3
-"""What Pico makes of a long way: a download, an upload and small requests beside both, next to the
-same by plain HTTP over the same link.
+"""Measures throughput and latency over a high-latency link, through Pico and over plain HTTP.
 
     tests/measure/far.py target/release/pico [--round-trips 20 100 250] [--losses 0 0.1 1]
 
-Run it by hand, as root, on Linux, with Debian's `vde-switch`, `vde-wirefilter` and `nftables`.
-Clients and a node are in one network namespace, an agent and its service in another, and between
-them is a link of the given rate, round trip and loss. A direct client has a TCP connection for each
-of its three; what goes through Pico shares that of the tunnel. Both bodies begin on connections that
-have carried none: one that knows the way takes it from one that does not, which `--apart` and
-`--warm` show. Each
-cell has the median of the rounds through Pico, and that of plain HTTP. Nothing leaves the namespaces,
-and they end with this process.
+Run it manually as root on Linux, with Debian's `vde-switch`, `vde-wirefilter` and `nftables`. The
+clients and a node run in one network namespace, and the agent and its service in another. The link
+between them has the given bandwidth, round-trip time and packet loss. No traffic leaves the
+namespaces, and they are removed when this process exits.
+
+The workload is a download, an upload and small requests, all at once. Plain HTTP uses one TCP
+connection for each, while Pico multiplexes them on the tunnel. By default, both transfers start on
+connections that have carried no large body, because a warmed-up connection takes bandwidth from a
+new one. `--apart` and `--warm` show that effect.
+
+Each table cell has the median over the rounds through Pico, followed by the median for plain HTTP.
 """
 
 import argparse
@@ -32,15 +34,15 @@ from pathlib import Path
 
 ARGS = argparse.ArgumentParser(description=__doc__.splitlines()[0])
 ARGS.add_argument("pico")
-ARGS.add_argument("--round-trips", type=int, nargs="+", default=[20, 100, 250], help="milliseconds")
-ARGS.add_argument("--losses", type=float, nargs="+", default=[0, 0.1, 1], help="percent, each way")
-ARGS.add_argument("--rate", type=float, default=50, help="million bits a second")
-ARGS.add_argument("--queue", type=float, default=0.05, help="seconds of it that the link's queue holds")
-ARGS.add_argument("--congestion", help="the congestion control, if not that of the system")
-ARGS.add_argument("--apart", type=float, default=0, help="seconds from the download to the upload")
-ARGS.add_argument("--warm", action="store_true", help="the tunnel has carried downloads before")
-ARGS.add_argument("--settle", type=float, default=8, help="seconds before bodies are measured")
-ARGS.add_argument("--seconds", type=float, default=16, help="for which they are")
+ARGS.add_argument("--round-trips", type=int, nargs="+", default=[20, 100, 250], help="RTT in ms")
+ARGS.add_argument("--losses", type=float, nargs="+", default=[0, 0.1, 1], help="percent per direction")
+ARGS.add_argument("--rate", type=float, default=50, help="link bandwidth in Mbit/s")
+ARGS.add_argument("--queue", type=float, default=0.05, help="link queue size, in seconds of traffic")
+ARGS.add_argument("--congestion", help="TCP congestion control (default: the system's)")
+ARGS.add_argument("--apart", type=float, default=0, help="start the upload this many seconds later")
+ARGS.add_argument("--warm", action="store_true", help="warm up the tunnel with downloads first")
+ARGS.add_argument("--settle", type=float, default=8, help="seconds to wait before measuring")
+ARGS.add_argument("--seconds", type=float, default=16, help="seconds to measure for")
 ARGS.add_argument("--rounds", type=int, default=5)
 ARGS = ARGS.parse_args()
 
@@ -51,20 +53,20 @@ PIECE, MEGABYTE, PATIENCE = 65536, 1_000_000, 60
 COLUMNS = {
     "download, Mbit/s": ".1f",
     "upload, Mbit/s": ".1f",
-    "small request alone, ms": ".0f",
-    "beside both, ms": ".0f",
-    "slowest, ms": ".0f",
+    "idle latency, ms": ".0f",
+    "loaded latency, ms": ".0f",
+    "max latency, ms": ".0f",
     "1 MB, s": ".2f",
 }
 
 
 def succeed(result):
     if result:
-        raise OSError(ctypes.get_errno(), "namespaces need root")
+        raise OSError(ctypes.get_errno(), "network namespaces require root")
 
 
 class Namespace:
-    """A network of its own, for what is made within it."""
+    """A new network namespace. Sockets and processes created in its `with` block belong to it."""
 
     def __init__(self):
         home = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
@@ -84,7 +86,7 @@ def sh(line):
 
 
 class Link:
-    """Two namespaces, and what lies between them."""
+    """Two network namespaces, connected by an emulated link."""
 
     def __init__(self, stack, round_trip, loss):
         self.stack = stack
@@ -122,7 +124,7 @@ class Link:
         return process
 
     def pico(self):
-        """Starts a node here and an agent there; returns the port for clients."""
+        """Starts a node on the near side and an agent on the far side. Returns the proxy port."""
         ports = {"proxy": "127.0.0.1", "upstream": NEAR, "admin": "127.0.0.1", "gossip": "127.0.0.1"}
         flags = [f"--{port}.bind-addr={address}:0" for port, address in ports.items()]
         with self.near:
@@ -144,7 +146,7 @@ class Link:
 
 
 class Service:
-    """Answers `/N` by N bytes, and notes how much of requests' bodies came."""
+    """A test service that responds to `/N` with N bytes, and counts the uploaded bytes."""
 
     def __init__(self, link):
         self.taken = 0
@@ -183,7 +185,7 @@ def read_head(conn):
 
 
 class Client:
-    """Asks the service, directly or through Pico."""
+    """Sends requests to the service, directly or through Pico."""
 
     def __init__(self, link, at):
         self.link, self.at = link, at
@@ -199,24 +201,24 @@ class Client:
         conn.sendall(head.encode())
 
     def get(self, conn, length):
-        """Seconds that so many bytes take."""
+        """Downloads `length` bytes, and returns the elapsed seconds."""
         begun = time.monotonic()
         self.ask(conn, length)
         if not read_head(conn).startswith(b"HTTP/1.1 200"):
-            raise RuntimeError("the service was not reached")
+            raise RuntimeError("the request did not return 200")
         while length:
-            length -= len(conn.recv(min(length, PIECE))) or sys.exit("a body was cut")
+            length -= len(conn.recv(min(length, PIECE))) or sys.exit("the response was truncated")
         return time.monotonic() - begun
 
     def fresh(self):
-        """Seconds that a megabyte takes, with its connection, when all was quiet."""
+        """Returns the seconds needed to connect and download 1 MB on an idle link."""
         begun = time.monotonic()
         with self.connect() as conn:
             self.get(conn, MEGABYTE)
             return time.monotonic() - begun
 
     def small(self, seconds):
-        """Milliseconds that each of many small requests takes."""
+        """Sends small requests for `seconds`, and returns their latencies in milliseconds."""
         times, end = [], time.monotonic() + seconds
         with self.connect() as conn:
             self.get(conn, 10)
@@ -227,7 +229,7 @@ class Client:
 
 
 class Bodies:
-    """A download and an upload without end."""
+    """A download and an upload that run until they are stopped."""
 
     def __init__(self, client, service):
         self.service, self.got = service, 0
@@ -259,7 +261,7 @@ class Bodies:
 
 
 def megabyte(client):
-    """Seconds that one takes."""
+    """Returns the median time of three 1 MB downloads, in seconds."""
     times = []
     for _ in range(3):
         time.sleep(1)
@@ -268,7 +270,8 @@ def megabyte(client):
 
 
 def measure(client, service):
-    """Rates of both bodies; a small request alone, beside them, and the slowest of those."""
+    """Returns the download and upload rates, the median latency of small requests when idle and
+    under load, and their maximum latency under load."""
     alone = client.small(1)
     bodies = Bodies(client, service)
     time.sleep(ARGS.settle)
@@ -281,8 +284,8 @@ def measure(client, service):
 
 
 def one_round(round_trip, loss, through_pico):
-    """All figures of one way, over a link that nothing has used."""
-    # Whatever hangs, ends.
+    """Measures all columns once on a new link, either through Pico or directly."""
+    # Abort the script if the round hangs.
     signal.alarm(int(ARGS.apart + ARGS.settle + ARGS.seconds + 2 * PATIENCE))
     with contextlib.ExitStack() as stack:
         link = Link(stack, round_trip, loss)
@@ -298,10 +301,10 @@ def one_round(round_trip, loss, through_pico):
 
 
 def main():
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended"))
-    # What else the machine does should not be measured.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    # Raise the scheduling priority, so that other processes do not distort the results.
     os.nice(-15)
-    print("| round trip, loss |", " | ".join(COLUMNS), "|")
+    print("| RTT, loss |", " | ".join(COLUMNS), "|")
     print("|" + " --- |" * (1 + len(COLUMNS)))
     for round_trip, loss in itertools.product(ARGS.round_trips, ARGS.losses):
         rounds = [[one_round(round_trip, loss, way) for way in (True, False)] for _ in range(ARGS.rounds)]

@@ -1,15 +1,18 @@
 #!/usr/bin/env python3
-"""What floods cost a node, and what becomes of others meanwhile.
+"""Measures the cost of floods to a node, and their effect on a legitimate client.
 
     tests/measure/flood.py target/release/pico [--seconds 10]
 
-A node of its own, on loopback, asks clients and agents for tokens. Each flood comes from 127.0.0.1 for
-so many seconds, by a process of its own: requests and registrations with forged tokens, connections on
-which nothing is said, and heads that never end. Meanwhile a client at 127.0.0.2, which has a token, asks
-ten times a second, each time by a new connection. All of it is played twice: without quotas, and with
-100 connections and 100 requests a second for each address. Printed are how many came in a second, the
-node's processor time for each and its highest resident memory, and of the client the median and the
-highest time for an answer, and how many requests had none. Linux, in Python's standard library.
+The script starts its own node on loopback, with token authentication for clients and agents. Each
+flood runs in a separate process, from 127.0.0.1: requests with forged tokens, registrations with
+forged tokens, idle connections, and headers that never end. Meanwhile, a client with a valid token
+sends ten requests per second from 127.0.0.2, each on a new connection.
+
+All floods run twice: without limits, and with 100 connections and 100 requests per second for each
+address. The output shows the flood's rate, the node's CPU time per attempt and peak resident memory,
+and the client's median latency, maximum latency and failed requests.
+
+Requires Linux and only Python's standard library.
 """
 
 import argparse
@@ -30,7 +33,7 @@ import time
 ARGS = argparse.ArgumentParser(description=__doc__.splitlines()[0])
 ARGS.add_argument("pico")
 ARGS.add_argument("--seconds", type=int, default=10)
-# Of connections, fewer than a process usually may have descriptors.
+# The number of connections in a flood, chosen to stay below the usual file descriptor limit.
 MANY = 8_000
 QUOTAS = [
     "--proxy.quota.address.connections=100",
@@ -45,7 +48,7 @@ REGISTRATION = (
 
 
 def service(port):
-    """Answers each connection once."""
+    """Runs a test service that sends one response per connection."""
     answer = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nconnection: close\r\n\r\nok"
     with socket.create_server(("127.0.0.1", port), backlog=512) as door:
         while True:
@@ -56,12 +59,12 @@ def service(port):
 
 
 def forged():
-    """What looks like a token, and is another one each time."""
+    """Returns a well-formed JWT with a new random signature."""
     return f"eyJhbGciOiJIUzI1NiJ9.eyJleHAiOjQxMDI0NDQ4MDB9.{secrets.token_urlsafe(32)}"
 
 
 def asking(port, head, count, many=50):
-    """Asks by forged tokens, so many at a time on each of sixteen connections."""
+    """Sends requests with forged tokens on 16 connections, pipelining `many` at a time."""
 
     def one():
         while True:
@@ -87,7 +90,7 @@ def asking(port, head, count, many=50):
 
 
 def holding(port, says, count):
-    """Keeps as many connections as it can, and says so much of a head on each."""
+    """Holds up to MANY connections open, and sends the partial request `says` on each."""
     seen, conns = selectors.DefaultSelector(), 0
     while True:
         while conns < MANY:
@@ -113,7 +116,7 @@ def holding(port, says, count):
 
 
 def ask(port, token):
-    """How long a request takes that is allowed; nothing, if it has no answer."""
+    """Sends an authorized request. Returns its latency in seconds, or None if it failed."""
     begun = time.monotonic()
     conn = http.client.HTTPConnection("127.0.0.1", port, timeout=10, source_address=("127.0.0.2", 0))
     try:
@@ -127,7 +130,8 @@ def ask(port, token):
 
 
 def used(pid):
-    """Processor time in seconds, and resident memory in MB at its highest since this was asked."""
+    """Returns the CPU time of a process in seconds, and its peak resident memory in MB since the
+    previous call."""
     stat = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     status = pathlib.Path(f"/proc/{pid}/status").read_text()
     peak = int(status.split("VmHWM:")[1].split()[0]) / 1024
@@ -153,7 +157,7 @@ def play(name, flood, node, ports, token, seconds):
     each = (after - before) * 1e6 / (count.value or float("inf"))
     print(
         f"  {name:<24} {count.value / span:>8.0f}/s  {each:>6.0f} us each  {peak:>5.0f} MB  "
-        f"client {statistics.median(served):>5.1f} ms, at most {served[-1]:>5.0f} ms, "
+        f"client {statistics.median(served):>5.1f} ms, max {served[-1]:>5.0f} ms, "
         f"{times.count(None)} of {len(times)} failed"
     )
 
@@ -173,11 +177,11 @@ def main():
         behind = free.getsockname()[1]
     multiprocessing.Process(target=service, args=(behind,), daemon=True).start()
     floods = {
-        "nothing": lambda ports, count: None,
+        "no flood": lambda ports, count: None,
         "requests": lambda ports, count: asking(ports["proxy"], REQUEST, count),
         "registrations": lambda ports, count: asking(ports["upstream"], REGISTRATION, count, 1),
         "connections": lambda ports, count: holding(ports["proxy"], b"", count),
-        "heads without an end": lambda ports, count: holding(ports["proxy"], b"GET / HTTP/1.1\r\na: ", count),
+        "endless headers": lambda ports, count: holding(ports["proxy"], b"GET / HTTP/1.1\r\na: ", count),
     }
     for title, quotas in (("without quotas", []), ("with quotas", QUOTAS)):
         print(title)

@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""What becomes of requests when nodes restart, die or are cut off: the table of docs/cluster.md.
+"""Measures request loss when nodes restart, crash or are partitioned, for docs/cluster.md.
 
     tests/measure/loss.py target/release/pico target/release/pico-sim
 
-Two nodes stand behind HAProxy, as docs/deploy/proxies configures it, and clients ask 50 times a
-second. Each node is a machine of its own, in a network of this script (Linux, with `haproxy`). The
-simulator plays the same, with a load balancer that only passes connections on. All of it takes about
-a minute.
+Two nodes run behind HAProxy, configured as in docs/deploy/proxies, while clients send 50 requests
+per second. Each node has its own network namespace, so the script requires Linux and `haproxy`. The
+simulator runs the same scenarios with a TCP load balancer. The whole run takes about a minute.
 """
 
 import importlib.machinery
@@ -29,13 +28,13 @@ HOSTS = """127.0.0.1 localhost shop.example.com tunnel.example.com
 10.0.0.1 pico-1
 10.0.0.2 pico-2
 """
-# How long a node is gone, in seconds.
+# How long a node stays down or partitioned, in seconds.
 GONE = 20
-# By what each is called, what the simulator is told to do.
+# The name of each scenario, and the equivalent fault for the simulator.
 TROUBLES = {
     "both nodes restart": "{fault: stop, who: nodes, at: 10s, back: 1s, apart: 20s}",
     "a node is killed": "{fault: crash, who: node-0, at: 10s, back: 20s}",
-    "a node is cut off": "{fault: cut, from: node-0, to: all, both: true, at: 10s, lasts: 20s}",
+    "a node is partitioned": "{fault: cut, from: node-0, to: all, both: true, at: 10s, lasts: 20s}",
 }
 CASE = """seed: 1
 shape: {{nodes: 2, agents: {agents}, endpoints: 1, clients: 16, balancer: true, drain-delay: 3s}}
@@ -47,7 +46,7 @@ faults: [{trouble}]
 
 
 class Rig(proxies.Rig):
-    """The same, with each node behind a cable that can be pulled out."""
+    """The proxy test setup, with each node on a virtual link that can be disconnected."""
 
     rate = 50
 
@@ -62,7 +61,7 @@ class Rig(proxies.Rig):
         return super().start(*apart, *command, "--cluster.insecure=true")
 
     def first_request(self):
-        proxies.until("an answer", lambda: self.post(b"")[0] == 200)
+        proxies.until("the first response", lambda: self.post(b"")[0] == 200)
 
     def connect(self):
         subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
@@ -92,20 +91,20 @@ class Rig(proxies.Rig):
         def trouble():
             time.sleep(5)
             [self.restart, self.kill, self.cut][number]()
-            proxies.until("a tunnel to each node again", self.all_serve)
+            proxies.until("tunnels to reconnect to each node", self.all_serve)
             time.sleep(5)
         self.connect()
         return self.play(trouble)
 
 
 def real(pico, agents, number):
-    """Plays one trouble in this process, and prints what `pico bench` says."""
+    """Runs one scenario in this process, and prints the report of `pico bench`."""
     make_rig = lambda folder: Rig(pico, "haproxy", folder, int(agents))
     print(json.dumps(proxies.inside(make_rig, lambda rig: rig.play_one(int(number)), HOSTS)))
 
 
 def simulated(sim, agents, trouble):
-    """Has the simulator play one trouble."""
+    """Runs one scenario in the simulator, and returns its table cells."""
     case = CASE.format(agents=agents, trouble=trouble)
     told = subprocess.run([sim, "replay", "/dev/stdin", "--json"], input=case, text=True,
                           stdout=subprocess.PIPE, check=True).stdout
@@ -124,7 +123,7 @@ def main(pico, sim):
     running = [subprocess.Popen(
         [*proxies.APART, sys.executable, __file__, pico, str(agents), str([*TROUBLES].index(trouble))],
         stdout=subprocess.PIPE) for trouble, agents in cases]
-    print("| what happens | agents | lost | 99 % within | longest | simulated: lost | longest |")
+    print("| scenario | agents | failed | p99 | max | simulated: failed | simulated: max |")
     print("|" + " --- |" * 7)
     for (trouble, agents), process in zip(cases, running):
         told = json.loads(process.communicate()[0])

@@ -1,13 +1,16 @@
 #!/usr/bin/env python3
-"""Nodes in network namespaces: how fast a change spreads, a crash is seen, and a cut heals,
-and what becomes of requests meanwhile.
+"""Measures gossip propagation, failure detection and partition recovery between real nodes.
 
-Run it by hand, as root, on Linux: ./measure.py PICO... [--nodes N] [--runs R] [--loss PERCENT]
-[--delay MS] [--cut SECONDS]. Of several binaries each node takes the next. Each node has a
-namespace of its own; half of them hang on one bridge and half on another, and the cable between
-the bridges is what is cut. Loss needs `nft`, and delay the kernel's netem; the script ends with a
-message where they are missing. Compare what it prints with `pico-sim bench --nodes N --latency
-50us`, which is about what a packet takes here. All that it makes it takes away again.
+It also measures request errors and latency during a partition. Run it manually as root on Linux:
+
+    ./measure.py PICO... [--nodes N] [--runs R] [--loss PERCENT] [--delay MS] [--cut SECONDS]
+
+If several binaries are given, the nodes use them in turn. Each node has its own network namespace.
+Half of the nodes attach to one bridge and half to another, and a partition disconnects the bridges.
+--loss requires `nft`, and --delay requires the kernel's netem. The script exits with an error if they
+are missing, and always removes the interfaces and namespaces that it created.
+
+Compare the results with `pico-sim bench --nodes N --latency 50us`, which has similar packet latency.
 """
 import argparse, datetime, json, os, re, socket, statistics, struct, subprocess, sys, tempfile
 import threading, time
@@ -39,7 +42,7 @@ def pico(node):
 
 
 class Net:
-    """Two bridges in the root namespace, and a namespace on one of them for each node."""
+    """Two bridges in the root namespace, and one namespace per node, attached to either bridge."""
 
     def __enter__(self):
         try:
@@ -81,7 +84,7 @@ class Net:
         sh(f"ip link set pico-cut-a {'down' if cut else 'up'}")
 
     def __exit__(self, *_):
-        # A namespace lasts as long as anybody in it.
+        # Kill the nodes first: a namespace exists as long as a process runs in it.
         for node in NODES.values():
             node.process.kill()
             node.process.wait()
@@ -93,7 +96,7 @@ class Net:
 
 
 class Node:
-    """A node, and the events of its log by the system's clock."""
+    """A node process, and its log lines with their wall-clock timestamps."""
 
     def __init__(self, number):
         self.number, self.events = number, []
@@ -121,17 +124,17 @@ class Node:
                 self.changed.notify_all()
 
     def wait_until_served(self, number):
-        """Until requests for what both halves serve are answered here."""
+        """Waits until this node successfully serves a request for the endpoint `web`."""
         end = time.time() + PATIENCE
         line = ["ip", "netns", "exec", f"pico-{number}", pico(1), "bench", "http", "--endpoint"]
         line += ["web", "--rate", "10", "--duration", "100ms", f"http://{address(number)}:8001/"]
         quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
         while subprocess.run(line, **quiet).returncode:
             if time.time() > end:
-                raise RuntimeError(f"node-{number}: nobody serves in {PATIENCE} s")
+                raise RuntimeError(f"node-{number}: no request succeeded within {PATIENCE} s")
 
     def wait(self, pattern, since):
-        """When a line after `since` first matched."""
+        """Waits for a log line at or after `since` that matches `pattern`, and returns its time."""
         end, wanted = time.time() + PATIENCE, re.compile(pattern)
         with self.changed:
             while True:
@@ -139,12 +142,12 @@ class Node:
                     if at >= since and wanted.search(text):
                         return at
                 if not self.changed.wait(end - time.time()):
-                    raise RuntimeError(f"node-{self.number}: no {pattern!r} in {PATIENCE} s")
+                    raise RuntimeError(f"node-{self.number}: no log line {pattern!r} within {PATIENCE} s")
 
 
 class Ear:
-    """Hears what passes the bridges, with the time at which the system saw it: no node has to be
-    asked, which would take the processor from those that are measured."""
+    """Captures the packets on the bridges, with kernel timestamps. Polling the nodes instead would
+    use CPU time and distort the measurement."""
 
     def __init__(self):
         self.socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
@@ -153,7 +156,7 @@ class Ear:
         self.socket.settimeout(PATIENCE)
 
     def first(self, word, nodes):
-        """When a packet with this word in it first came to each of these nodes."""
+        """Returns the time at which each of `nodes` first received a packet containing `word`."""
         places = {socket.inet_aton(address(node)): node for node in nodes}
         times = {}
         while len(times) < len(places):
@@ -169,7 +172,7 @@ class Ear:
 
 
 QUIET = 2
-# Requests a second at each node, and how long a cut lasts while they are made, in seconds.
+# The request rate per node and second, and the length of the partition under load, in seconds.
 RATE = 50
 PART = 20
 SO_TIMESTAMPNS = 35
@@ -177,8 +180,9 @@ ETH_P_ALL = 3
 
 
 def change(run):
-    """From the time at which the first node has an upstream to the last node's hearing of it."""
-    # Alone: what else is new travels too.
+    """Returns the time from an endpoint's registration on node 1 until every node has received
+    it."""
+    # Wait for earlier gossip to settle, so that this change spreads on its own.
     time.sleep(QUIET)
     endpoint, ear = f"change-{run}-", Ear()
     command = ["ip", "netns", "exec", "pico-1", pico(1), "agent", "http", endpoint, "9"]
@@ -197,7 +201,7 @@ def change(run):
 
 
 def crash():
-    """From the death of the last node to its being held dead by every other."""
+    """Kills the last node, and returns the time until all other nodes have declared it dead."""
     last, begun = NODES[ARGS.nodes], time.time()
     last.process.kill()
     last.process.wait()
@@ -208,7 +212,8 @@ def crash():
 
 
 def heal(net):
-    """From the end of a cut to each node's having found again all that it had held dead."""
+    """Partitions the cluster, and returns the time from the end of the partition until every node
+    has rediscovered the other half."""
     half = (ARGS.nodes + 1) // 2
     begun = time.time()
     net.cut(True)
@@ -224,8 +229,8 @@ def heal(net):
 
 
 class Users:
-    """A service, its agent and clients in one half: the agent at one node of it, which is that
-    of its namespace, and the clients at all of them in turn."""
+    """A service, its agent and clients in one half of the cluster. The agent connects to the first
+    node of that half and runs in its namespace. There is one client per node."""
 
     def __init__(self, nodes, seconds):
         self.within = ["ip", "netns", "exec", f"pico-{nodes[0]}"]
@@ -255,12 +260,12 @@ class Users:
         slowest = max(tally["latency_us"]["max"] for tally in tallies) / 1000
         late = max(tally["latency_us"]["p99"] for tally in tallies) / 1000
         count = sum(tally["answers"] for tally in tallies)
-        return f"{count} answers, errors {errors}, 99 % {late:.1f} ms, slowest {slowest:.0f} ms"
+        return f"{count} responses, errors {errors}, p99 {late:.1f} ms, max {slowest:.0f} ms"
 
 
 def part(net):
-    """Requests at both halves, of which each has an upstream, while they are cut off from each
-    other: for as long before it and after as it lasts."""
+    """Sends requests to both halves before, during and after a partition, for PART seconds each.
+    Each half has its own upstream. Returns a summary for each half."""
     half = (ARGS.nodes + 1) // 2
     both = [range(1, half + 1), range(half + 1, ARGS.nodes + 1)]
     sides = [Users(nodes, round(3 * PART)) for nodes in both]
@@ -291,7 +296,7 @@ def start(number):
 def told(what, spans):
     spans = sorted(round(span * 1000, 1) for span in spans)
     late = spans[len(spans) * 99 // 100]
-    print(f"{what:36}  median {statistics.median(spans):6.1f} ms, 99 % {late:6.1f} ms   {spans}",
+    print(f"{what:36}  median {statistics.median(spans):6.1f} ms, p99 {late:6.1f} ms   {spans}",
           flush=True)
 
 
@@ -301,11 +306,11 @@ try:
     with Net() as net:
         for number in range(1, ARGS.nodes + 1):
             start(number)
-        told("a change is known by every node", [change(run) for run in range(ARGS.runs)])
-        told("a crash is seen by every node", [crash() for _ in range(ARGS.runs)])
-        told("a cluster in two halves is one again", [heal(net) for _ in range(min(2, ARGS.runs))])
+        told("a change reaches every node", [change(run) for run in range(ARGS.runs)])
+        told("every node detects a crash", [crash() for _ in range(ARGS.runs)])
+        told("a partition heals", [heal(net) for _ in range(min(2, ARGS.runs))])
         for half, told_there in zip("ab", part(net)):
-            print(f"requests while it is cut, half {half}:   {told_there}", flush=True)
+            print(f"requests during the partition, half {half}:   {told_there}", flush=True)
 except RuntimeError as error:
     sys.exit(f"measure.py: {error}")
 finally:

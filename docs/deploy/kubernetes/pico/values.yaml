@@ -1,4 +1,4 @@
-# The Pico container image. Build it with docs/deploy/package and push it to your registry.
+# The image that docs/deploy/package writes, where you have pushed it.
 image: registry.example.com/pico:0.1.0
 imagePullSecrets: []
 
