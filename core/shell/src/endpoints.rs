@@ -304,10 +304,11 @@ mod tests {
         assert_eq!(rule.expect("the wildcard rule applies").endpoint.as_str(), "*");
         assert!(parsed("[]").is_ok());
         for (rule, told) in [
-            ("", "1: expected a list of rules; [] is one that has no rules"),
+            ("", "1: expected a list of rules; write [] for a list that has no rules"),
             (
                 "# shop\nendpoint: a\naccess: public",
-                "2: expected a list of rules, each behind a dash, such as: - endpoint: my-endpoint",
+                "2: expected a list of rules, each starting with a dash, such as: - endpoint: \
+                 my-endpoint",
             ),
             ("- hosts: [a.com]", "1: endpoint is missing"),
             ("- endpoint: a b", "1: endpoint: expected"),
@@ -326,7 +327,7 @@ mod tests {
             ),
             ("- endpoint: a\n  access: basic", "2: users-file is missing"),
             ("- endpoint: a\n  users-file: x", "2: users-file has no effect"),
-            ("- endpoint: a\n  networks: [10.0.0.1/8]", "2: networks: 10.0.0.1/8 has bits"),
+            ("- endpoint: a\n  networks: [10.0.0.1/8]", "2: networks: 10.0.0.1/8 has host bits"),
             ("- endpoint: a\n  methods: ['G T']", "2: methods: expected"),
             ("- endpoint: a*\n  hosts: [a.com]", "2: hosts: custom domains require"),
             ("- endpoint: a\n  hosts: ['a.com:80']", "2: hosts: \"a.com:80\": expected a host"),
@@ -337,7 +338,7 @@ mod tests {
             ("- endpoint: a*\n- endpoint: ab\n  access: public", "2: this rule is unreachable"),
             (
                 "- endpoint: a\n  access: public\n\n  endpoint: b",
-                "4: endpoint is given twice: does another rule begin here, without its dash?",
+                "4: duplicate key endpoint; if a new rule starts here, add a dash before it",
             ),
             ("- endpoint: a\n  access: public\nendpoint: b", "3: expected a dash"),
         ] {

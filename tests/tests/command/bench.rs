@@ -132,7 +132,7 @@ fn a_plan_that_cannot_be_is_one_line_and_exit_code_2(on: &'static Runtime) {
             "Connection: x",
             "--header: cannot set Connection: pico bench manages this header; remove it",
         ),
-        ("--duration", "5", "--duration: expected a duration with its unit: 5s, or 5ms?"),
+        ("--duration", "5", "--duration: expected a duration with a unit, such as 5s or 5ms"),
         ("--method", "G T", "--method: expected a method, not \"G T\""),
         (
             "--endpoint",

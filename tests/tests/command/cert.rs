@@ -96,7 +96,7 @@ fn nothing_is_replaced_unasked_and_a_key_is_its_owner_s_alone(on: &'static Runti
         let output = cert(on, &dir, arguments);
         let said = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{said}");
-        assert!(said.contains("is there already") && said.lines().count() == 1, "{said}");
+        assert!(said.contains("already exists") && said.lines().count() == 1, "{said}");
     }
     assert_eq!(names.map(read), before);
     made(on, &dir, &["server", "*.example.com", "--force"]);

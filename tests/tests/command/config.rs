@@ -36,16 +36,20 @@ fn all_mistakes_of_a_file_are_told_at_once_each_with_its_place(on: &'static Runt
     let file = file(on, "mistakes.yaml", text);
     let told = [
         ":2:3: unknown key proxy.bind-adr; did you mean proxy.bind-addr?",
-        ":3:19: proxy.timeout.head: expected off, or a duration with its unit: 5s, or 5ms?",
+        ":3:19: proxy.timeout.head: expected off, or a duration with a unit, such as 5s or 5ms",
         ":4:11: workers: expected one value, not a list",
         ":4:14: workers: expected one value, not a list",
-        ":5:1: log: expected keys below it, such as log.level",
-        ":6:15: cluster.name: the environment variable NOBODY_SET_THIS is not set",
+        ":5:1: log: expected nested keys, such as log.level",
+        ":6:15: cluster.name: the environment variable NOBODY_SET_THIS is not set; set it, or \
+         write ${NOBODY_SET_THIS:default}",
         ":7:19: proxy.limit.head: expected 1024 to 1048576 bytes, not \"1\"",
         ":8:1: unknown key proxy:limit",
     ];
     let mut lines: String = told.map(|told| format!("pico: {file}{told}\n")).concat();
-    lines.push_str("pico: drain-delay must not be longer than grace-period\n");
+    lines.push_str(
+        "pico: drain-delay must not be longer than grace-period; lower drain-delay or raise \
+         grace-period\n",
+    );
     for arguments in [&["config", "check", &file][..], &["server", "--config", &file]] {
         let output = pico(on, arguments);
         assert_eq!(String::from_utf8_lossy(&output.stderr), lines, "{arguments:?}");
@@ -58,12 +62,14 @@ fn a_file_is_checked_for_the_process_that_its_keys_are_for(on: &'static Runtime)
     let agent = file(on, "agent.yaml", "listeners:\n  - {endpoint: shop, addr: 3000}\n");
     for (file, kind) in [(&server, "server"), (&agent, "agent")] {
         let output = pico(on, &["config", "check", file]);
-        let told = format!("{file}: nothing is wrong with it, for pico {kind}\n");
+        let told = format!("{file}: valid configuration for pico {kind}\n");
         assert_eq!(String::from_utf8_lossy(&output.stdout), told);
         assert_eq!(output.status.code(), Some(0));
     }
     let output = pico(on, &["config", "check", "--for", "server", &agent]);
-    let told = format!("pico: {agent}:1:1: listeners are for pico agent only\n");
+    let told = format!(
+        "pico: {agent}:1:1: listeners is only valid for pico agent; remove it from this file\n"
+    );
     assert_eq!(String::from_utf8_lossy(&output.stderr), told);
     let text = "listeners:\n  - {endpoint: \"a b\", addr: 3000}\n  - {addr: x, host-haeder: y}\n";
     let wrong = file(on, "listeners.yaml", text);
@@ -71,7 +77,7 @@ fn a_file_is_checked_for_the_process_that_its_keys_are_for(on: &'static Runtime)
     let told = [
         ":2:16: endpoint: expected 1 to 128 letters, digits, '-', '.', '_' or '~', not \"a b\"",
         ":3:15: unknown key host-haeder; did you mean host-header?",
-        ":3:5: this listener has no endpoint",
+        ":3:5: this listener is missing the required key endpoint",
     ];
     let lines = told.map(|told| format!("pico: {wrong}{told}\n")).concat();
     assert_eq!(String::from_utf8_lossy(&output.stderr), lines);
@@ -80,7 +86,10 @@ fn a_file_is_checked_for_the_process_that_its_keys_are_for(on: &'static Runtime)
     let wrong = file(on, "place.yaml", text);
     let output = pico(on, &["config", "check", &wrong]);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(told.contains(":2:33: addr: expected host:port, without user information"), "{told}");
+    assert!(
+        told.contains(":2:33: addr: expected host:port, without a user name or password"),
+        "{told}"
+    );
     assert!(told.contains("/a b") && !told.contains("token") && !told.contains("hush"), "{told}");
     let output = pico(on, &["config", "check", "/nowhere/pico.yaml"]);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -149,10 +158,13 @@ fn a_secret_may_stand_in_a_file_of_its_own(on: &'static Runtime) {
     let output = pico(on, &[&show[..], &[&good]].concat());
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
     for (more, why) in [
-        (&[&*bad][..], format!("connect.token-file: expected one line in {bad}")),
+        (
+            &[&*bad][..],
+            format!("connect.token-file: {bad} has several lines; expected exactly one"),
+        ),
         (
             &[&*good, "--connect.token", "hush"],
-            "connect.token-file: there is a connect.token too".to_owned(),
+            "connect.token-file: conflicts with connect.token; set only one of them".to_owned(),
         ),
     ] {
         let output = pico(on, &[&show[..], more].concat());
@@ -181,14 +193,14 @@ fn a_file_that_may_not_grow_is_an_error_and_no_signal(on: &'static Runtime) {
 
 fn a_doubtful_host_header_is_taken_with_a_warning(on: &'static Runtime) {
     for (value, why) in [
-        ("rewrit", "did you mean rewrite? A host that is called rewrit is written with its port"),
+        ("rewrit", "did you mean rewrite? To use rewrit as a host name, add a port"),
         ("true", "expected keep, rewrite or a host, not \"true\""),
         ("a'", "expected keep, rewrite or a host, not \"a'\""),
     ] {
         let text = format!("listeners: [{{endpoint: a, addr: 1, host-header: {value}}}]\n");
         let file = file(on, "doubtful.yaml", &text);
         let output = pico(on, &["config", "check", &file]);
-        let told = format!("{file}:1:49: host-header: {why}; it is sent as it stands");
+        let told = format!("{file}:1:49: host-header: {why}; using the value as is");
         assert_eq!(String::from_utf8_lossy(&output.stderr), format!("pico: warning: {told}\n"));
         assert_eq!(output.status.code(), Some(0));
         let output = pico(on, &["config", "show", "agent", "--service.host-header", value]);
@@ -200,7 +212,7 @@ fn a_doubtful_host_header_is_taken_with_a_warning(on: &'static Runtime) {
 fn the_reference_is_the_program_s(on: &'static Runtime) {
     let output = pico(on, &["config", "reference"]);
     let written = include_str!("../../../spec/configuration.md");
-    let told = "write it anew: pico config reference > spec/configuration.md";
+    let told = "the reference is out of date; run pico config reference > spec/configuration.md";
     assert!(String::from_utf8(output.stdout).unwrap() == written, "{told}");
 }
 
@@ -260,28 +272,32 @@ fn every_command_has_its_manual_page(on: &'static Runtime) {
     let page = |name: &str| std::fs::read_to_string(format!("{folder}/{name}.1")).unwrap();
     assert!(page("pico").contains("pico\\-server(1)"));
     assert!(page("pico-server").replace('\\', "").contains("--proxy.bind-addr"));
-    assert!(page("pico-agent-http").contains("The name under which clients reach it"));
+    assert!(page("pico-agent-http").contains("Endpoint name that clients use"));
 }
 
 fn listeners_that_cannot_be_meant_are_mistakes(on: &'static Runtime) {
     let same = "listeners:\n  - {endpoint: a, addr: 1}\n  - {endpoint: a, addr: 2}\n  \
                 - {endpoint: A, addr: \"localhost:1\"}\n";
     for (name, text, told) in [
-        ("none", "listeners: []\n", ":1:1: listeners: expected one at least"),
-        ("null", "connect.url: a:1\nlisteners:\n", ":2:1: listeners: expected one at least"),
-        ("lack", "connect.url: a:1\n", ": listeners: expected one at least"),
+        ("none", "listeners: []\n", ":1:1: listeners: expected at least one listener"),
+        (
+            "null",
+            "connect.url: a:1\nlisteners:\n",
+            ":2:1: listeners: expected at least one listener",
+        ),
+        ("lack", "connect.url: a:1\n", ": listeners: expected at least one listener"),
         (
             "word",
             "listeners: 3\n",
-            ":1:12: listeners: expected a list of endpoints and their services, each behind a dash, \
-             such as: - endpoint: my-endpoint",
+            ":1:12: listeners: expected a list of listeners, each starting with a dash, such as: \
+             - endpoint: my-endpoint",
         ),
         (
             "blank",
             "listeners: [{endpoint: a, addr: 1, host-header: ' a'}]\n",
             ":1:49: host-header: expected keep, rewrite or a host, not \" a\"",
         ),
-        ("same", same, ":4:5: this endpoint has this service already, at 2:5"),
+        ("same", same, ":4:5: duplicate listener: same endpoint and addr as at 2:5"),
         (
             "inner",
             "listeners: [{endpoint: a, addr: 1, listeners: 3}]\n",
@@ -313,7 +329,10 @@ fn a_part_of_the_log_that_the_process_lacks_is_a_mistake(on: &'static Runtime) {
     ] {
         let output = pico(on, &["config", "show", kind, "--log.level", level]);
         let line = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(line.starts_with("pico: --log.level: expected a part of request, "), "{line}");
+        assert!(
+            line.starts_with("pico: --log.level: expected one of the components request, "),
+            "{line}"
+        );
         assert!(line.contains(told), "{line}");
         assert_eq!((line.lines().count(), output.status.code()), (1, Some(2)));
     }
@@ -323,8 +342,8 @@ fn a_key_that_is_given_twice_hides_no_other_mistake(on: &'static Runtime) {
     let file = file(on, "twice.yaml", "workers: 2\nworkers: 3\ngrace-period: 5\n");
     let output = pico(on, &["config", "check", &file]);
     let told = format!(
-        "pico: {file}:2:1: workers is given twice\npico: {file}:3:15: grace-period: expected a \
-         duration with its unit: 5s, or 5ms?\n"
+        "pico: {file}:2:1: duplicate key workers; remove one of the two\npico: {file}:3:15: \
+         grace-period: expected a duration with a unit, such as 5s or 5ms\n"
     );
     assert_eq!(String::from_utf8_lossy(&output.stderr), told);
     assert_eq!(output.status.code(), Some(2));
@@ -332,17 +351,17 @@ fn a_key_that_is_given_twice_hides_no_other_mistake(on: &'static Runtime) {
 
 fn what_is_not_yaml_is_told_in_one_sentence_with_its_place(on: &'static Runtime) {
     for (text, told) in [
-        (&b"workers: 2\nworkers: 3\n"[..], ":2:1: workers is given twice"),
+        (&b"workers: 2\nworkers: 3\n"[..], ":2:1: duplicate key workers; remove one of the two"),
         (b"proxy: {bind-addr: a\n", ":1:8: this bracket is never closed"),
         (
             b"workers: 2\n---\nworkers: 3\n",
-            ":3:1: a second document begins here: expected one in the file",
+            ":3:1: a second YAML document starts here; the file must contain only one",
         ),
         (b"workers\n", ":1:1: expected keys and values"),
         (
             b"- endpoint: a\n",
-            ":1:1: expected keys and values, not a list. Are these rules? Check the file that names \
-             theirs: pico config check pico.yaml",
+            ":1:1: expected keys and values, not a list. If this is a rules file, check the \
+             configuration file that refers to it: pico config check pico.yaml",
         ),
     ] {
         let file = file(on, "broken.yaml", std::str::from_utf8(text).unwrap());
@@ -353,12 +372,12 @@ fn what_is_not_yaml_is_told_in_one_sentence_with_its_place(on: &'static Runtime)
     let long = file(on, "long.yaml", &format!("workers: [{}1]\n", "1, ".repeat(1_100_000)));
     let output = pico(on, &["config", "check", &long]);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(told.ends_with(": this nests too deep, or is too long\n"), "{told}");
+    assert!(told.ends_with(": the file is too large or too deeply nested\n"), "{told}");
     assert_eq!((told.lines().count(), output.status.code()), (1, Some(2)));
     let file = file(on, "latin.yaml", "");
     std::fs::write(&file, b"workers: \xff\n").unwrap();
     let output = pico(on, &["config", "check", &file]);
-    let told = format!("pico: cannot read {file}: it is not UTF-8: save it as that\n");
+    let told = format!("pico: cannot read {file}: the file is not valid UTF-8; save it as UTF-8\n");
     assert_eq!(String::from_utf8_lossy(&output.stderr), told);
 }
 

@@ -62,7 +62,7 @@ log.level: loud
             ("3:12: proxy.tls.cert: good.pem: ", "no private key matches"),
             ("5:9: upstream.tls.cert: none.pem: cannot be read", &here),
             ("9:11: admin.tls.cert: good.pem: the private key is missing", "tls.key"),
-            ("3:22: proxy.tls.cert: old.pem: it has expired", ""),
+            ("3:22: proxy.tls.cert: old.pem: the certificate has expired", ""),
         ],
     );
     are(&wrong(on, &dir, "admin.tls.key: good.pem"), &[("1:16: admin.tls.cert is missing", "")]);
@@ -76,7 +76,7 @@ fn a_redirect_needs_a_certificate(on: &'static Runtime) {
 fn tls_of_services_that_do_not_speak_it_is_a_mistake(on: &'static Runtime) {
     let dir = folder(on, "agent");
     let all = "service.tls.server-name: a\nlisteners: [{endpoint: a, addr: 3000}]";
-    are(&wrong(on, &dir, all), &[("1:26: service.tls: no listener's addr ", "https://")]);
+    are(&wrong(on, &dir, all), &[("1:26: service.tls: at least one listener's addr ", "https://")]);
     let one = "listeners: [{endpoint: a, addr: 3000, tls: {server-name: a}}]";
     are(&wrong(on, &dir, one), &[("1:58: tls.server-name: addr ", "https://")]);
     let file = "\

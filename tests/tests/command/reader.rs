@@ -100,7 +100,7 @@ fn first_line(command: &mut Command) -> Seen {
     });
     seen.recv_timeout(PATIENCE).unwrap_or_else(|_| {
         let _ = Command::new("kill").args(["-KILL", &id]).status();
-        panic!("it does not end")
+        panic!("the command did not exit")
     })
 }
 

@@ -63,14 +63,14 @@ fn a_token_is_read_back_and_no_signature_is_shown(on: &'static Runtime) {
         let line = shown.lines().find(|line| line.split(' ').next() == Some(label));
         line.unwrap_or_else(|| panic!("{label}: {shown}"))[label.len()..].trim()
     };
-    assert_eq!(row("For"), "the upstream port");
+    assert_eq!(row("Audience"), "the upstream port");
     assert_eq!(row("Endpoints"), "shop, team-*");
     assert_eq!(row("Subject"), "anna");
     assert_eq!(row("ID").len(), 32);
-    assert_eq!(row("Valid"), "yes, signed by key 1 of the file");
-    assert!(row("Issued") < row("Ends"));
+    assert_eq!(row("Valid"), "yes, signed with key 1 in the file");
+    assert!(row("Issued") < row("Expires"));
     assert!([head, claims, signature].iter().all(|part| !shown.contains(part)), "{shown}");
-    assert_ne!(said(on, &dir, &create), token, "each has an ID of its own");
+    assert_ne!(said(on, &dir, &create), token, "each token has a unique ID");
 
     let admin = ["token", "create", "--port", "admin", "--lifetime", "1h", "--keys-file", "keys"];
     let mut show = on.command();
@@ -110,7 +110,7 @@ fn a_token_that_no_port_takes_is_told_with_its_reason(on: &'static Runtime) {
     let token = said(on, &dir, &["token", "create", "*", "--keys-file", "keys"]);
     // Of 2001, with the signature that Python makes by the same key.
     for (token, keys, why) in [
-        (&*token, "others", "no key of this file has signed it"),
+        (&*token, "others", "it was not signed with any key in --keys-file"),
         (ENDED, "keys", "the token has expired or has no expiration time (exp)"),
     ] {
         fs::write(dir.join("token"), token).unwrap();
@@ -136,19 +136,19 @@ fn what_is_wrong_is_one_line_without_a_secret(on: &'static Runtime) {
         (&["create", "a"], "--keys-file"),
         (&["create", "--keys-file", "keys"], "expected an ENDPOINT"),
         (&["create", "a b", "--keys-file", "keys"], "'a b'"),
-        (&["create", "a*b*", "--keys-file", "keys"], "one '*' at most"),
+        (&["create", "a*b*", "--keys-file", "keys"], "at most one '*'"),
         (&["create", "a", "--keys-file", "nowhere"], "--keys-file: cannot read nowhere: "),
-        (&["create", "a", "--keys-file", "none"], "there is no key in none"),
+        (&["create", "a", "--keys-file", "none"], "no key found in none"),
         (&["create", "a", "--keys-file", "short"], "short:1: expected 32 bytes"),
-        (&["create", "a", "--keys-file", KEY], "expected the name of a file"),
-        (&["create", "a", "--keys-file", "keys", "--lifetime", "0"], "above zero"),
+        (&["create", "a", "--keys-file", KEY], "expected a file name"),
+        (&["create", "a", "--keys-file", "keys", "--lifetime", "0"], "greater than zero"),
         (&["create", "a", "--keys-file", "keys", "--lifetime", "90"], "90s"),
         (&["create", "a", "--keys-file", "keys", "--port", "8002"], "upstream, proxy, admin"),
-        (&["create", "a", "--keys-file", "keys", "--port", "admin"], "expected no ENDPOINT"),
-        (&[&["create", "--keys-file", "keys"], &many[..]].concat(), "has room for"),
-        (&["show", token], "expected the name of a file"),
+        (&["create", "a", "--keys-file", "keys", "--port", "admin"], "remove the ENDPOINT"),
+        (&[&["create", "--keys-file", "keys"], &many[..]].concat(), "too many endpoints"),
+        (&["show", token], "expected a file name"),
         (&["show", "short"], "short: expected one JSON Web Token"),
-        (&["show", "two"], "expected one line in two"),
+        (&["show", "two"], "two has several lines"),
         (&["show", "-"], "expected one JSON Web Token"),
     ];
     for (arguments, told) in cases {

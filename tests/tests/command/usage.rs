@@ -16,6 +16,9 @@ pico_sim::on_each_runtime!(
     a_key_is_made_that_a_server_takes,
     each_port_in_use_is_one_line_and_they_are_exit_code_2,
     the_version_names_the_runtime_and_help_has_examples,
+    short_help_of_every_command_fits_on_one_screen,
+    short_help_lists_common_flags_and_points_to_long_help,
+    long_help_lists_every_key_under_a_topic_heading,
     a_log_that_nobody_reads_stops_nobody,
     a_node_that_lacks_descriptors_ends_and_says_so,
     an_agent_of_more_endpoints_than_descriptors_ends_and_names_the_limit,
@@ -52,22 +55,23 @@ fn what_is_wrong_is_one_line_and_exit_code_2(on: &'static Runtime) {
         ),
         (
             &["server", "--gossip.advertise-addr", "0.0.0.0:8004"],
-            "pico: --gossip.advertise-addr: expected an address like 10.0.0.1:8004, \
-             not \"0.0.0.0:8004\"\n",
+            "pico: --gossip.advertise-addr: expected a reachable IP address and port like \
+             10.0.0.1:8004, not \"0.0.0.0:8004\"\n",
         ),
         (
             &["server", "--gossip.bind-addr", "0.0.0.0:0"],
-            "pico: gossip.bind-addr: without cluster.keys what nodes say to each other is not \
-             encrypted: give a key, bind it to loopback, not 0.0.0.0:0, or say cluster.insecure: \
-             true if the network is private\n",
+            "pico: gossip.bind-addr: 0.0.0.0:0 is not a loopback address, and traffic between \
+             nodes is unencrypted without cluster.keys; set a key (see pico keygen), bind to \
+             loopback, or set cluster.insecure to true on a private network\n",
         ),
         (
             &["server", "--grace-period", "5"],
-            "pico: --grace-period: expected a duration with its unit: 5s, or 5ms?\n",
+            "pico: --grace-period: expected a duration with a unit, such as 5s or 5ms\n",
         ),
         (
             &["status"],
-            "pico: expected nodes, endpoints, tunnels, revocations or gossip; see pico status --help\n",
+            "pico: expected nodes, endpoints, tunnels, revocations or gossip; see pico status \
+             --help\n",
         ),
         (
             &["agent", "http", "a b", "70000", "--workers", "0"],
@@ -77,7 +81,7 @@ fn what_is_wrong_is_one_line_and_exit_code_2(on: &'static Runtime) {
         ),
         (
             &["agent", "start"],
-            "pico: pico agent start needs --config FILE, which names listeners\n",
+            "pico: pico agent start requires --config FILE with a list of listeners\n",
         ),
     ];
     for (arguments, told) in cases {
@@ -104,11 +108,17 @@ fn what_is_wrong_with_a_key_is_one_line_that_does_not_show_it(on: &'static Runti
         (&["--cluster.keys", &format!("{KEY},{SHORT}")], format!("--cluster.keys: {expected}")),
         (&["--config", yaml], format!("{yaml}:4:7: cluster.keys: {expected}")),
         (&["--cluster.keys-file", keys], format!("cluster.keys-file: {keys}:4: {expected}")),
-        (&["--cluster.keys-file", none], format!("cluster.keys-file: there is no key in {none}")),
-        (&["--cluster.keys", &many], "cluster.keys: expected at most 8 keys".into()),
+        (
+            &["--cluster.keys-file", none],
+            format!("cluster.keys-file: no key found in {none}; generate one with pico keygen"),
+        ),
+        (
+            &["--cluster.keys", &many],
+            "cluster.keys: expected at most 8 keys; remove unused keys".into(),
+        ),
         (
             &["--cluster.keys", KEY, KEY],
-            "unexpected argument, which looks like a key; see pico server --help".into(),
+            "unexpected argument that looks like a key (not shown); see pico server --help".into(),
         ),
     ];
     for (arguments, told) in cases {
@@ -144,7 +154,7 @@ fn a_key_is_made_that_a_server_takes(on: &'static Runtime) {
     let output = pico(on, &keys).args(rest).args(free).output().unwrap();
     // It came as far as its ports.
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(told.starts_with("pico: proxy.bind-addr: cannot listen at"), "{told}");
+    assert!(told.starts_with("pico: proxy.bind-addr: cannot listen on"), "{told}");
 }
 
 fn each_port_in_use_is_one_line_and_they_are_exit_code_2(on: &'static Runtime) {
@@ -160,7 +170,7 @@ fn each_port_in_use_is_one_line_and_they_are_exit_code_2(on: &'static Runtime) {
     let told = String::from_utf8_lossy(&output.stderr);
     assert_eq!((told.lines().count(), output.status.code()), (2, Some(2)), "{told}");
     for (line, (name, address, _)) in told.lines().zip(&taken) {
-        let begin = format!("pico: {name}.bind-addr: cannot listen at {address}: ");
+        let begin = format!("pico: {name}.bind-addr: cannot listen on {address}: ");
         assert!(line.starts_with(&begin), "{told}");
     }
 }
@@ -173,6 +183,64 @@ fn the_version_names_the_runtime_and_help_has_examples(on: &'static Runtime) {
         assert!(String::from_utf8_lossy(&help.stdout).contains("Examples:"), "{command:?}");
         assert!(help.status.success() && help.stderr.is_empty(), "{command:?}");
     }
+}
+
+fn short_help_of_every_command_fits_on_one_screen(on: &'static Runtime) {
+    let mut pending = vec![String::new()];
+    let mut checked = Vec::new();
+    while let Some(command) = pending.pop() {
+        let help = stdout(on, &format!("{command} -h"));
+        assert!(help.lines().count() <= 40, "pico{command} -h is too long:\n{help}");
+        let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+        // Continuation lines are indented further, and so yield an empty name.
+        let names = listed.map_while(|line| line.strip_prefix("  ")?.split(' ').next());
+        let names = names.filter(|name| !["", "help"].contains(name));
+        pending.extend(names.map(|name| format!("{command} {name}")));
+        checked.push(command);
+    }
+    assert!(checked.iter().any(|command| command == " config show server"), "{checked:?}");
+}
+
+fn short_help_lists_common_flags_and_points_to_long_help(on: &'static Runtime) {
+    let server = ["--config ", "--proxy.bind-addr ", "--upstream.bind-addr ", "--cluster.join "];
+    let agent = ["--config ", "--connect.url ", "--connect.token-file ", "--json "];
+    for (command, flags) in [("server", server), ("agent http", agent), ("agent start", agent)] {
+        let help = stdout(on, &format!("{command} -h"));
+        for flag in flags {
+            assert!(help.lines().any(|line| line.trim_start().starts_with(flag)), "{flag}: {help}");
+        }
+        assert!(!help.contains("--grace-period") && help.contains("Use --help"), "{help}");
+    }
+}
+
+fn long_help_lists_every_key_under_a_topic_heading(on: &'static Runtime) {
+    for (command, kind, (example, topic)) in [
+        ("server", "server", ("proxy.tls.forward-client-cert", "Proxy TLS:")),
+        ("agent http", "agent", ("service.tls.insecure-skip-verify", "Service TLS:")),
+        ("agent start", "agent", ("access-log.file", "Logging:")),
+    ] {
+        let help = stdout(on, &format!("{command} --help"));
+        let heading = |key: &str| {
+            let (before, _) = help.split_once(&format!("\n      --{key} <"))?;
+            before.lines().rfind(|line| line.ends_with(':') && !line.starts_with(' '))
+        };
+        let keys = stdout(on, &format!("config show {kind} --json"));
+        for setting in serde_json::from_str::<Vec<serde_json::Value>>(&keys).unwrap() {
+            let key = setting["key"].as_str().unwrap();
+            assert!(heading(key).is_some_and(|heading| heading != "Options:"), "{command}: {key}");
+            let variable = format!("PICO_{}", key.replace(['.', '-'], "_").to_uppercase());
+            assert!(help.contains(&variable), "{command}: {variable}");
+        }
+        assert_eq!(heading(example), Some(topic), "{command}");
+    }
+}
+
+/// Runs `pico` with space-separated arguments and returns its output, wrapped at 100 columns.
+fn stdout(on: &Runtime, arguments: &str) -> String {
+    let arguments: Vec<_> = arguments.split_whitespace().collect();
+    let output = pico(on, &arguments).env("COLUMNS", "100").output().unwrap();
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
 }
 
 fn a_request_passes_from_a_client_to_a_service_and_both_processes_drain(on: Pair) {
@@ -232,7 +300,7 @@ fn a_node_that_drains_closes_its_ports_before_it_ends(on: Pair) {
 
     kill_process(Pid::from_child(&server.child), Signal::TERM).unwrap();
     until("closed port", || TcpStream::connect(&proxy).is_err());
-    assert_eq!(server.child.try_wait().unwrap(), None, "it waits for the call");
+    assert_eq!(server.child.try_wait().unwrap(), None, "the server must wait for the call");
 }
 
 fn a_log_that_nobody_reads_stops_nobody(on: &'static Runtime) {
@@ -283,8 +351,8 @@ fn an_agent_of_more_endpoints_than_descriptors_ends_and_names_the_limit(on: &'st
     let script = format!("ulimit -n 4096; exec {} agent start --config {file}", pico.display());
     let output = Command::new("sh").args(["-c", &script]).stdin(Stdio::null()).output().unwrap();
     let told = String::from_utf8_lossy(&output.stderr);
-    let why = "pico: 100000 endpoints are as many connections, and this process may have 4096 \
-               descriptors (ulimit -n): raise that, or share the endpoints between agents\n";
+    let why = "pico: 100000 endpoints need one connection each, but the file descriptor limit is \
+               4096; raise ulimit -n, or split the endpoints across several agents\n";
     assert_eq!((told.as_ref(), output.status.code()), (why, Some(2)));
 }
 
@@ -436,5 +504,5 @@ fn file(on: &Runtime, name: &str, text: &str) -> PathBuf {
     path
 }
 
-const NO_TLS: &str = "pico: --gossip.tls.cert is not available in this version\n";
+const NO_TLS: &str = "pico: --gossip.tls.cert is not supported in this version; remove it\n";
 const NO_JOIN: &str = "pico: --cluster.join: expected HOST:PORT, such as node-1:8004, not \"x\"\n";

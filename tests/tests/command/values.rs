@@ -37,7 +37,7 @@ fn values_mean_what_they_mean_to_anybody_or_the_message_says_what_to_write(on: &
         ("proxy.limit.head: 1M", ""),
         ("proxy.limit.head: 2M", larger),
         ("\u{feff}proxy.via: yes\r\nproxy.http2: True", ""),
-        ("proxy.bind-addr: [::]:8001", "in quotes: \"[::]:8001\""),
+        ("proxy.bind-addr: [::]:8001", "must be quoted: \"[::]:8001\""),
     ] {
         let said = check(on, text);
         assert!(said.contains(told) && said.is_empty() == told.is_empty(), "{text}: {said}");

@@ -108,8 +108,8 @@ fn a_trusted_proxy_that_is_no_network_is_refused(on: &'static Runtime) {
             vec!["--config", &wrong],
             "",
             format!(
-                "{wrong}:2:33: proxy.trusted-proxies: 10.1.0.0/8 has bits beyond its prefix: \
-                 is 10.0.0.0/8 meant?"
+                "{wrong}:2:33: proxy.trusted-proxies: 10.1.0.0/8 has host bits set; \
+                 did you mean 10.0.0.0/8?"
             ),
         ),
     ] {

@@ -16,7 +16,7 @@ fn a_node_that_is_to_end_without_others_says_why_and_ends_with_1(on: &'static Ru
     let ended = server.process.wait();
     assert_eq!(ended.status.code(), Some(1), "{ended:?}");
     let says = |what: &str| ended.stderr.iter().filter(|line| line.contains(what)).count();
-    assert_eq!(says("cluster.abort-if-join-fails: nobody at cluster.join was found in 4s"), 1);
+    assert_eq!(says("cluster.abort-if-join-fails: no node in cluster.join was found within 4s"), 1);
     assert!(says("connection refused") > 0 && says(&join) > 0, "{ended:?}");
 }
 

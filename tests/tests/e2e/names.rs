@@ -130,7 +130,12 @@ fn agents_begin_at_any_address_of_a_name(on: &'static Runtime) {
 fn a_port_at_a_name_without_an_address_is_told_so(on: &'static Runtime) {
     let Some(hosts) = Hosts::new(&format!("{}-bind", on.name)) else { return };
     let ended = hosts.run(on, &["server", "--proxy.bind-addr", "none.test:0"]).wait();
-    assert_eq!(ended.stderr, ["pico: --proxy.bind-addr: the name none.test has no address here"]);
+    assert_eq!(
+        ended.stderr,
+        [
+            "pico: --proxy.bind-addr: cannot resolve none.test; check the host name, or use an IP address"
+        ]
+    );
 }
 
 fn a_node_joins_by_a_name_that_failed_at_first(on: &'static Runtime) {

@@ -94,7 +94,10 @@ fn what_no_token_can_reach_is_a_mistake(on: &Runtime) {
     let process = on.run(&["server", "--proxy.quota.token.requests", "5"]);
     let ended = process.wait();
     let said = ended.stderr.join("\n");
-    assert!(said.contains("proxy.quota.token.requests: the port asks for no tokens"), "{said}");
+    assert!(
+        said.contains("proxy.quota.token.requests: a per-token limit requires token"),
+        "{said}"
+    );
 }
 
 fn ask(client: &mut Client, fields: &str) -> Response {

@@ -40,7 +40,7 @@ fn an_address_that_clients_have_already_is_told_by_the_key_of_the_redirects(on: 
     let more = ["--gossip.bind-addr", "127.0.0.1:0", "--proxy.tls.cert", &both];
     let output = on.command().arg("server").args(ports).args(others).args(more).output().unwrap();
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    let begin = format!("pico: proxy.redirect-addr: cannot listen at {address}: ");
+    let begin = format!("pico: proxy.redirect-addr: cannot listen on {address}: ");
     assert!(told.starts_with(&begin) && told.lines().count() == 1, "{told}");
     assert_eq!(output.status.code(), Some(2));
 }

@@ -53,7 +53,7 @@ fn status_that_cannot_be_trusted_is_one_line_with_the_reason(on: &'static Runtim
         (&tls, &["--tls.root-cas", &known], 1, "its certificate is for another name"),
         (&clear, &["--tls.root-cas", &known], 1, "it speaks plain HTTP, without TLS"),
         (&http, &[], 1, "ask by https://"),
-        (&http, &["--tls.root-cas", &known], 2, "--url has to begin with https://"),
+        (&http, &["--tls.root-cas", &known], 2, "--url must start with https://"),
         (&tls, &["--tls.root-cas", "none.pem"], 2, "--tls.root-cas: none.pem: cannot be read"),
     ];
     for (url, more, code, words) in cases {

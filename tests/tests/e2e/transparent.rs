@@ -246,7 +246,7 @@ fn a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_ow
     let file = format!("{}/host-header-{}.yaml", env!("CARGO_TARGET_TMPDIR"), url.port());
     std::fs::write(&file, text).expect("it can be written");
     let mut agent = on.agent.run(&["agent", "start", "--config", &file]);
-    agent.wait_for("a warning", |line| line.contains("it is sent as it stands").then_some(()));
+    agent.wait_for("a warning", |line| line.contains("using the value as is").then_some(()));
     for (endpoint, host) in [("a", "all.test"), ("b", "b.test"), ("c", "true")] {
         let online =
             |line: &str| line.contains(" online ") && line.contains(&format!(" {endpoint} "));

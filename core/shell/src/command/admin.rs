@@ -22,14 +22,14 @@ pub(super) fn arguments() -> impl Iterator<Item = Arg> {
         .value_name("URL")
         .env("PICO_ADMIN_URL")
         .hide_env_values(true)
-        .help("The node's admin port [default: http://127.0.0.1:8003]");
+        .help("URL of the node's admin port [default: http://127.0.0.1:8003]");
     let token = Arg::new(TOKEN_FILE)
         .long(TOKEN_FILE)
         .value_name("FILE")
         .value_hint(ValueHint::FilePath)
         .env("PICO_ADMIN_TOKEN_FILE")
         .hide_env_values(true)
-        .help("What holds the token, if the port asks for one");
+        .help("File with the admin token, if the port requires one");
     [url, token].into_iter().chain(tls::arguments())
 }
 
@@ -58,7 +58,7 @@ impl Session {
         let refuse = |why| Refusal(format!("--url: {why}"));
         let ((host, port), path, secure) = config::split_tls(url, &["http"]).map_err(refuse)?;
         if !path.is_empty() {
-            return Err(refuse("expected no path behind the host and port".into()).into());
+            return Err(refuse("expected a URL without a path".into()).into());
         }
         let tls = tls::profile(matches, &host, secure, "--url")?;
         let token = text(TOKEN_FILE).map(|file| config::token_of("--token-file", file.as_ref()));
@@ -79,7 +79,7 @@ impl Session {
     }
 
     fn ask(&mut self, method: &Method, target: &str) -> io::Result<String> {
-        let mut failure = io::Error::other(format!("{}: no such host", self.host));
+        let mut failure = io::Error::other(format!("cannot resolve {}; check --url", self.host));
         for at in 0..self.places.len() {
             match self.ask_at(at, method, target) {
                 Ok(body) => {
@@ -94,7 +94,9 @@ impl Session {
     }
 
     fn ask_at(&mut self, at: usize, method: &Method, target: &str) -> Result<String, Failed> {
-        let Some(to) = self.places.get(at).copied() else { return Err(self.broken("no address")) };
+        let Some(to) = self.places.get(at).copied() else {
+            return Err(self.broken("the host has no address; check --url"));
+        };
         let mut fields = Fields::new();
         fields.push(b"Host", self.host.as_bytes());
         fields.push(b"Accept", b"application/json");
@@ -106,20 +108,26 @@ impl Session {
         let (mut status, mut body) = (0, Vec::new());
         loop {
             let Some((of, event)) = self.client.hear(PATIENCE) else {
-                return Err(self.broken("no answer in time"));
+                return Err(self.broken("timed out waiting for a response"));
             };
             match event {
                 _ if of != exchange => {}
                 Event::Response(head) => status = head.status.as_u16(),
                 Event::Trailers(_) => {}
                 Event::Data(bytes) if body.len() + bytes.len() > ANSWER_MAX => {
-                    return Err(self.broken("the answer is too long"));
+                    return Err(self.broken(
+                        "the response is too large; check that --url points to an admin port",
+                    ));
                 }
                 Event::Data(bytes) => body.extend_from_slice(&bytes),
                 Event::End => return self.answered(status, body),
                 Event::Failed(reason) => return Err(self.broken(&reason.to_string())),
                 Event::Unreachable(fault) => {
-                    let error = format!("the admin port at {}: {fault}", self.host);
+                    let error = format!(
+                        "cannot connect to the admin port at {}: {fault}; check --url and that \
+                         the node is running",
+                        self.host
+                    );
                     return Err(Failed::Nobody(io::Error::other(error)));
                 }
             }
@@ -128,22 +136,28 @@ impl Session {
 
     fn answered(&self, status: u16, body: Vec<u8>) -> Result<String, Failed> {
         if status == 200 {
-            return String::from_utf8(body).map_err(|_| self.broken("the answer is no text"));
+            return String::from_utf8(body)
+                .map_err(|_| self.broken("the response is not valid UTF-8"));
         }
         Err(match serde_json::from_slice::<Refused>(&body) {
             Ok(Refused { error, code }) => {
                 let unknown = code == Reason::NotFound.told().code;
                 let kind = if unknown { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
                 let lacks = self.token.is_none() && error == Reason::Unauthenticated.to_string();
-                let hint = if lacks { "; --token-file names the file of one" } else { "" };
+                let hint = if lacks { "; pass an admin token with --token-file" } else { "" };
                 Failed::Otherwise(io::Error::new(kind, format!("{error} ({code}){hint}")))
             }
-            Err(_) => self.broken(&format!("it answers {status}, as no admin port does")),
+            Err(_) => self.broken(&format!(
+                "unexpected response with status {status}; check that --url points to an admin port"
+            )),
         })
     }
 
     fn broken(&self, why: &str) -> Failed {
-        Failed::Otherwise(io::Error::other(format!("the admin port at {}: {why}", self.host)))
+        Failed::Otherwise(io::Error::other(format!(
+            "request to the admin port at {} failed: {why}",
+            self.host
+        )))
     }
 }
 

@@ -55,7 +55,8 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
     match plan.run_and_tell::<P>(true, || pause.heed_keys())? {
         Ended::Drained => Ok(()),
         Ended::Refused => {
-            let why = "the server refused every endpoint for good";
+            let why =
+                "the server permanently refused every endpoint; check the token and endpoint names";
             Err(Failure::Runtime(io::Error::other(why)))
         }
     }
@@ -69,8 +70,8 @@ fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
     let most = most.unwrap_or(usize::MAX);
     if endpoints >= most {
         return Err(Refusal(format!(
-            "{endpoints} endpoints are as many connections, and this process may have {most} \
-             descriptors (ulimit -n): raise that, or share the endpoints between agents"
+            "{endpoints} endpoints need one connection each, but the file descriptor limit is \
+             {most}; raise ulimit -n, or split the endpoints across several agents"
         )));
     }
     let tunnels = (most / 2 / endpoints.max(1)).max(1);

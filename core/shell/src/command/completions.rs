@@ -12,9 +12,9 @@ pub(super) fn command() -> Command {
         .value_name("SHELL")
         .value_parser(value_parser!(Shell))
         .required(true)
-        .help("The shell");
+        .help("Shell to generate the script for");
     Command::new("completions")
-        .about("Print what a shell needs to complete pico's commands and keys")
+        .about("Print a shell completion script")
         .arg(shell)
         .after_help(EXAMPLES)
 }

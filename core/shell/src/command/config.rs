@@ -14,41 +14,45 @@ pub(super) fn command() -> Command {
     let file = Arg::new(FILE)
         .value_name("FILE")
         .value_hint(ValueHint::FilePath)
-        .help("The YAML file")
+        .help("YAML configuration file to check")
         .required(true);
     let kind = Arg::new(FOR)
         .long(FOR)
         .value_name("KIND")
         .value_parser(names())
-        .help("The process that it is for [default: as its keys say]");
+        .help("Command that the file configures [default: detected from its keys]");
     let json = flag(JSON, "Print JSON");
     let show = Kind::ALL.iter().map(|kind| {
         Command::new(kind.name())
-            .about(format!("The keys of pico {}", kind.name()))
+            .about(format!("Print the effective configuration of pico {}", kind.name()))
             .arg(json.clone())
             .args(kind.arguments())
-            .after_help(EXAMPLES)
+            .after_help(kind.summary() + EXAMPLES)
+            .after_long_help(EXAMPLES)
     });
     Command::new("config")
-        .about("Check a configuration, or show what it comes to be")
+        .about("Validate a configuration file or print the effective configuration")
         .after_help(EXAMPLES)
         .subcommand_required(true)
         .subcommand(
             Command::new(CHECK)
-                .about("Say all that is wrong with a file; exit with 2 if anything is")
+                .about(
+                    "Report all errors in a configuration file; exit with status 2 if there \
+                        are any",
+                )
                 .after_help(EXAMPLES)
                 .args([file, kind]),
         )
         .subcommand(
             Command::new(SHOW)
-                .about("Print each key's value, and who said so")
+                .about("Print the effective value of each key and its source")
                 .after_help(EXAMPLES)
                 .subcommand_required(true)
                 .subcommands(show),
         )
         .subcommand(
             Command::new(REFERENCE)
-                .about("Print the reference of all keys, in Markdown")
+                .about("Print the reference of all configuration keys as Markdown")
                 .after_help(EXAMPLES),
         )
 }
@@ -72,12 +76,13 @@ fn check(matches: &ArgMatches) -> Result<String, Refusal> {
     let given = flags.try_get_matches_from([CHECK, "--config", file]);
     let given = given.map_err(|error| Refusal(error.to_string()))?;
     kind.settings(&given, true)?;
-    Ok(format!("{file}: nothing is wrong with it, for pico {}", kind.name()))
+    Ok(format!("{file}: valid configuration for pico {}", kind.name()))
 }
 
 fn show(matches: &ArgMatches) -> Result<String, Refusal> {
     let found = matches.subcommand().and_then(|(name, rest)| Some((kind(name)?, rest)));
-    let (kind, matches) = found.ok_or_else(|| Refusal("expected a kind of process".into()))?;
+    let (kind, matches) =
+        found.ok_or_else(|| Refusal("expected a command; see pico config show --help".into()))?;
     let settings = kind.settings(matches, false)?;
     if matches.get_flag(JSON) {
         let all = settings.into_iter().map(
@@ -106,8 +111,8 @@ const JSON: &str = "json";
 const EXAMPLES: &str = "\
 Examples:
   pico config check pico.yaml
-      All that is wrong, each with its line and column; 2 if anything is
+      Report every error with its line and column
   pico config show server --config pico.yaml --workers 2
-      What each key of this node would be, and who said so
+      Print the value and source of each key that the server would use
   pico config reference
-      Every key, its variable, default and meaning";
+      List every key with its environment variable, default and description";

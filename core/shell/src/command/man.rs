@@ -8,13 +8,13 @@ use std::path::PathBuf;
 
 pub(super) fn command() -> Command {
     let folder = Arg::new(FOLDER)
-        .value_name("FOLDER")
+        .value_name("DIR")
         .value_hint(ValueHint::DirPath)
         .value_parser(value_parser!(PathBuf))
         .required(true)
-        .help("Where they are written");
+        .help("Directory to write the man pages to");
     Command::new("man")
-        .about("Write the manual pages of all commands")
+        .about("Generate man pages for all commands")
         .arg(folder)
         .after_help(EXAMPLES)
 }
@@ -22,7 +22,9 @@ pub(super) fn command() -> Command {
 pub(super) fn run(matches: &ArgMatches, pico: Command) -> io::Result<()> {
     let Some(folder) = matches.get_one::<PathBuf>(FOLDER) else { return Ok(()) };
     let written = fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(pico, folder));
-    written.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", quoted(folder))))
+    written.map_err(|error| {
+        io::Error::new(error.kind(), format!("{}: cannot write man pages: {error}", quoted(folder)))
+    })
 }
 
 const FOLDER: &str = "folder";

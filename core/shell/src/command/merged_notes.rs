@@ -106,7 +106,7 @@ mod tests {
         one(Note::Drained { cut: 1 });
         drop(one);
         two(Note::Drained { cut: 0 });
-        assert_eq!(take(), [], "one is still there");
+        assert_eq!(take(), [], "one worker is still running");
         drop(two);
         assert_eq!(take(), [Note::Drained { cut: 1 }]);
     }

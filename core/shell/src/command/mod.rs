@@ -108,7 +108,9 @@ fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refus
         return Err(Refusal("expected pico agent http or pico agent start".into()));
     };
     if name == "start" && !matches.contains_id("config") {
-        return Err(Refusal("pico agent start needs --config FILE, which names listeners".into()));
+        return Err(Refusal(
+            "pico agent start requires --config FILE with a list of listeners".into(),
+        ));
     }
     let word = |name: &str| matches.try_get_one::<String>(name).ok().flatten();
     let loaded = settings::Agent::load(matches, name == "start");
@@ -142,27 +144,28 @@ fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refus
 fn command(runtime: &'static str) -> Command {
     let pico = Command::new("pico")
         .version(format!("{} ({runtime})", env!("CARGO_PKG_VERSION")))
-        .about("A reverse proxy for services that nobody can dial")
+        .about("A clustered reverse tunnel for HTTP services behind NAT or a firewall")
         .propagate_version(true)
         .after_help(EXAMPLES)
         .styles(Styles::plain())
         .subcommand_required(true)
         .subcommand(
             Command::new("server")
-                .about("Run a node: clients and agents connect to it")
-                .after_help(SERVER)
+                .about("Run a server node that accepts connections from clients and agents")
+                .after_help(settings::SERVER_KEYS.summary() + SERVER_EXAMPLES)
+                .after_long_help(format!("{SERVER_NOTES}\n\n{SERVER_EXAMPLES}"))
                 .args(settings::SERVER_KEYS.arguments()),
         )
         .subcommand(agent_command())
         .subcommand(status::command())
-        .subcommand(bench::command())
+        .subcommand(bench::command().mut_subcommand("http", notes_in_long_help))
         .subcommand(config::command())
         .subcommand(cert::command())
         .subcommand(completions::command())
         .subcommand(man::command())
         .subcommand(
             Command::new("keygen")
-                .about("Print a new key, for what nodes say to each other or for tokens")
+                .about("Generate a key for encrypting cluster traffic or signing tokens")
                 .after_help(KEYGEN),
         )
         .subcommand(token::command())
@@ -170,9 +173,9 @@ fn command(runtime: &'static str) -> Command {
         .subcommand(revoke::disconnect_command())
         .subcommand(
             Command::new("demo")
-                .about("Show it all in one process: three nodes, agents, a service, and requests")
+                .about("Run a demo in one process: three nodes, agents, a service and requests")
                 .after_help(DEMO)
-                .arg(flag("once", "Exit after the checks, also on a terminal")),
+                .arg(flag("once", "Exit after the checks, even on a terminal")),
         );
     #[cfg(unix)]
     let pico = pico
@@ -181,33 +184,42 @@ fn command(runtime: &'static str) -> Command {
     pico
 }
 
+/// Moves a command's notes and examples to `--help`, so that `-h` fits on one screen.
+fn notes_in_long_help(command: Command) -> Command {
+    let notes = command.get_after_help().cloned().unwrap_or_default();
+    command.after_long_help(notes).after_help("Use --help for details and examples.")
+}
+
 fn agent_command() -> Command {
     let word = |name: &'static str, shown: &'static str, help: &'static str| {
         Arg::new(name).value_name(shown).help(help)
     };
     let shown = [
-        flag(JSON, "Print what happens as JSON, an object a line"),
-        flag(QUIET, "Print nothing but the log").conflicts_with(JSON),
+        flag(JSON, "Print events as JSON, one object per line"),
+        flag(QUIET, "Print only the log").conflicts_with(JSON),
     ];
+    let short = settings::AGENT_KEYS.summary() + AGENT_EXAMPLES;
+    let long = format!("{AGENT_NOTES}\n\n{AGENT_EXAMPLES}");
     Command::new("agent")
-        .about("Connect services from here to a node")
-        .after_help(AGENT)
+        .about("Run an agent that exposes local services through a server")
+        .after_help(format!("{AGENT_EXAMPLES}\n\nUse pico agent http --help to list all options."))
         .subcommand_required(true)
         .subcommand(
             Command::new("http")
-                .about("Serve one endpoint by a local HTTP service")
-                .after_help(AGENT)
+                .about("Expose one HTTP service as an endpoint")
+                .after_help(&short)
+                .after_long_help(&long)
                 .allow_missing_positional(true)
                 .arg(word(
                     "endpoint",
                     "ENDPOINT",
-                    "The name under which clients reach it; without one, it is drawn",
+                    "Endpoint name that clients use to reach the service [default: a random name]",
                 ))
                 .arg(
                     word(
                         "addr",
                         "SERVICE",
-                        "The service: a port, HOST:PORT or a URL of http or https",
+                        "Address of the service: a port, HOST:PORT, or an http:// or https:// URL",
                     )
                     .required(true),
                 )
@@ -216,8 +228,9 @@ fn agent_command() -> Command {
         )
         .subcommand(
             Command::new("start")
-                .about("Serve the listeners of a configuration file")
-                .after_help(AGENT)
+                .about("Expose the services listed in a configuration file")
+                .after_help(short)
+                .after_long_help(long)
                 .args(shown)
                 .args(settings::AGENT_KEYS.arguments()),
         )
@@ -240,7 +253,8 @@ fn usage(told: &clap::Error, pico: &Command) -> Refusal {
             return Refusal(format!("{argument} {}", settings::UNAVAILABLE));
         }
         if Key::parse(argument).is_ok() {
-            let why = "unexpected argument, which looks like a key; see pico server --help";
+            let why =
+                "unexpected argument that looks like a key (not shown); see pico server --help";
             return Refusal(why.into());
         }
         let meant = flags_ending_in(argument, pico);
@@ -295,52 +309,56 @@ const QUIET: &str = "quiet";
 const EXAMPLES: &str = "\
 Examples:
   pico server
-      Run a node with its defaults: clients at 8001, agents at 8002
+      Run a node with the default ports: 8001 for clients, 8002 for agents
   pico agent http my-endpoint 3000
-      Serve my-endpoint by the service at localhost:3000
+      Expose the service at localhost:3000 as my-endpoint
   curl -H 'x-pico-endpoint: my-endpoint' http://localhost:8001/
       Send a request to an endpoint
 
-Exit codes: 0 well, 1 failed while running, 2 wrong usage or configuration";
+Exit status: 0 on success, 1 on a runtime error, 2 on a usage or configuration error";
 
-const SERVER: &str = "\
-Every key can be given in a YAML file (nested at the dots), in the environment
-(proxy.bind-addr is PICO_PROXY_BIND_ADDR) and as a flag; the later wins. In the file,
-${VAR} and ${VAR:default} stand for environment variables.
+const SERVER_NOTES: &str = "\
+Every key can be set in a YAML file (nested at the dots), as an environment variable
+(proxy.bind-addr is PICO_PROXY_BIND_ADDR) or as a flag. Flags override variables, and variables
+override the file. In the file, ${VAR} and ${VAR:default} expand to environment variables.";
 
+const SERVER_EXAMPLES: &str = "\
 Examples:
   pico server
   pico server --proxy.bind-addr :80 --upstream.bind-addr 10.0.0.1:8002
   pico server --config pico.yaml --log.format json";
 
-const AGENT: &str = "\
-Every key can be given in a YAML file (nested at the dots), in the environment
-(connect.url is PICO_CONNECT_URL) and as a flag; the later wins. In the file, `listeners`
-is a list of `endpoint`, `addr` and, if wanted, `host-header`: keep, rewrite or a value.
+const AGENT_NOTES: &str = "\
+Every key can be set in a YAML file (nested at the dots), as an environment variable
+(connect.url is PICO_CONNECT_URL) or as a flag. Flags override variables, and variables override
+the file. In the file, `listeners` lists the services to expose. Each has an `endpoint`, an `addr`
+and optional keys such as `host-header`; see pico config reference.
 
+On a terminal, the agent shows a live status screen. Otherwise it prints plain lines.";
+
+const AGENT_EXAMPLES: &str = "\
 Examples:
   pico agent http my-endpoint 3000
   pico agent http 3000
   pico agent http my-endpoint 10.0.0.7:8080 --connect.url http://pico.example.com:8002
   pico agent start --config agent.yaml
-  pico agent http my-endpoint 3000 --json | jq .event
-
-On a terminal the agent keeps a screen up to date, elsewhere it prints plain lines.";
+  pico agent http my-endpoint 3000 --json | jq .event";
 
 const KEYGEN: &str = "\
-A key is 32 random bytes in base64. Whoever has one of cluster.keys can join the cluster and read
-what its nodes say to each other; whoever has one of an auth.keys-file can make tokens.
+A key is 32 random bytes in base64. Keep it secret: anyone with a key from cluster.keys can join
+the cluster and read traffic between nodes, and anyone with a key from an auth.keys-file can
+create tokens.
 
 Examples:
   pico keygen > keys
   pico server --cluster.keys-file keys --gossip.bind-addr 10.0.0.1:8004";
 
 const DEMO: &str = "\
-Each line it prints is a check that sent real requests over real sockets. It exits with 0
-only if all of them held. On a terminal it stays up until Ctrl-C, to be played with.
+Each line of output is a check that sends real requests over real sockets. The exit status is 0
+only if all checks pass. On a terminal, the demo keeps running until you press Ctrl-C.
 
 Examples:
   pico demo
-      Show it all; on a terminal, stay up and be sent requests by curl
+      Run the checks, then stay up so that you can send requests with curl
   pico demo --once && echo works
-      Only check that Pico works here";
+      Only check that Pico works on this machine";

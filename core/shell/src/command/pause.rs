@@ -17,7 +17,10 @@ pub(super) struct Pause {
 impl Pause {
     /// Heeds SIGUSR1 and SIGUSR2, where there are such signals. Call it before a runtime takes over the
     /// signals.
-    #[cfg_attr(not(unix), expect(clippy::unnecessary_wraps, reason = "only signals can fail"))]
+    #[cfg_attr(
+        not(unix),
+        expect(clippy::unnecessary_wraps, reason = "only signal registration can fail")
+    )]
     pub(super) fn heed(post: Post<Letter>, screen: Arc<Screen>) -> io::Result<Arc<Self>> {
         let pause = Arc::new(Self { paused: Mutex::new(false), post, screen });
         #[cfg(unix)]

@@ -16,34 +16,43 @@ use std::time::Duration;
 
 pub(super) fn command() -> Command {
     let sub = |of: &'static str, shown: &'static str, about: &'static str| {
-        let name = Arg::new(NAME).value_name(shown).required(true);
+        let help = match of {
+            "token" => "ID (jti) of the token, not the token itself".to_owned(),
+            _ => format!("Name of the {of}"),
+        };
+        let name = Arg::new(NAME).value_name(shown).required(true).help(help);
         Command::new(of)
             .about(about)
             .after_help(HELP)
             .arg(name.value_parser(NonEmptyStringValueParser::new()))
-            .arg(
-                Arg::new(LASTS)
-                    .long(LASTS)
-                    .value_name("DURATION")
-                    .value_parser(lasts)
-                    .help("After which time no such token is valid anyway [default: 10 years]"),
-            )
+            .arg(Arg::new(LASTS).long(LASTS).value_name("DURATION").value_parser(lasts).help(
+                "How long to keep the revocation; must outlast the affected tokens \
+                           [default: 10 years]",
+            ))
             .args(admin::arguments())
     };
     Command::new("revoke")
-        .about("End what tokens allow, now, on all nodes")
+        .about("Revoke tokens on all nodes immediately")
         .after_help(HELP)
         .subcommand_required(true)
-        .subcommand(sub("token", "ID", "The token with this ID (jti), as pico token show says it"))
-        .subcommand(sub("subject", "NAME", "All tokens of a subject (sub) that were issued so far"))
-        .subcommand(sub("endpoint", "ENDPOINT", "What tokens issued so far allow at an endpoint"))
+        .subcommand(sub(
+            "token",
+            "ID",
+            "Revoke the token with this ID (jti), as printed by pico token show",
+        ))
+        .subcommand(sub("subject", "NAME", "Revoke all tokens issued so far to a subject (sub)"))
+        .subcommand(sub(
+            "endpoint",
+            "ENDPOINT",
+            "Revoke access to an endpoint for all tokens issued so far",
+        ))
 }
 
 pub(super) fn disconnect_command() -> Command {
     Command::new("disconnect")
-        .about("Close the tunnels of an endpoint, on all nodes; its agents may connect anew")
+        .about("Close an endpoint's tunnels on all nodes; its agents may reconnect")
         .after_help(DISCONNECT)
-        .arg(Arg::new(NAME).value_name("ENDPOINT").required(true))
+        .arg(Arg::new(NAME).value_name("ENDPOINT").required(true).help("Endpoint to disconnect"))
         .args(admin::arguments())
 }
 
@@ -61,24 +70,24 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         wait_for_next_second();
     }
     let what = match of {
-        "token" => format!("token {name} is refused"),
-        "subject" => format!("tokens of {name} that were issued so far are refused"),
-        _ => format!("tokens that were issued so far allow nothing at {name}"),
+        "token" => format!("token {name}"),
+        "subject" => format!("all tokens issued so far to {name}"),
+        _ => format!("access to {name} for all tokens issued so far"),
     };
     let closed = match tunnels {
-        Some(0) => "no tunnel of this node".into(),
-        Some(1) => "1 tunnel of this node".into(),
-        Some(tunnels) => format!("{tunnels} tunnels of this node"),
-        None => "what was opened by them".into(),
+        Some(0) => "no tunnels on this node".into(),
+        Some(1) => "1 tunnel on this node".into(),
+        Some(tunnels) => format!("{tunnels} tunnels on this node"),
+        None => "the connections that used the revoked tokens".into(),
     };
-    let others = "other nodes heed it within a second or two";
+    let others = "other nodes apply the revocation within a second or two";
     log::say(&format!("Revoked: {what}.\nClosed: {closed}; {others}.\n"))?;
     Ok(())
 }
 
 /// Tokens say in which second they were issued, and those of the next one are not concerned: whoever
 /// makes one now is to have a good one.
-#[expect(clippy::disallowed_methods, reason = "nothing but the time is waited for")]
+#[expect(clippy::disallowed_methods, reason = "this waits for the clock, not for an event")]
 fn wait_for_next_second() {
     thread::sleep(Duration::from_millis(1_000 - Clock::milliseconds_since_1970() % 1_000));
 }
@@ -88,14 +97,16 @@ pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failur
     let found = session.get(&format!("/status/endpoints/{endpoint}")).map_err(|error| {
         let is_unknown = error.to_string().contains("not_found");
         if is_unknown {
-            io::Error::other(format!("no node has a tunnel of {endpoint}"))
+            io::Error::other(format!(
+                "endpoint {endpoint} has no tunnels on any node; see pico status endpoints"
+            ))
         } else {
             error
         }
     })?;
     let found: Endpoint = serde_json::from_str(&found).map_err(io::Error::other)?;
     session.post(&format!("/disconnect?endpoint={endpoint}"))?;
-    let places = found.places.iter().map(|place| format!("{} at {}", place.upstreams, place.node));
+    let places = found.places.iter().map(|place| format!("{} on {}", place.upstreams, place.node));
     let places = places.collect::<Vec<_>>().join(", ");
     log::say(&format!("Closed the tunnels of {}: {places}.\n", found.endpoint))?;
     Ok(())
@@ -117,9 +128,9 @@ const LASTS: &str = "lasts";
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 const HELP: &str = "\
-All nodes heed it within a second or two, and close what was opened by such a token. It needs a
-token for the admin port, which has to ask for one (admin.auth.keys-file). A token that is issued
-later is not concerned.
+All nodes apply a revocation within a second or two and close the connections that used a revoked
+token. Tokens issued later are not affected. The admin port must have authentication enabled
+(admin.auth.keys-file), and this command needs an admin token.
 
 Examples:
   pico revoke subject ci --token-file admin.token
@@ -127,8 +138,9 @@ Examples:
   pico status revocations --token-file admin.token";
 
 const DISCONNECT: &str = "\
-What is under way by them is cut off. It needs a token for the admin port, which has to ask for
-one (admin.auth.keys-file). To keep an agent away, revoke its token.
+Requests in flight on the tunnels are aborted. To keep an agent from reconnecting, revoke its
+token. The admin port must have authentication enabled (admin.auth.keys-file), and this command
+needs an admin token.
 
 Example:
   pico disconnect shop --token-file admin.token";

@@ -70,7 +70,7 @@ pub(super) fn run<P: Platform>(mut server: Server) -> Result<(), Failure> {
         if fault(&error) != Fault::Exhausted {
             return error;
         }
-        let mend = "raise ulimit -n, or have fewer workers";
+        let mend = "raise ulimit -n or lower --workers";
         io::Error::other(format!("{workers} workers cannot start: {error}; {mend}"))
     })?;
     end.get().map_or(Ok(()), |why| Err(io::Error::other(why.clone()).into()))
@@ -82,12 +82,14 @@ fn watch(notes: Notes, patience: Duration) -> (Notes, Arc<OnceLock<String>>) {
     let seen = Arc::clone(&end);
     let watching: Notes = Arc::new(move |note| {
         if let Note::Namesake { .. } = note {
-            let why = "another node of the cluster has the same cluster.node-id, and started later: give \
-                       each a name of its own";
+            let why = "exiting because a newer node in the cluster has the same cluster.node-id; \
+                       give each node a unique ID";
             seen.get_or_init(|| why.into());
         } else if let Note::Deserted = note {
-            let why = "cluster.abort-if-join-fails: nobody at cluster.join was found in";
-            seen.get_or_init(|| format!("{why} {patience:?}"));
+            let why = "cluster.abort-if-join-fails: no node in cluster.join was found within";
+            seen.get_or_init(|| {
+                format!("{why} {patience:?}; check the addresses, firewall and cluster keys")
+            });
         }
         notes(note);
     });
@@ -100,7 +102,16 @@ pub(crate) fn bind<T>(
     address: SocketAddr,
     bind: fn(SocketAddr) -> io::Result<T>,
 ) -> Result<T, String> {
-    bind(address).map_err(|error| format!("{key}: cannot listen at {address}: {error}"))
+    bind(address).map_err(|error| {
+        let hints = [
+            (io::ErrorKind::AddrInUse, "; stop the process that uses it, or choose another port"),
+            (io::ErrorKind::AddrNotAvailable, "; use an address of this machine"),
+            (io::ErrorKind::PermissionDenied, "; ports below 1024 usually require privileges"),
+        ];
+        let hint =
+            hints.iter().find(|(kind, _)| *kind == error.kind()).map_or("", |(_, hint)| hint);
+        format!("{key}: cannot listen on {address}: {error}{hint}")
+    })
 }
 
 impl Plan {
@@ -282,13 +293,13 @@ impl Plan {
 /// operator says.
 fn membership(server: &Server, bound: SocketAddr) -> Result<Membership, Failure> {
     let id = NodeId::parse(server.node.node_id.as_bytes());
-    let id = id.map_err(|_| Refusal("cluster.node-id: expected a name".into()))?;
+    let id = id.map_err(|_| Refusal("cluster.node-id: invalid node ID".into()))?;
     let addr = match server.gossip_advertised {
         Some(addr) => addr,
         None if bound.ip().is_unspecified() => {
             let ip = listen::private_ip().map_err(|error| {
-                let why = "no address that others reach was found; say gossip.advertise-addr";
-                Refusal(format!("gossip.bind-addr: {why} ({error})"))
+                let why = "cannot detect an IP address that other nodes can reach";
+                Refusal(format!("gossip.bind-addr: {why}: {error}; set gossip.advertise-addr"))
             })?;
             SocketAddr::new(ip, bound.port())
         }

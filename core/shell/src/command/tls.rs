@@ -13,7 +13,7 @@ pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
         let of_agent = AGENT_KEYS
             .names()
             .find(|name| name.strip_prefix("connect.").is_some_and(|short| flag.get_id() == short));
-        flag.alias(of_agent).help_heading("TLS")
+        flag.alias(of_agent)
     })
 }
 
@@ -30,7 +30,8 @@ pub(crate) fn profile(
             let given = matches.value_source(id.as_str()) == Some(ValueSource::CommandLine);
             given && id.as_str().starts_with("tls.")
         });
-        let why = |flag| Refusal(format!("--{flag}: {url} has to begin with https:// for that"));
+        let why =
+            |flag| Refusal(format!("--{flag}: {url} must start with https:// to use TLS options"));
         return flag.map_or(Ok(None), |flag| Err(why(flag)));
     }
     let mut tls = CLIENT_TLS_KEYS.read(matches)?;

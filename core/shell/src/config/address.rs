@@ -30,7 +30,10 @@ pub(crate) fn split_tls<'a>(
 ) -> Result<(Place, &'a str, bool), String> {
     let is_name = |name: &&str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     if let Some(name) = text.strip_prefix('$').filter(is_name) {
-        return Err(format!("expected an address, not {text:?}: in a file, write ${{{name}}}"));
+        return Err(format!(
+            "expected an address, not {text:?}; to use an environment variable in a file, write \
+             ${{{name}}}"
+        ));
     }
     let parts = text.split_once("://").map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest));
     let (rest, port, tls) = match parts.as_ref().map(|(scheme, rest)| (scheme.as_str(), *rest)) {
@@ -51,11 +54,7 @@ pub(crate) fn split_tls<'a>(
     let (place, path) = place_and_path(rest, port).map_err(|why| {
         // With a scheme it would be one.
         let lacks = port.is_none() && place_and_path(rest, Some(443)).is_ok();
-        if lacks {
-            format!("{why}: it lacks a port, which https://{rest} would not need")
-        } else {
-            why
-        }
+        if lacks { format!("{why}; add a port, or write https://{rest}") } else { why }
     })?;
     Ok((place, path, tls))
 }
@@ -89,7 +88,7 @@ pub(super) fn place(text: &str, default: Option<u16>) -> Result<Place, String> {
 }
 
 /// It is not repeated: it may hold a password.
-const USER: &str = "expected host:port, without user information";
+const USER: &str = "expected host:port, without a user name or password";
 
 #[cfg(test)]
 mod tests {

@@ -86,7 +86,7 @@ impl Agent {
         let (mut agent, mut mistakes) = (Self::default(), Mistakes::default());
         let layers = KEYS.load(&mut agent, matches, &mut mistakes);
         if let (true, None, Some(file)) = (whole, &layers.listed, &layers.file) {
-            mistakes.add(format!("{file}: {LISTENERS}: expected one at least"));
+            mistakes.add(format!("{file}: {LISTENERS}: expected at least one listener"));
         }
         let (mut before, mut by_tls) = (BTreeMap::new(), false);
         for item in &layers.listeners {
@@ -102,7 +102,8 @@ impl Agent {
             let both = (listener.endpoint.clone(), host.clone(), *port);
             if let Some(at) = before.insert(both, item.at) {
                 let place = item.place(item.at);
-                mistakes.add(format!("{place}: this endpoint has this service already, at {at}"));
+                mistakes
+                    .add(format!("{place}: duplicate listener: same endpoint and addr as at {at}"));
             }
             match access.rule(&listener.endpoint, &mut agent.users) {
                 Ok(rule) => agent.settings.service_rules.push(rule),
@@ -122,7 +123,7 @@ impl Agent {
             }
         }
         if whole && !by_tls && agent.service_tls != ClientTls::default() {
-            mistakes.add(format!("service.tls: no listener's addr {HTTPS}"));
+            mistakes.add(format!("service.tls: at least one listener's addr {HTTPS}"));
         }
         agent.check(&mut mistakes);
         layers.locate(&mut mistakes);
@@ -249,7 +250,8 @@ impl Agent {
             self.settings.proxy = Some(Proxy { host: proxy.host, port: proxy.port, wire });
         }
         if !used && self.tls != ClientTls::default() {
-            mistakes.add("connect.tls: connect.url has to begin with https:// for that".into());
+            mistakes
+                .add("connect.tls: connect.url must start with https:// to use TLS options".into());
         }
     }
 
@@ -257,7 +259,9 @@ impl Agent {
     fn check(&mut self, mistakes: &mut Mistakes) {
         if let Some(file) = &self.token_file {
             if self.settings.token.is_some() {
-                mistakes.add("connect.token-file: there is a connect.token too".into());
+                mistakes.add(
+                    "connect.token-file: conflicts with connect.token; set only one of them".into(),
+                );
             }
             self.settings.token = mistakes.take(token_in(file));
             self.settings.fresh_tokens = true;
@@ -326,7 +330,7 @@ fn endpoint_id(text: &str) -> Result<EndpointId, String> {
 }
 
 /// What an address lacks of which it is said how TLS is spoken there.
-const HTTPS: &str = "does not begin with https://, without which there is no TLS to speak of";
+const HTTPS: &str = "must start with https:// to use TLS options";
 
 /// The listener that an item of the file describes, if it does.
 fn item_listener(
@@ -363,7 +367,8 @@ fn item_listener(
             }
         }
     }
-    let lacks = |name| format!("{}: this listener has no {name}", place(item.at));
+    let lacks =
+        |name| format!("{}: this listener is missing the required key {name}", place(item.at));
     let endpoint = mistakes.take(endpoint.ok_or_else(|| lacks("endpoint")));
     let addr = mistakes.take(addr.ok_or_else(|| lacks("addr")));
     let (endpoint, addr) = (endpoint?, addr?);
@@ -377,7 +382,7 @@ fn item_listener(
                 mistakes.add(told(entry, why));
                 return HostHeader::Keep;
             }
-            agent.warnings.push(format!("{}; it is sent as it stands", told(entry, why)));
+            agent.warnings.push(format!("{}; using the value as is", told(entry, why)));
             HostHeader::Value(entry.text.clone())
         })
     });
@@ -407,9 +412,9 @@ fn host_header_of(text: &str) -> Result<HostHeader, String> {
             Err(format!("expected keep, rewrite or a host, not {text:?}"))
         }
         _ => match ["keep", "rewrite"].iter().find(short) {
-            Some(word) => Err(format!(
-                "did you mean {word}? A host that is called {text} is written with its port"
-            )),
+            Some(word) => {
+                Err(format!("did you mean {word}? To use {text} as a host name, add a port"))
+            }
             None => Ok(HostHeader::Value(text.to_owned())),
         },
     }

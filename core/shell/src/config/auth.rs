@@ -44,14 +44,16 @@ macro_rules! port_auth {
                 name: concat!($name, ".keys-file"),
                 value: "FILE",
                 default: "",
-                help: "Ask for a token, from pico token: the keys by which those are signed",
+                help: "Require a token from pico token create, signed with one of the keys in \
+                       this file",
                 set: |s, text| tls::file(&mut s.$($files).+.keys, text),
             },
             Key {
                 name: concat!($name, ".rules-file"),
                 value: "FILE",
                 default: "",
-                help: "Ask for a token: whose are taken, and for which endpoints",
+                help: "Require a JWT that matches a rule in this file. The rules list trusted \
+                       issuers (OIDC, JWKS) and the endpoints that their tokens may use",
                 set: |s, text| tls::file(&mut s.$($files).+.rules, text),
             },
         ]

@@ -50,47 +50,50 @@ impl Default for Cluster {
 
 /// The keys, in the order of `--help`.
 pub(crate) static KEYS: Keys<Cluster> = Keys {
-    groups: &[&[
-        Key {
-            name: "nodes",
-            value: "NUMBER",
-            default: "3",
-            help: "How many nodes, each a process of its own",
-            set: |s, text| count(text, NODES_MAX).map(|found| s.nodes = found),
-        },
-        Key {
-            name: "proxy.bind-addr",
-            value: "HOST:PORT",
-            default: "127.0.0.1:8001",
-            help: "Where clients connect to the load balancer",
-            set: |s, text| address(text).map(|found| s.proxy = found),
-        },
-        Key {
-            name: "upstream.bind-addr",
-            value: "HOST:PORT",
-            default: "127.0.0.1:8002",
-            help: "Where agents connect to the load balancer",
-            set: |s, text| address(text).map(|found| s.upstream = found),
-        },
-        Key {
-            name: "drain-delay",
-            value: "DURATION",
-            default: "3s",
-            help: "How long a node that stops serves new requests",
-            set: |s, text| duration(text).map(|found| s.drain_delay = found),
-        },
-        Key {
-            name: "server-config",
-            value: "FILE",
-            default: "",
-            help: "A configuration for pico server, which each node reads whenever it starts",
-            set: |s, text| file(&mut s.server_config, text),
-        },
-    ]],
+    groups: &[("Local cluster", LOCAL_CLUSTER)],
+    common: &[],
     secret: &[],
     listener: &[],
     missing: &[],
 };
+
+const LOCAL_CLUSTER: &[Key<Cluster>] = &[
+    Key {
+        name: "nodes",
+        value: "NUMBER",
+        default: "3",
+        help: "Number of nodes, each in its own process",
+        set: |s, text| count(text, NODES_MAX).map(|found| s.nodes = found),
+    },
+    Key {
+        name: "proxy.bind-addr",
+        value: "HOST:PORT",
+        default: "127.0.0.1:8001",
+        help: "Load balancer address for clients",
+        set: |s, text| address(text).map(|found| s.proxy = found),
+    },
+    Key {
+        name: "upstream.bind-addr",
+        value: "HOST:PORT",
+        default: "127.0.0.1:8002",
+        help: "Load balancer address for agents",
+        set: |s, text| address(text).map(|found| s.upstream = found),
+    },
+    Key {
+        name: "drain-delay",
+        value: "DURATION",
+        default: "3s",
+        help: "How long a stopping node keeps serving new requests",
+        set: |s, text| duration(text).map(|found| s.drain_delay = found),
+    },
+    Key {
+        name: "server-config",
+        value: "FILE",
+        default: "",
+        help: "Configuration file for pico server, read each time a node starts",
+        set: |s, text| file(&mut s.server_config, text),
+    },
+];
 
 /// A node is a process of some megabytes, and this is one machine.
 const NODES_MAX: usize = 64;

@@ -28,13 +28,16 @@ pub(crate) fn keys_in(file: &Path, text: &str) -> Result<Vec<Key>, String> {
         }
         found.push(Key::parse(line).map_err(|error| format!("{shown}:{number}: {error}"))?);
     }
-    if found.is_empty() { Err(format!("there is no key in {shown}")) } else { Ok(found) }
+    if found.is_empty() {
+        return Err(format!("no key found in {shown}; generate one with pico keygen"));
+    }
+    Ok(found)
 }
 
 /// The ring of all of them.
 pub(super) fn ring(keys: Vec<Key>) -> Result<Ring, String> {
     if keys.len() > KEYS_MAX {
-        return Err(format!("cluster.keys: expected at most {KEYS_MAX} keys"));
+        return Err(format!("cluster.keys: expected at most {KEYS_MAX} keys; remove unused keys"));
     }
     Ok(keys.into_iter().collect())
 }

@@ -4,23 +4,29 @@ use serde_saphyr::Error;
 use std::net::Ipv6Addr;
 
 /// What is wrong, for somebody who does not know what reads the file. The place is told beside it.
-#[expect(clippy::wildcard_enum_match_arm, reason = "most cannot come of what is read here")]
+#[expect(clippy::wildcard_enum_match_arm, reason = "most variants cannot occur for these files")]
 pub(crate) fn told(error: &Error) -> String {
     match error {
-        Error::DuplicateMappingKey { key: Some(key), .. } => format!("{key} is given twice"),
-        Error::DuplicateMappingKey { key: None, .. } => "a key is given twice".into(),
-        Error::MultipleDocuments { .. } => {
-            "a second document begins here: expected one in the file".into()
+        Error::DuplicateMappingKey { key: Some(key), .. } => {
+            format!("duplicate key {key}; remove one of the two")
         }
-        Error::NullIntoString { .. } => "there is no key before this colon".into(),
+        Error::DuplicateMappingKey { key: None, .. } => {
+            "duplicate key; remove one of the two".into()
+        }
+        Error::MultipleDocuments { .. } => {
+            "a second YAML document starts here; the file must contain only one".into()
+        }
+        Error::NullIntoString { .. } => "missing key before this colon".into(),
         Error::Unexpected { expected: "string scalar", .. } => {
-            "expected a key that is a name, not a list or keys".into()
+            "a key must be a string, not a list or a mapping".into()
         }
         Error::UnknownAnchor { .. } => {
-            "nothing above has this name: there is no such & for *".into()
+            "unknown YAML alias; define its anchor (&name) earlier, or quote the value".into()
         }
-        Error::Budget { .. } => "this nests too deep, or is too long".into(),
-        Error::Eof { .. } => "the file ends in the middle of something".into(),
+        Error::Budget { .. } => "the file is too large or too deeply nested".into(),
+        Error::Eof { .. } => {
+            "unexpected end of file; check for an unclosed bracket or quote".into()
+        }
         _ => parsed(&error.to_string()),
     }
 }
@@ -34,16 +40,16 @@ pub(super) fn unquoted(line: &str) -> Option<String> {
     let is_list = value.starts_with('[') && value.ends_with(']');
     let is_map = line.split("${").next()?.contains('{') && line.ends_with('}');
     if is_list && value.contains('*') || (is_list || is_map) && value.contains("${") {
-        return Some("within brackets, a value with ${ or * has to stand in quotes".into());
+        return Some("a value that contains ${ or * must be quoted inside brackets".into());
     }
     if value.starts_with("*.") || value.starts_with("*:") || value == "*" {
-        return Some(format!("a value that begins with * has to stand in quotes: \"{value}\""));
+        return Some(format!("a value that starts with * must be quoted: \"{value}\""));
     }
     let value =
         if is_list { value.get(1..value.len() - 1)?.split(',').next()?.trim() } else { value };
     let bare = value.strip_prefix('[').and_then(|rest| rest.split_once("]:"));
     bare?.0.parse::<Ipv6Addr>().ok()?;
-    Some(format!("an address in brackets has to stand in quotes: \"{value}\""))
+    Some(format!("an IPv6 address in brackets must be quoted: \"{value}\""))
 }
 
 /// What a parser found, in its words, turned into ours.
@@ -53,30 +59,28 @@ fn parsed(found: &str) -> String {
     let own = WORDS.iter().find(|(theirs, _)| found.contains(theirs));
     match own {
         Some((_, own)) => (*own).to_owned(),
-        None => format!("this is not YAML: {found}"),
+        None => format!("invalid YAML: {found}"),
     }
 }
 
 /// What the parser says, and what is said instead.
 const WORDS: [(&str, &str); 10] = [
     ("unclosed bracket", "this bracket is never closed"),
-    ("misplaced bracket", "this bracket closes nothing"),
+    ("misplaced bracket", "this closing bracket has no opening bracket"),
     ("unclosed quote", "this quote is never closed"),
-    ("tabs disallowed", "a tab stands where only spaces may: indent with spaces"),
+    ("tabs disallowed", "tabs are not allowed here; indent with spaces"),
     (
         "mapping values are not allowed",
-        "a second colon, or a key that is indented otherwise than those before it: quote a value \
-         that holds ': '",
+        "unexpected colon; check the indentation of this key, and quote any value that contains \
+         ': '",
     ),
-    ("budget breached", "this nests too deep, or is too long"),
-    ("recursion limit", "this nests too deep, or is too long"),
-    (
-        "unexpected character",
-        "a value cannot begin with this character, unless it stands in quotes",
-    ),
+    ("budget breached", "the file is too large or too deeply nested"),
+    ("recursion limit", "the file is too large or too deeply nested"),
+    ("unexpected character", "a value that starts with this character must be quoted"),
     (
         "unknown escape",
-        "this text in double quotes holds a \\ that means nothing: write \\\\ or use single quotes",
+        "unknown escape sequence in a double-quoted string; write \\\\ for a backslash, or use \
+         single quotes",
     ),
-    ("alias", "nothing above has this name: there is no such & for *"),
+    ("alias", "unknown YAML alias; define its anchor (&name) earlier, or quote the value"),
 ];

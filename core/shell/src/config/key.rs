@@ -1,6 +1,7 @@
 //! One row of the table of keys, and what follows from it on the command line.
 
 use clap::{Arg, ArgAction};
+use std::fmt::Write as _;
 
 /// One key.
 pub(crate) struct Key<S> {
@@ -20,8 +21,11 @@ pub(crate) struct Key<S> {
 
 /// The keys of one kind of process.
 pub(crate) struct Keys<S: 'static> {
-    /// In the order of `--help`, and in groups, of which some are those of several kinds.
-    pub(super) groups: &'static [&'static [Key<S>]],
+    /// The keys, in groups under a topic heading. `--help` and the reference merge groups that have
+    /// the same heading. `pico config show` lists the keys in the order given here.
+    pub(super) groups: &'static [(&'static str, &'static [Key<S>])],
+    /// The keys that `-h` lists, each with a one-line summary. If empty, `-h` lists every key.
+    pub(super) common: &'static [(&'static str, &'static str)],
     /// Those of them whose values nobody is shown.
     pub(super) secret: &'static [&'static str],
     /// The keys of an item of `listeners`, or none if the kind has no such list.
@@ -44,21 +48,63 @@ impl<S> Key<S> {
         if self.is_list() { ArgAction::Append } else { ArgAction::Set }
     }
 
-    fn help(&self) -> String {
-        match self.default {
-            "" => self.help.to_owned(),
-            default => {
-                let bare = default.trim_start_matches('(').trim_end_matches(')');
-                format!("{} [default: {bare}]", self.help)
-            }
-        }
+    /// Returns the default value as help text shows it, or `None` if the key has no default.
+    fn default_label(&self) -> Option<String> {
+        let default = self.default.trim_matches(['(', ')']);
+        (!default.is_empty()).then(|| format!("[default: {default}]"))
+    }
+
+    /// Returns `text` followed by the default value, if there is one.
+    fn with_default(&self, text: &str) -> String {
+        self.default_label().map_or_else(|| text.to_owned(), |label| format!("{text} {label}"))
+    }
+
+    /// Returns the entry for `--help`: the description, then the default and the variable.
+    fn long_help(&self) -> String {
+        let repeatable = self.is_list().then(|| "[repeatable]".to_owned());
+        let variable = Some(format!("[env: {}]", variable(self.name)));
+        let labels: Vec<_> =
+            [self.default_label(), repeatable, variable].into_iter().flatten().collect();
+        format!("{}\n{}", self.help, labels.join(" "))
+    }
+
+    /// Returns the command-line flag for this key.
+    fn flag(&self) -> Arg {
+        let hint = match self.shape() {
+            "FILE" => clap::ValueHint::FilePath,
+            "URL" => clap::ValueHint::Url,
+            _ => clap::ValueHint::Other,
+        };
+        Arg::new(self.name)
+            .long(self.name)
+            .env(variable(self.name))
+            // The long help names the variable, and must never show its value.
+            .hide_env(true)
+            .hide_env_values(true)
+            .value_name(self.shape())
+            .value_hint(hint)
+            .action(self.action())
+            .help(self.with_default(self.help))
+            .long_help(self.long_help())
     }
 }
 
 impl<S> Keys<S> {
     /// All of them, in the order of `--help`.
     pub(super) fn rows(&self) -> impl Iterator<Item = &'static Key<S>> + Clone {
-        self.groups.iter().copied().flatten()
+        self.groups.iter().flat_map(|(_, keys)| *keys)
+    }
+
+    /// Returns each topic heading with its keys, in order of first appearance.
+    pub(super) fn topics(&self) -> Vec<(&'static str, Vec<&'static Key<S>>)> {
+        let mut topics: Vec<(&str, Vec<_>)> = Vec::new();
+        for &(heading, keys) in self.groups {
+            match topics.iter_mut().find(|(known, _)| *known == heading) {
+                Some((_, known)) => known.extend(keys),
+                None => topics.push((heading, keys.iter().collect())),
+            }
+        }
+        topics
     }
 
     /// What they are called.
@@ -75,30 +121,40 @@ impl<S> Keys<S> {
             .value_name("FILE")
             .value_hint(clap::ValueHint::FilePath)
             .help("Read the configuration from this YAML file");
-        let known = self.flags().map(|flag| flag.help_heading("Configuration keys"));
         let missing = self.missing.iter().map(|name| {
             Arg::new(*name).long(*name).num_args(0..).action(ArgAction::Append).hide(true)
         });
-        std::iter::once(file).chain(known).chain(missing).collect()
+        std::iter::once(file).chain(self.flags()).chain(missing).collect()
     }
 
     /// The flags for these keys alone.
     pub(crate) fn flags(&self) -> impl Iterator<Item = Arg> {
-        self.rows().map(|key| {
-            let hint = match key.shape() {
-                "FILE" => clap::ValueHint::FilePath,
-                "URL" => clap::ValueHint::Url,
-                _ => clap::ValueHint::Other,
-            };
-            Arg::new(key.name)
-                .long(key.name)
-                .env(variable(key.name))
-                .hide_env_values(true)
-                .value_name(key.shape())
-                .value_hint(hint)
-                .action(key.action())
-                .help(key.help())
+        let has_summary = !self.common.is_empty();
+        self.topics().into_iter().flat_map(move |(heading, keys)| {
+            let flags = keys.into_iter().map(Key::flag);
+            flags.map(move |flag| flag.help_heading(heading).hide_short_help(has_summary))
         })
+    }
+
+    /// Returns the section of `-h` that lists the common keys and points to `--help`.
+    ///
+    /// The section is formatted here because clap would print a heading for every topic, which
+    /// does not fit on one screen.
+    pub(crate) fn summary(&self) -> String {
+        let rows = self.common.iter().filter_map(|(name, summary)| {
+            let key = self.rows().find(|key| key.name == *name)?;
+            Some((format!("--{name} <{}>", key.shape()), key.with_default(summary)))
+        });
+        let rows: Vec<_> = rows.collect();
+        if rows.is_empty() {
+            return String::new();
+        }
+        let width = rows.iter().map(|(flag, _)| flag.len()).max().unwrap_or_default();
+        let mut text = "Common options:\n".to_owned();
+        for (flag, summary) in rows {
+            let _ = writeln!(text, "      {flag:<width$}  {summary}");
+        }
+        text + "\nUse --help to list all options by topic.\n\n"
     }
 
     pub(super) fn is_secret(&self, name: &str) -> bool {
@@ -170,8 +226,8 @@ mod tests {
             }
             assert!(changed, "{} changes nothing", key.name);
         }
-        for secret in keys.secret {
-            assert!(keys.rows().any(|key| key.name == *secret), "{secret}");
+        for name in keys.secret.iter().chain(keys.common.iter().map(|(name, _)| name)) {
+            assert!(keys.rows().any(|key| key.name == *name), "{name}");
         }
     }
 

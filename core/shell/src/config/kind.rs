@@ -56,6 +56,16 @@ impl Kind {
         }
     }
 
+    /// Returns the section of `-h` that lists the common keys, or nothing if `-h` lists them all.
+    pub(crate) fn summary(self) -> String {
+        match self {
+            Self::Server => SERVER_KEYS.summary(),
+            Self::Agent => AGENT_KEYS.summary(),
+            #[cfg(unix)]
+            Self::Cluster => CLUSTER_KEYS.summary(),
+        }
+    }
+
     /// What each of its keys comes to be. If they are `whole`, a process can run with them. What is
     /// doubtful is said on standard error.
     pub(crate) fn settings(

@@ -186,7 +186,9 @@ impl<S> Keys<S> {
         }
         layers.listed = document.listed.map(|at| format!("{path}:{at}"));
         if let Some(place) = layers.listed.as_ref().filter(|_| self.listener.is_empty()) {
-            return mistakes.add(format!("{place}: listeners are for pico agent only"));
+            return mistakes.add(format!(
+                "{place}: listeners is only valid for pico agent; remove it from this file"
+            ));
         }
         for (at, entries) in document.listeners {
             layers.listeners.push(Item { file: path.to_owned(), at, entries });
@@ -244,7 +246,7 @@ fn odd<S>(key: &Key<S>, entry: &Entry, known: bool) -> Option<&'static str> {
     match (key.is_list(), entry.listed, known) {
         (true, true, _) | (_, false, false) => None,
         (false, true, _) => Some("expected one value, not a list"),
-        (_, false, true) => Some("is given twice"),
+        (_, false, true) => Some("duplicate key; remove one of the two"),
     }
 }
 

@@ -18,7 +18,7 @@ pub(crate) fn list<T: DeserializeOwned>(
     flaws: &mut Flaws,
 ) -> Vec<Spanned<T>> {
     if text.trim().is_empty() {
-        flaws.add(1, format!("expected a list of rules; [] is one that {means}"));
+        flaws.add(1, format!("expected a list of rules; write [] for a list that {means}"));
         return Vec::new();
     }
     let mut text = text.to_owned();
@@ -29,7 +29,8 @@ pub(crate) fn list<T: DeserializeOwned>(
         };
         let line = error.location().map_or(1, |at| at.line());
         if read::<BTreeMap<String, Value>>(&text, DuplicateKeyPolicy::LastWins).is_ok() {
-            let why = format!("expected a list of rules, each behind a dash, such as: - {first}");
+            let why =
+                format!("expected a list of rules, each starting with a dash, such as: - {first}");
             flaws.add(line, why);
             return Vec::new();
         }
@@ -108,9 +109,9 @@ fn told(error: &Error) -> String {
     } else if let Error::SerdeMissingField { field, .. } = error {
         format!("{field} is missing")
     } else if let Error::DuplicateMappingKey { key: Some(key), .. } = error {
-        format!("{key} is given twice: does another rule begin here, without its dash?")
+        format!("duplicate key {key}; if a new rule starts here, add a dash before it")
     } else if let Error::Unexpected { expected: "string scalar", .. } = error {
-        "expected one value, not a list or keys".into()
+        "expected one value, not a list or a mapping".into()
     } else if let Error::SerdeInvalidType { expected, .. } = error {
         format!("expected {expected}")
     } else if let Error::Message { msg, .. } = error {
@@ -118,7 +119,7 @@ fn told(error: &Error) -> String {
     } else {
         let why = flaw::told(error);
         let dashless = why.contains("did not find expected '-'");
-        if dashless { "expected a dash, behind which the next rule begins".into() } else { why }
+        if dashless { "expected a dash at the start of the next rule".into() } else { why }
     }
 }
 

@@ -94,7 +94,7 @@ impl Levels {
     pub(super) fn parse(text: &str, parts: &[Part]) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "expected {LEVELS}, then perhaps PART=LEVEL, such as \
+                "expected {LEVELS}, optionally followed by COMPONENT=LEVEL as in \
                  warn,process=debug, not {text:?}"
             )
         };
@@ -178,7 +178,7 @@ fn stranger(name: &str, parts: &[Part]) -> String {
         Some(near) => format!("; did you mean {near}?"),
         None => String::new(),
     };
-    format!("expected a part of {}, not {name:?}{meant}", names.join(", "))
+    format!("expected one of the components {}, not {name:?}{meant}", names.join(", "))
 }
 
 const LEVELS: &str = "off, error, warn, info or debug";
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn a_part_that_the_process_lacks_is_told_with_the_nearest_that_it_has() {
         let told = |text| Levels::parse(text, &[Part::Request, Part::Tunnel]).unwrap_err();
-        let expected = "expected a part of request, tunnel, not ";
+        let expected = "expected one of the components request, tunnel, not ";
         assert_eq!(told("info,tunel=off"), format!("{expected}\"tunel\"; did you mean tunnel?"));
         assert_eq!(told("info,cluster=off"), format!("{expected}\"cluster\""));
     }

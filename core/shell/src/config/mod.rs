@@ -83,4 +83,4 @@ impl Mistakes {
 }
 
 /// What is said of what this version knows but cannot serve.
-pub(crate) const UNAVAILABLE: &str = "is not available in this version";
+pub(crate) const UNAVAILABLE: &str = "is not supported in this version; remove it";

@@ -4,7 +4,7 @@
 pub(super) fn unknown<'a>(name: &str, known: impl Iterator<Item = &'a str> + Clone) -> String {
     let below: Vec<&str> = known.clone().filter(|key| begins(key, name, '.')).collect();
     if let Some(first) = below.first() {
-        return format!("{name}: expected keys below it, such as {first}");
+        return format!("{name}: expected nested keys, such as {first}");
     }
     match nearest(name, known) {
         Some(key) => format!("unknown key {name}; did you mean {key}?"),
@@ -38,6 +38,6 @@ mod tests {
     #[test]
     fn a_key_that_others_are_below_says_so() {
         let told = unknown("proxy", ["proxy.bind-addr"].into_iter());
-        assert_eq!(told, "proxy: expected keys below it, such as proxy.bind-addr");
+        assert_eq!(told, "proxy: expected nested keys, such as proxy.bind-addr");
     }
 }

@@ -9,7 +9,7 @@ pub(super) fn read(name: &str, file: &Path) -> Result<String, String> {
     text::read(file, FILE_MAX).map_err(|why| {
         let file = file.display().to_string();
         if Key::parse(&file).is_ok() || file.starts_with(TOKEN) {
-            return format!("{name}: expected the name of a file, not what is in it");
+            return format!("{name}: expected a file name, not the key or token itself");
         }
         format!("{name}: cannot read {file}: {why}")
     })
@@ -21,8 +21,10 @@ pub(crate) fn line(name: &str, file: &Path) -> Result<String, String> {
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     match (lines.next(), lines.next()) {
         (Some(line), None) => Ok(line.to_owned()),
-        (Some(_), Some(_)) => Err(format!("{name}: expected one line in {}", file.display())),
-        (None, _) => Err(format!("{name}: {} is empty", file.display())),
+        (Some(_), Some(_)) => {
+            Err(format!("{name}: {} has several lines; expected exactly one", file.display()))
+        }
+        (None, _) => Err(format!("{name}: {} is empty; expected exactly one line", file.display())),
     }
 }
 
@@ -30,8 +32,8 @@ pub(crate) fn line(name: &str, file: &Path) -> Result<String, String> {
 pub(crate) fn token(name: &str, file: &Path) -> Result<String, String> {
     let token = line(name, file)?;
     if Key::parse(&token).is_ok() {
-        let (file, make) = (file.display(), "pico token create makes a token by it");
-        return Err(format!("{name}: {file} holds a key, which no port is to see; {make}"));
+        let (file, make) = (file.display(), "create a token from it with pico token create");
+        return Err(format!("{name}: {file} contains a signing key, not a token; {make}"));
     }
     Ok(token)
 }

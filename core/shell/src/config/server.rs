@@ -109,8 +109,8 @@ impl Server {
         let first = limits.streams.saturating_mul(limits.window_bytes).saturating_mul(2);
         if first > limits.tunnel_bytes {
             mistakes.add(format!(
-                "upstream.limit.tunnel-window must be at least {first} bytes: \
-                 twice upstream.limit.streams times 64KiB"
+                "upstream.limit.tunnel-window must be at least {first} bytes (128KiB times \
+                 upstream.limit.streams); raise it, or lower upstream.limit.streams"
             ));
         }
         if let Some(file) = &self.keys_file {
@@ -121,9 +121,9 @@ impl Server {
         // A key that is wrong is mistake enough.
         if !near && self.ring.is_empty() && !self.insecure && !mistakes.speak_of("cluster.keys") {
             mistakes.add(format!(
-                "gossip.bind-addr: without cluster.keys what nodes say to each other is not \
-                 encrypted: give a key, bind it to loopback, not {}, or say cluster.insecure: true \
-                 if the network is private",
+                "gossip.bind-addr: {} is not a loopback address, and traffic between nodes is \
+                 unencrypted without cluster.keys; set a key (see pico keygen), bind to \
+                 loopback, or set cluster.insecure to true on a private network",
                 self.gossip
             ));
         }
@@ -139,7 +139,12 @@ impl Server {
         for quota in [Quota::TokenRequests, Quota::TokenTunnels, Quota::TokenEndpoints] {
             let port = if quota == Quota::TokenRequests { Port::Proxy } else { Port::Upstream };
             if self.node.quotas.get(quota).is_some() && !self.node.tokens.contains(&port) {
-                mistakes.add(format!("{}: the port asks for no tokens", quota.key()));
+                let name = if port == Port::Proxy { "proxy" } else { "upstream" };
+                mistakes.add(format!(
+                    "{}: a per-token limit requires token authentication; set \
+                     {name}.auth.keys-file or {name}.auth.rules-file",
+                    quota.key()
+                ));
             }
         }
         if let Some(file) = self.endpoints_file.take() {
@@ -156,19 +161,23 @@ impl Server {
                 self.endpoints.as_ref().map(|file| file.rules()).unwrap_or_default();
         }
         if self.node.client_cert && self.tls.proxy.client_ca.is_none() {
-            let why = "without proxy.tls.client-ca nobody shows one";
+            let why = "client certificates are not enabled; set proxy.tls.client-ca";
             mistakes.add(format!("proxy.tls.forward-client-cert: {why}"));
         }
         let https = self.tls_ports.iter().any(|port| port.port() == Port::Proxy);
         if self.redirect.is_some() && !https && !mistakes.speak_of("proxy.tls.") {
             mistakes.add(
-                "proxy.redirect-addr: proxy.tls.cert is missing, without which there is no \
-                 https:// to send clients to"
+                "proxy.redirect-addr: proxy.tls.cert is missing; redirecting to HTTPS requires a \
+                 certificate on the proxy port"
                     .into(),
             );
         }
         if self.node.drain_delay > self.node.grace_period {
-            mistakes.add("drain-delay must not be longer than grace-period".into());
+            mistakes.add(
+                "drain-delay must not be longer than grace-period; lower drain-delay or raise \
+                 grace-period"
+                    .into(),
+            );
         }
         self.node.limits = Arc::new(self.limits.clone());
         self.node.log_requests = self.logs.levels.of(Part::Request) >= Level::Info;

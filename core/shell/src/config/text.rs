@@ -32,12 +32,17 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
         let (pairs, odd) = rest.as_chunks();
         let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
         let text = String::from_utf16(&units).ok().filter(|_| odd.is_empty());
-        text.ok_or_else(|| "it begins like UTF-16, and is not: save it as UTF-8".to_owned())
+        text.ok_or_else(|| {
+            "the file starts with a UTF-16 byte order mark but is not valid UTF-16; save it as \
+             UTF-8"
+                .to_owned()
+        })
     };
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        _ => String::from_utf8(bytes.into()).map_err(|_| "it is not UTF-8: save it as that".into()),
+        _ => String::from_utf8(bytes.into())
+            .map_err(|_| "the file is not valid UTF-8; save it as UTF-8".into()),
     }?;
     // It may be several files in a row.
     Ok(text.split_inclusive('\n').map(|line| line.trim_start_matches(BYTE_ORDER_MARK)).collect())

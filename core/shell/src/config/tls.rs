@@ -30,7 +30,7 @@ impl Tls {
         let now = Clock::milliseconds_since_1970() / 1_000;
         for (name, _, files) in self.ports() {
             for file in files.expired(now) {
-                let why = "it has expired: renew it";
+                let why = "the certificate has expired; renew it";
                 mistakes.add(format!("{name}.tls.cert: {}: {why}", file.display()));
             }
         }
@@ -61,42 +61,44 @@ macro_rules! port_tls {
                 name: concat!($name, ".cert"),
                 value: "FILE...",
                 default: "",
-                help: "Speak TLS, with this certificate and its chain, in PEM; repeatable, chosen by name",
+                help: "Enable TLS with this certificate chain (PEM). If there are several, SNI \
+                       selects the certificate",
                 set: |s, text| tls::list(&mut s.$($files).+.cert, text),
             },
             Key {
                 name: concat!($name, ".key"),
                 value: "FILE...",
                 default: "",
-                help: "The certificate's key, if it is not in the same file; repeatable, in any order",
+                help: "Private key (PEM), if it is not in the certificate file. Several keys may \
+                       be given in any order",
                 set: |s, text| tls::list(&mut s.$($files).+.key, text),
             },
             Key {
                 name: concat!($name, ".client-ca"),
                 value: "FILE",
                 default: "",
-                help: "Take connections with a certificate that one of these has issued",
+                help: "Enable mTLS: accept client certificates issued by the CAs in this file",
                 set: |s, text| tls::file(&mut s.$($files).+.client_ca, text),
             },
             Key {
                 name: concat!($name, ".client-auth"),
                 value: "optional|required",
                 default: "(required)",
-                help: "Whether who connects must show such a certificate, or only may",
+                help: "Whether a client certificate is required or optional when client-ca is set",
                 set: |s, text| tls::auth(&mut s.$($files).+.client_auth, text),
             },
             Key {
                 name: concat!($name, ".crl"),
                 value: "FILE",
                 default: "",
-                help: "Lists of those certificates that were revoked",
+                help: "Certificate revocation lists (CRLs) for client certificates",
                 set: |s, text| tls::file(&mut s.$($files).+.crl, text),
             },
             Key {
                 name: concat!($name, ".accept-plain"),
                 value: "true|false",
                 default: "false",
-                help: "Serve plain HTTP here too, while who connects is being moved to https://",
+                help: "Also accept plain HTTP on this port, for use while migrating to HTTPS",
                 set: |s, text| flag(text).map(|found| s.$($files).+.accept_plain = found),
             },
         ]
@@ -112,28 +114,29 @@ macro_rules! client_tls {
                 name: concat!($name, ".root-cas"),
                 value: "FILE",
                 default: "",
-                help: "Who may issue its certificate, besides those whom the system trusts",
+                help: "CA certificates to trust in addition to the system's root CAs",
                 set: |s, text| tls::file(&mut s.$($tls.)?root_cas, text),
             },
             Key {
                 name: concat!($name, ".cert"),
                 value: "FILE",
                 default: "",
-                help: "The certificate, with its chain, that is shown there if it is asked for",
+                help: "Client certificate chain to present for mTLS",
                 set: |s, text| tls::file(&mut s.$($tls.)?cert, text),
             },
             Key {
                 name: concat!($name, ".key"),
                 value: "FILE",
                 default: "",
-                help: "That certificate's key, if it is not in the same file",
+                help: "Private key of the client certificate, if it is not in the certificate file",
                 set: |s, text| tls::file(&mut s.$($tls.)?key, text),
             },
             Key {
                 name: concat!($name, ".server-name"),
                 value: "NAME",
                 default: "",
-                help: "The name in its certificate, if it is not that of its address",
+                help: "Name to verify in the peer's certificate and send as SNI, if it differs \
+                       from the host in the URL",
                 set: |s, text| tls::name(&mut s.$($tls.)?server_name, text),
             },
         ]
@@ -142,8 +145,13 @@ macro_rules! client_tls {
 pub(super) use client_tls;
 
 /// What a command says of TLS that dials as an agent does.
-pub(crate) static CLIENT_TLS_KEYS: Keys<ClientTls> =
-    Keys { groups: &[client_tls!("tls")], secret: &[], listener: &[], missing: &[] };
+pub(crate) static CLIENT_TLS_KEYS: Keys<ClientTls> = Keys {
+    groups: &[("TLS", client_tls!("tls"))],
+    common: &[],
+    secret: &[],
+    listener: &[],
+    missing: &[],
+};
 
 /// Adds files, with commas between them, to a list; nothing empties it.
 pub(super) fn list(files: &mut Vec<PathBuf>, text: &str) -> Result<(), String> {
@@ -153,20 +161,20 @@ pub(super) fn list(files: &mut Vec<PathBuf>, text: &str) -> Result<(), String> {
     }
     for file in text.split(',').map(str::trim) {
         if file.is_empty() {
-            return Err(format!("expected files, with commas between them, not {text:?}"));
+            return Err(format!("expected a comma-separated list of files, not {text:?}"));
         }
         files.push(file.into());
     }
     Ok(())
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "whatever sets a key may refuse its value")]
+#[expect(clippy::unnecessary_wraps, reason = "the signature must match `Key::set`")]
 pub(super) fn file(file: &mut Option<PathBuf>, text: &str) -> Result<(), String> {
     *file = Some(text.into()).filter(|_| !text.is_empty());
     Ok(())
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "whatever sets a key may refuse its value")]
+#[expect(clippy::unnecessary_wraps, reason = "the signature must match `Key::set`")]
 pub(super) fn name(name: &mut Option<String>, text: &str) -> Result<(), String> {
     *name = Some(text.to_owned()).filter(|_| !text.is_empty());
     Ok(())

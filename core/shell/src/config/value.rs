@@ -10,7 +10,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("expected a duration like 10s, 1m30s or 100ms, not {text:?}");
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         let none = text.bytes().all(|byte| byte == b'0');
-        let unit = || format!("expected a duration with its unit: {text}s, or {text}ms?");
+        let unit = || format!("expected a duration with a unit, such as {text}s or {text}ms");
         return if none { Ok(Duration::ZERO) } else { Err(unit()) };
     }
     let mut total = Duration::ZERO;
@@ -54,7 +54,7 @@ fn times(number: &str, unit: u64) -> Option<u64> {
 /// A duration that is not zero.
 pub(crate) fn positive(text: &str) -> Result<Duration, String> {
     match duration(text)? {
-        Duration::ZERO => Err("expected a duration above zero".into()),
+        Duration::ZERO => Err("expected a duration greater than zero".into()),
         span => Ok(span),
     }
 }
@@ -143,7 +143,7 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
     let named = text.split_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
     let (host, _) = named.filter(|(host, _)| !host.is_empty()).ok_or_else(wrong)?;
     let found = text.to_socket_addrs().ok().and_then(|mut all| all.next());
-    found.ok_or_else(|| format!("the name {host} has no address here"))
+    found.ok_or_else(|| format!("cannot resolve {host}; check the host name, or use an IP address"))
 }
 
 /// An address by which others reach this machine.
@@ -151,7 +151,9 @@ pub(super) fn reachable(text: &str) -> Result<SocketAddr, String> {
     let found = text.parse().ok().filter(|found: &SocketAddr| {
         !found.ip().is_unspecified() && !found.ip().is_multicast() && found.port() > 0
     });
-    found.ok_or_else(|| format!("expected an address like 10.0.0.1:8004, not {text:?}"))
+    found.ok_or_else(|| {
+        format!("expected a reachable IP address and port like 10.0.0.1:8004, not {text:?}")
+    })
 }
 
 /// The items of a list with commas between them, and perhaps one behind the last.
@@ -166,7 +168,7 @@ pub(super) fn places(text: &str) -> Result<Vec<(String, u16)>, String> {
     let place = |text: &str| {
         if text.contains('@') {
             // Not repeated: it may hold a password.
-            return Err("expected HOST:PORT, without user information".into());
+            return Err("expected HOST:PORT, without a user name or password".into());
         }
         if srv::is_service(text) && !text.contains([':', '/']) {
             return Ok((text.to_owned(), 0));
@@ -196,7 +198,7 @@ pub(crate) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
             format!("expected a network like 10.0.0.0/8, fd00::/8 or an address, not {text:?}")
         })?;
         if found.trunc() != found {
-            return Err(format!("{text} has bits beyond its prefix: is {} meant?", found.trunc()));
+            return Err(format!("{text} has host bits set; did you mean {}?", found.trunc()));
         }
         let mapped = match (found.addr().to_canonical(), found.prefix_len().checked_sub(96)) {
             (IpAddr::V4(address), Some(prefix)) => Ipv4Net::new(address, prefix).ok(),
@@ -244,7 +246,7 @@ mod tests {
         }
         assert!(timeout("0s").is_err());
         assert_eq!(timeout("off"), Ok(AGES));
-        let told = "expected off, or a duration with its unit: 5s, or 5ms?";
+        let told = "expected off, or a duration with a unit, such as 5s or 5ms";
         assert_eq!(timeout("5"), Err(told.into()));
     }
 
@@ -304,7 +306,7 @@ mod tests {
         {
             assert!(networks(wrong).unwrap_err().starts_with("expected a network"), "{wrong:?}");
         }
-        let told = "10.1.0.0/8 has bits beyond its prefix: is 10.0.0.0/8 meant?";
+        let told = "10.1.0.0/8 has host bits set; did you mean 10.0.0.0/8?";
         assert_eq!(networks("10.1.0.0/8"), Err(told.into()));
     }
 

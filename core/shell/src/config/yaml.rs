@@ -119,7 +119,8 @@ impl Reader<'_> {
                 _ => format!("{prefix}.{}", key.value),
             };
             if !before.insert(key.value.as_str()) {
-                let wrong = (key.referenced.into(), format!("{name} is given twice"));
+                let wrong =
+                    (key.referenced.into(), format!("duplicate key {name}; remove one of the two"));
                 self.document.wrong.push(wrong);
                 continue;
             }
@@ -172,13 +173,13 @@ impl Reader<'_> {
         let items = match &node.value {
             Node::List(items) if !items.is_empty() => items,
             Node::List(_) | Node::Null => {
-                let why = format!("{LISTENERS}: expected one at least");
+                let why = format!("{LISTENERS}: expected at least one listener");
                 return self.document.wrong.push((key.referenced.into(), why));
             }
             Node::Text(_) | Node::Plain | Node::Map(_) => {
                 let why = format!(
-                    "{LISTENERS}: expected a list of endpoints and their services, each behind a \
-                     dash, such as: - endpoint: my-endpoint"
+                    "{LISTENERS}: expected a list of listeners, each starting with a dash, such \
+                     as: - endpoint: my-endpoint"
                 );
                 return self.document.wrong.push((node.referenced.into(), why));
             }
@@ -187,7 +188,9 @@ impl Reader<'_> {
         for item in items {
             let at = item.referenced.into();
             let Node::Map(pairs) = &item.value else {
-                self.document.wrong.push((at, "expected a listener's keys".into()));
+                self.document
+                    .wrong
+                    .push((at, "expected a listener with the keys endpoint and addr".into()));
                 continue;
             };
             let mut entries = Vec::new();
@@ -243,11 +246,17 @@ fn expand(
         match value.or_else(|| default.map(str::to_owned)) {
             Some(value) if needed && value.is_empty() && default.is_none() => {
                 return Err(format!(
-                    "the environment variable {name} is empty; if it may be, write ${{{name}:}}"
+                    "the environment variable {name} is empty; set it, or write ${{{name}:}} to \
+                     allow an empty value"
                 ));
             }
             Some(value) => done.push_str(&value),
-            None => return Err(format!("the environment variable {name} is not set")),
+            None => {
+                return Err(format!(
+                    "the environment variable {name} is not set; set it, or write \
+                     ${{{name}:default}}"
+                ));
+            }
         }
         rest = after;
     }
@@ -266,9 +275,9 @@ fn protects(name: &str) -> bool {
 }
 
 /// What is said of a file that may be one of rules.
-const RULES: &str = "expected keys and values, not a list. Are these rules? Check the file that names \
-     theirs: pico config check pico.yaml";
-const ANY: &str = "expected one at least; without the key, any is meant";
+const RULES: &str = "expected keys and values, not a list. If this is a rules file, check the \
+     configuration file that refers to it: pico config check pico.yaml";
+const ANY: &str = "expected at least one value; remove the key to allow everything";
 
 /// The key whose value is a list of keys.
 pub(super) const LISTENERS: &str = "listeners";
@@ -307,7 +316,7 @@ impl<'de> Visitor<'de> for AnyNode {
     type Value = Node;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value, a list or keys")
+        f.write_str("a value, a list or a mapping")
     }
 
     fn visit_unit<E>(self) -> Result<Node, E> {
@@ -409,21 +418,22 @@ mod tests {
         assert_eq!(text("a: ${EMPTY}"), "");
         assert_eq!(text("a.tls.cert: ${EMPTY:}"), "");
         let forgotten = parse("a.auth.keys-file: ${EMPTY}", &env).unwrap().wrong;
-        assert!(forgotten[0].1.ends_with("EMPTY is empty; if it may be, write ${EMPTY:}"));
+        assert!(forgotten[0].1.contains("EMPTY is empty; set it, or write ${EMPTY:} to allow"));
     }
 
     #[test]
     fn all_that_is_wrong_is_told_with_its_place() {
-        let source = "b: 1\na: ${NONE}\nlisteners: [3]\nc: [{x: 1}]\nd: {e: 1, e: 2}\nb: 2\naccess: {paths: []}\n";
+        let source = "b: 1\na: ${NONE}\nlisteners: [3]\nc: [{x: 1}]\nd: {e: 1, e: 2}\nb: 2\naccess: \
+             {paths: []}\n";
         let document = parse(source, &env).unwrap();
         let told = document.wrong.iter().map(|(at, why)| format!("{at}: {why}"));
         let expected = [
-            "2:4: a: the environment variable NONE is not set",
-            "3:13: expected a listener's keys",
+            "2:4: a: the environment variable NONE is not set; set it, or write ${NONE:default}",
+            "3:13: expected a listener with the keys endpoint and addr",
             "4:5: c: expected a value",
-            "5:11: d.e is given twice",
-            "6:1: b is given twice",
-            "7:10: access.paths: expected one at least; without the key, any is meant",
+            "5:11: duplicate key d.e; remove one of the two",
+            "6:1: duplicate key b; remove one of the two",
+            "7:10: access.paths: expected at least one value; remove the key to allow everything",
         ];
         assert_eq!(told.collect::<Vec<_>>(), expected);
     }
@@ -442,20 +452,26 @@ mod tests {
     fn what_is_not_yaml_is_refused_with_its_line() {
         for (source, told) in [
             ("a: 1\nb: [", "2:4: this bracket is never closed"),
-            ("a: 1\n}", "2:1: this bracket closes nothing"),
+            ("a: 1\n}", "2:1: this closing bracket has no opening bracket"),
             ("a", "1:1: expected keys and values"),
             ("a: \"b", "1:4: this quote is never closed"),
-            ("a:\n\tb: c", "2:2: a tab stands where only spaces may: indent with spaces"),
-            ("a: @b", "1:4: a value cannot begin with this character, unless it stands in quotes"),
-            ("a: *b", "1:4: nothing above has this name: there is no such & for *"),
-            ("a: *.b.c # d", "1:4: a value that begins with * has to stand in quotes: \"*.b.c\""),
-            ("a:\n- [::1]:80", "2:8: an address in brackets has to stand in quotes: \"[::1]:80\""),
-            ("- { a: ${B} }", "1:9: within brackets, a value with ${ or * has to stand in quotes"),
-            ("a: [[::1]:80]", "1:5: an address in brackets has to stand in quotes: \"[::1]:80\""),
-            ("a: [*]", "1:5: within brackets, a value with ${ or * has to stand in quotes"),
-            ("a: 1\n---\nb: 2", "3:1: a second document begins here: expected one in the file"),
-            ("? [a]\n: b", "1:3: expected a key that is a name, not a list or keys"),
-            (": a", "1:1: there is no key before this colon"),
+            ("a:\n\tb: c", "2:2: tabs are not allowed here; indent with spaces"),
+            ("a: @b", "1:4: a value that starts with this character must be quoted"),
+            (
+                "a: *b",
+                "1:4: unknown YAML alias; define its anchor (&name) earlier, or quote the value",
+            ),
+            ("a: *.b.c # d", "1:4: a value that starts with * must be quoted: \"*.b.c\""),
+            ("a:\n- [::1]:80", "2:8: an IPv6 address in brackets must be quoted: \"[::1]:80\""),
+            ("- { a: ${B} }", "1:9: a value that contains ${ or * must be quoted inside brackets"),
+            ("a: [[::1]:80]", "1:5: an IPv6 address in brackets must be quoted: \"[::1]:80\""),
+            ("a: [*]", "1:5: a value that contains ${ or * must be quoted inside brackets"),
+            (
+                "a: 1\n---\nb: 2",
+                "3:1: a second YAML document starts here; the file must contain only one",
+            ),
+            ("? [a]\n: b", "1:3: a key must be a string, not a list or a mapping"),
+            (": a", "1:1: missing key before this colon"),
         ] {
             let (at, why) = parse(source, &env).err().unwrap();
             assert_eq!(format!("{at}: {why}"), told, "{source:?}");

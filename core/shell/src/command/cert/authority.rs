@@ -43,9 +43,20 @@ impl Authority {
     pub(super) fn read(cert: &str, key: &str, now: u64) -> Result<Self, Wrong> {
         // What the crates have to say may repeat a part of the key.
         let own = CertificateDer::from_pem_slice(cert.as_bytes());
-        let own = own.map_err(|_| Wrong::Cert("there is no certificate in it"))?;
-        let key = KeyPair::from_pem(key).map_err(|_| Wrong::Key("there is no key in it"))?;
-        let ends = end(&own).ok_or(Wrong::Cert("its certificate is damaged"))?;
+        let own = own.map_err(|_| {
+            Wrong::Cert(
+                "no PEM certificate found; restore the file, or create a new CA with another --dir",
+            )
+        })?;
+        let key = KeyPair::from_pem(key).map_err(|_| {
+            Wrong::Key(
+                "no PEM private key found; restore the file, or create a new CA with another --dir",
+            )
+        })?;
+        let ends = end(&own).ok_or(Wrong::Cert(
+            "the CA certificate is malformed; restore the file, or create a new CA with another \
+             --dir",
+        ))?;
         let params = params(&key, now, ends);
         let same = params.self_signed(&key).ok().is_some_and(|same| {
             let [own, same] = [&own, same.der()].map(anchor_from_trusted_cert);
@@ -57,10 +68,15 @@ impl Authority {
             })
         });
         if !same {
-            return Err(Wrong::Cert("pico cert has not made it, or with another key"));
+            return Err(Wrong::Cert(
+                "the CA certificate does not match ca.key or was not created by pico cert; \
+                 create a new CA with another --dir",
+            ));
         }
         if ends <= now {
-            return Err(Wrong::Cert("it has expired: make another one in another folder"));
+            return Err(Wrong::Cert(
+                "the CA certificate has expired; create a new CA with another --dir",
+            ));
         }
         Ok(Self { issuer: Issuer::new(params, key), ends })
     }

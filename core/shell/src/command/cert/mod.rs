@@ -23,49 +23,49 @@ use subject::{Name, Subject};
 pub(super) fn command() -> Command {
     let dir = Arg::new(DIR)
         .long(DIR)
-        .value_name("FOLDER")
+        .value_name("DIR")
         .value_hint(ValueHint::DirPath)
         .default_value(HERE)
         .value_parser(value_parser!(PathBuf))
-        .help("Where the files are, and are written");
+        .help("Directory for the CA, certificate and key files");
     let days = Arg::new(DAYS)
         .long(DAYS)
         .value_name("NUMBER")
         .default_value("365")
         .value_parser(value_parser!(u64).range(1..=825))
-        .help("For how long it is valid");
+        .help("Validity period in days");
     let issue = [
         dir.clone(),
         days,
-        flag(FORCE, "Replace a certificate of the same name: to renew it, or change its names"),
+        flag(FORCE, "Overwrite an existing certificate, to renew it or change its names"),
     ];
     let names = Arg::new(NAME)
         .value_name("NAME")
         .num_args(1..)
         .required(true)
-        .help("A host name, one for all below it such as *.example.com, or an IP address");
-    let name = Arg::new(NAME).value_name("NAME").required(true).help("What the client is called");
+        .help("Host name, wildcard such as *.example.com, or IP address");
+    let name = Arg::new(NAME).value_name("NAME").required(true).help("Name of the client");
     Command::new("cert")
-        .about("Make certificates for TLS: for trying out, and for private networks")
+        .about("Create TLS certificates from a local CA, for testing and private networks")
         .after_help(HELP)
         .subcommand_required(true)
         .subcommand(
             Command::new(SERVER)
-                .about("Make a certificate for a server with these names")
+                .about("Create a server certificate for the given names")
                 .after_help(HELP)
                 .arg(names)
                 .args(issue.clone()),
         )
         .subcommand(
             Command::new(CLIENT)
-                .about("Make a certificate that an agent or another client shows")
+                .about("Create a client certificate (mTLS) for an agent or another client")
                 .after_help(HELP)
                 .arg(name)
                 .args(issue),
         )
         .subcommand(
             Command::new(CA)
-                .about("Make only the authority, which the other two do if there is none")
+                .about("Create only the CA (the other commands create it if it is missing)")
                 .after_help(HELP)
                 .arg(dir),
         )
@@ -89,7 +89,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let Some(subject) = subject else {
         if let Some(file) = [CA_CERT, CA_KEY].map(|name| dir.join(name)).iter().find(|f| f.exists())
         {
-            let why = "is there already, and what this authority has issued needs it";
+            let why = "already exists, and the certificates that this CA issued depend on it; \
+                       use another --dir for a new CA";
             return Err(Refusal(format!("{} {why}", file.display())).into());
         }
         authority(&dir, &mut said)?;
@@ -101,15 +102,15 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let [cert, key] = ["pem", "key"].map(|kind| dir.join(format!("{}.{kind}", subject.stem())));
     let replaces = matches.get_flag(FORCE);
     if let Some(file) = [&cert, &key].into_iter().find(|file| !replaces && file.exists()) {
-        let why = "is there already: --force replaces it";
+        let why = "already exists; use --force to overwrite it";
         return Err(Refusal(format!("{} {why}", file.display())).into());
     }
     let authority = authority(&dir, &mut said)?;
     let days = matches.get_one::<u64>(DAYS).copied().unwrap_or(365);
     let issued = authority.issue(&subject, now(), Duration::from_secs(days * 24 * 60 * 60));
     let issued = issued.map_err(io::Error::other)?;
-    tell(&mut said, &cert, &format!("for {subject}, until {}", day(issued.ends)));
-    tell(&mut said, &key, "its key");
+    tell(&mut said, &cert, &format!("certificate for {subject}, expires {}", day(issued.ends)));
+    tell(&mut said, &key, "private key");
     save(&issued, &cert, &key)?;
     said.push_str(&next(&subject, &dir.join(CA_CERT), &cert, &key));
     log::say(&said)?;
@@ -125,25 +126,26 @@ fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
     let host = host.unwrap_or_else(|| "localhost".into());
     let [clients, agents] = [8001, 8002].map(|port| format!("https://{}", written(&host, port)));
     let agent = format!(
-        "pico agent http my-endpoint 3000 --connect.url {agents} \\\n    --connect.tls.root-cas {ca}"
+        "pico agent http my-endpoint 3000 --connect.url {agents} \\\n    --connect.tls.root-cas \
+         {ca}"
     );
     let curl = format!("curl --cacert {ca}");
     let ask = format!("-H 'x-pico-endpoint: my-endpoint' {clients}/");
     match subject {
         Subject::Client(_) => format!(
-            "\nNext, a server that lets in who shows such a certificate has in addition\n  \
+            "\nNext, require client certificates by adding these server flags:\n  \
              --upstream.tls.client-ca {ca} --proxy.tls.client-ca {ca}\n\
-             and an agent and a client show it by\n  \
+             Then present the certificate from an agent and from a client:\n  \
              {agent} \\\n    --connect.tls.cert {cert} --connect.tls.key {key}\n  \
              {curl} --cert {cert} --key {key} \\\n    {ask}\n"
         ),
         Subject::Server(names) => {
             let wide = names.iter().find(|name| name.is_too_wide());
             let wide = wide.map(|name| {
-                format!("\nMost clients do not take {name}: name what is below it, one by one.\n")
+                format!("\nWarning: most clients reject {name}. List each host name instead.\n")
             });
             format!(
-                "{}\nNext, a server, an agent of it, and a request:\n  \
+                "{}\nNext, start a server and an agent, and send a request:\n  \
                  pico server --proxy.tls.cert {cert} --proxy.tls.key {key} \\\n    \
                  --upstream.tls.cert {cert} --upstream.tls.key {key}\n  \
                  {agent}\n  {curl} {ask}\n",
@@ -159,8 +161,8 @@ fn authority(dir: &Path, said: &mut String) -> Result<Authority, Failure> {
     if !cert.exists() && !key.exists() {
         let (authority, issued) = Authority::new(now()).map_err(io::Error::other)?;
         let until = day(issued.ends);
-        tell(said, &cert, &format!("a new authority, until {until}: for all who are to trust it"));
-        tell(said, &key, "its key: whoever has it can pass for anybody to them");
+        tell(said, &cert, &format!("new CA certificate, expires {until}; give it to all peers"));
+        tell(said, &key, "CA private key; keep it secret, as it can sign for any name");
         save(&issued, &cert, &key)?;
         return Ok(authority);
     }
@@ -209,12 +211,12 @@ const CA_CERT: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 
 const HELP: &str = "\
-The first certificate makes an authority too: ca.pem, which those need who are to trust its
-certificates, and ca.key, which nobody else should have.
+Creating the first certificate also creates a CA. Give ca.pem to every peer that must trust the
+certificates, and keep ca.key secret.
 
 Examples:
   pico cert server localhost 127.0.0.1
   pico cert server pico.example.com '*.pico.example.com' --dir /etc/pico
   pico cert client my-laptop
   pico cert server pico.example.com --force
-      A new one for another year; a server that runs takes it within 10 s";
+      Renew for another year. A running server reloads the certificate within 10s";

@@ -41,7 +41,8 @@ impl Subject {
         let begins = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
         if !begins || !name.bytes().all(known) || name.len() > 64 {
             return Err(format!(
-                "expected a name of up to 64 letters, digits, '-', '.', '_' or '@', not {name:?}"
+                "expected up to 64 letters, digits, '-', '.', '_' or '@', starting with a letter \
+                 or digit, not {name:?}"
             ));
         }
         Ok(Self::Client(name.to_owned()))
@@ -66,7 +67,7 @@ impl Subject {
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Client(name) => write!(f, "the client {name}"),
+            Self::Client(name) => write!(f, "client {name}"),
             Self::Server(names) => {
                 let names: Vec<_> = names.iter().map(Name::to_string).collect();
                 f.write_str(&names.join(", "))
@@ -87,9 +88,9 @@ impl Name {
             return Ok(Self::Dns(name));
         }
         let hint = if !text.is_ascii() {
-            "; letters beyond ASCII are written as punycode: xn--…"
+            "; write non-ASCII names in Punycode (xn--…)"
         } else if text.contains([':', '/']) {
-            "; without http://, port and path"
+            "; remove the scheme, port and path"
         } else {
             ""
         };

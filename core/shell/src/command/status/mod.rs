@@ -30,12 +30,13 @@ pub(super) fn command() -> Command {
         Arg::new(name).long(name).value_name(shown).help(help)
     };
     let shared = [
-        word("node", "ID", "Have it ask this node of its cluster instead"),
-        flag("json", "Print the answer as it came"),
-        flag("watch", "Ask again every two seconds, until Ctrl-C"),
+        word("node", "ID", "Query this cluster node through the node at --url"),
+        flag("json", "Print the raw JSON response"),
+        flag("watch", "Refresh every two seconds until Ctrl-C"),
     ];
-    let limit = word("limit", "NUMBER", "How many rows at most [default: 100]");
-    let named = Arg::new("endpoint").value_name("ENDPOINT").help("Say who serves this one");
+    let limit = word("limit", "NUMBER", "Maximum number of rows [default: 100]");
+    let named =
+        Arg::new("endpoint").value_name("ENDPOINT").help("List the nodes that serve this endpoint");
     let sub = |name: &'static str, about: &'static str| {
         Command::new(name)
             .about(about)
@@ -44,23 +45,25 @@ pub(super) fn command() -> Command {
             .args(admin::arguments())
     };
     Command::new("status")
-        .about("Show what a node knows: nodes, endpoints, tunnels, gossip")
+        .about("Show a node's status: nodes, endpoints, tunnels, revocations, gossip")
         .after_help(HELP)
         .subcommand_required(true)
-        .subcommand(sub("nodes", "The nodes of the cluster, and the links to them").arg(&limit))
+        .subcommand(sub("nodes", "List the cluster's nodes and the links to them").arg(&limit))
         .subcommand(
-            sub("endpoints", "The endpoints that are served, and by whom").args([&limit, &named]),
+            sub("endpoints", "List the endpoints and the nodes that serve them")
+                .args([&limit, &named]),
         )
-        .subcommand(sub("tunnels", "The tunnels of agents that the node holds").arg(&limit))
-        .subcommand(sub("revocations", "What pico revoke has ended").arg(limit))
-        .subcommand(sub("gossip", "The cluster as the node sees it"))
+        .subcommand(sub("tunnels", "List the agent tunnels on the node").arg(&limit))
+        .subcommand(sub("revocations", "List token revocations").arg(limit))
+        .subcommand(sub("gossip", "Show the node's gossip state and counters"))
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((name, matches)) = matches.subcommand() else {
-        return Err(
-            Refusal("expected pico status nodes, endpoints, tunnels or gossip".into()).into()
-        );
+        return Err(Refusal(
+            "expected pico status nodes, endpoints, tunnels, revocations or gossip".into(),
+        )
+        .into());
     };
     let orders = orders(name, matches)?;
     let mut session = Session::open::<P>(matches)?;
@@ -93,7 +96,7 @@ fn orders(name: &str, matches: &ArgMatches) -> Result<Orders, Refusal> {
     if let Some(node) = &node
         && (node.is_empty() || !node.bytes().all(plain))
     {
-        return Err(Refusal(format!("--node: expected a node's name, not {node:?}")));
+        return Err(Refusal(format!("--node: expected a node ID, not {node:?}")));
     }
     let (mut path, mut limit) = (name.to_owned(), Some(limit).filter(|_| name != "gossip"));
     if let Some(endpoint) = text("endpoint") {
@@ -118,7 +121,9 @@ impl Orders {
             let answer = session.get(&self.target(limit, after));
             answer.map_err(|error| match self.path.strip_prefix("endpoints/") {
                 Some(endpoint) if error.kind() == io::ErrorKind::NotFound => {
-                    let why = format!("nobody serves {endpoint}, as far as the node knows");
+                    let why = format!(
+                        "endpoint {endpoint} has no connected agent; check the name and the agent"
+                    );
                     io::Error::other(format!("{why} (not_found)"))
                 }
                 Some(_) | None => error,
@@ -161,9 +166,9 @@ const PIECE: usize = 1_000;
 const EVERY: Duration = Duration::from_secs(2);
 
 const HELP: &str = "\
-It asks the admin port of one node, which by default listens on loopback only. With --json it
-prints one piece of the answer, of up to 1000 rows; spec/openapi.json describes it. A terminal
-shows the columns for which it is wide enough; to a file or a pipe go all of them.
+Queries the admin port of one node, which listens only on loopback by default. --json prints one
+page of up to 1000 rows, in the format described by spec/openapi.json. On a terminal, columns
+that do not fit are omitted. Output to a file or pipe has all columns.
 
 Examples:
   pico status nodes

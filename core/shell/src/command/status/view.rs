@@ -27,8 +27,8 @@ struct Piece {
 
 /// `pico status nodes`.
 pub(super) fn nodes(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
-    let heads = &["NODE", "STATE", "ADDRESS", "VERSION", "ENDPOINTS>", "RTT>", "LINKS", "FOR>"];
-    let table = Table::new(heads).sparing(&["VERSION", "RTT", "LINKS", "FOR", "ADDRESS"]);
+    let heads = &["NODE", "STATE", "ADDRESS", "VERSION", "ENDPOINTS>", "RTT>", "LINKS", "AGE>"];
+    let table = Table::new(heads).sparing(&["VERSION", "RTT", "LINKS", "AGE", "ADDRESS"]);
     list(ask, limit, width, table, |table, found: Nodes| {
         for node in found.nodes {
             let Links { up, dialing, avoided } = node.links;
@@ -79,7 +79,7 @@ pub(super) fn endpoint(ask: Ask<'_>, width: Width) -> io::Result<String> {
 
 /// `pico status revocations`.
 pub(super) fn revocations(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
-    let table = Table::new(&["OF", "NAME", "AT", "UNTIL"]).sparing(&["AT"]);
+    let table = Table::new(&["TYPE", "NAME", "REVOKED", "UNTIL"]).sparing(&["REVOKED"]);
     list(ask, limit, width, table, |table, found: Revocations| {
         for one in found.revocations {
             let date = |seconds| Clock::utc(u64::from(seconds)).unwrap_or_default();
@@ -92,7 +92,7 @@ pub(super) fn revocations(ask: Ask<'_>, limit: Limit, width: Width) -> io::Resul
 /// `pico status tunnels`.
 pub(super) fn tunnels(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
     let heads =
-        &["ENDPOINT", "TUNNEL", "AGENT", "SOFTWARE", "FROM", "SUBJECT", "CALLS>", "RTT>", "FOR>"];
+        &["ENDPOINT", "TUNNEL", "AGENT", "SOFTWARE", "FROM", "SUBJECT", "CALLS>", "RTT>", "AGE>"];
     let spare = &["SOFTWARE", "TUNNEL", "RTT", "SUBJECT", "FROM", "AGENT"];
     list(ask, limit, width, Table::new(heads).sparing(spare), |table, found: Tunnels| {
         for tunnel in found.tunnels {
@@ -135,12 +135,13 @@ fn list<T: DeserializeOwned>(
     };
     let mut text = table.text(width);
     if next.is_some() {
-        let _ = writeln!(text, "\n{} of {total} are shown; --limit says how many", table.len());
+        let _ =
+            writeln!(text, "\nshowing {} of {total} rows; use --limit to show more", table.len());
     } else if total == 0 {
         text.push_str("none\n");
     }
     if !complete {
-        text.push_str("\nnot complete: a worker of the node did not answer in time\n");
+        text.push_str("\nincomplete: a worker on the node did not respond in time\n");
     }
     Ok(text)
 }
@@ -162,7 +163,7 @@ pub(super) fn gossip(ask: Ask<'_>, width: Width) -> io::Result<String> {
     let mut lines = vec![
         ("node", found.node),
         ("state", state.into()),
-        ("endpoints", format!("{all}, of which {here} by agents of this node")),
+        ("endpoints", format!("{all} ({here} on this node)")),
     ];
     match found.cluster {
         Some(cluster) => lines.extend(of_cluster(&cluster)),
@@ -174,24 +175,27 @@ pub(super) fn gossip(ask: Ask<'_>, width: Width) -> io::Result<String> {
 fn of_cluster(cluster: &Cluster) -> Vec<(&'static str, String)> {
     let Cluster { behind, sent, received, rejected, states, .. } = cluster;
     let behind = if behind.logs == 0 {
-        "nothing is missing".into()
+        "up to date".into()
     } else {
-        format!("{} changes of {} nodes are missing", behind.changes, behind.logs)
+        format!("missing {} changes from {} nodes", behind.changes, behind.logs)
     };
     vec![
         ("cluster", cluster.name.clone()),
         ("address", cluster.address.clone()),
-        ("run", format!("{}, incarnation {}", cluster.boot, cluster.incarnation)),
+        ("instance", format!("{}, incarnation {}", cluster.boot, cluster.incarnation)),
         ("nodes", counts(states.iter().map(|(of, count)| (&**of, *count)))),
-        ("health", format!("{} (0 is well, 8 the worst)", cluster.health)),
+        ("health", format!("{} (0 is healthy, 8 is worst)", cluster.health)),
         ("directories", behind),
         ("sent", format!("{} datagrams, {} bytes", sent.datagrams, sent.bytes)),
         ("received", format!("{} datagrams, {} bytes", received.datagrams, received.bytes)),
-        ("rejected", format!("{} strange, {} malformed", rejected.strange, rejected.malformed)),
         (
-            "found",
+            "rejected",
+            format!("{} from other clusters, {} malformed", rejected.strange, rejected.malformed),
+        ),
+        (
+            "detected",
             format!(
-                "{} dead, {} suspect; refuted {} suspicions of itself",
+                "{} dead, {} suspect; refuted {} suspicions about this node",
                 cluster.deaths, cluster.suspicions, cluster.refuted
             ),
         ),
@@ -199,7 +203,11 @@ fn of_cluster(cluster: &Cluster) -> Vec<(&'static str, String)> {
 }
 
 fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
-    let strange = |error| io::Error::other(format!("the answer is none of an admin port: {error}"));
+    let strange = |error| {
+        io::Error::other(format!(
+            "invalid response: {error}; check that --url points to an admin port"
+        ))
+    };
     serde_json::from_str(text).map_err(strange)
 }
 
@@ -254,7 +262,7 @@ mod tests {
             for (table, matters) in
                 shown.into_iter().zip([["a-shop-with", "12345"], ["pico-0.", "suspect"]])
             {
-                let table = table.expect("it is read");
+                let table = table.expect("the response is valid");
                 assert!(table.lines().all(|line| measure_text_width(line) <= width), "{table}");
                 assert!(matters.iter().all(|word| table.contains(word)), "{table}");
                 println!("{table}");

@@ -27,22 +27,22 @@ pub(super) fn command() -> Command {
         Arg::new(name).long(name).value_name(shown).help(help)
     };
     Command::new("token")
-        .about("Make tokens for agents, clients and operators, and read them")
+        .about("Create and inspect tokens for agents, clients and operators")
         .after_help(HELP)
         .subcommand_required(true)
         .subcommand(
             Command::new("create")
-                .about("Print a new token")
+                .about("Create a token and print it")
                 .after_help(HELP)
                 .arg(
                     Arg::new(ENDPOINT)
                         .value_name("ENDPOINT")
                         .num_args(0..)
                         .value_parser(pattern)
-                        .help("An endpoint that it covers; a * in it stands for any characters"),
+                        .help("Endpoint that the token grants access to; * matches any characters"),
                 )
                 .arg(
-                    file(KEYS_FILE, "The file of keys that the port has, of which the first signs")
+                    file(KEYS_FILE, "The port's auth.keys-file; its first key signs the token")
                         .long(KEYS_FILE)
                         .required(true),
                 )
@@ -50,34 +50,42 @@ pub(super) fn command() -> Command {
                     option(
                         PORT,
                         "PORT",
-                        "The port that takes it: for agents, clients or operators",
+                        "Port that accepts the token: upstream for agents, proxy for clients, \
+                         admin for operators",
                     )
                     .value_parser(PORTS)
                     .default_value("upstream"),
                 )
                 .arg(
-                    option(LIFETIME, "DURATION", "How long it is valid")
+                    option(LIFETIME, "DURATION", "Time until the token expires")
                         .value_parser(lifetime)
                         .default_value("90d"),
                 )
                 .arg(
-                    option(SUBJECT, "NAME", "Whom it is for, as the log is to call them")
-                        .value_parser(NonEmptyStringValueParser::new()),
+                    option(
+                        SUBJECT,
+                        "NAME",
+                        "Subject (sub) that identifies the token's holder in logs",
+                    )
+                    .value_parser(NonEmptyStringValueParser::new()),
                 ),
         )
         .subcommand(
             Command::new("show")
-                .about("Say what is in a token, and until when it is valid")
+                .about("Print a token's claims and expiration time")
                 .after_help(HELP)
-                .arg(file(FILE, "The file that holds it, or - for standard input").required(true))
                 .arg(
-                    file(KEYS_FILE, "Say too whether one of these keys has signed it")
+                    file(FILE, "File that contains the token, or - for standard input")
+                        .required(true),
+                )
+                .arg(
+                    file(KEYS_FILE, "Also verify the token with the keys in this file")
                         .long(KEYS_FILE),
                 )
                 .arg(
                     file(
                         RULES_FILE,
-                        "Say too what each rule of a port's auth.rules-file makes of it",
+                        "Also check the token against each rule in this auth.rules-file",
                     )
                     .long(RULES_FILE)
                     .conflicts_with(KEYS_FILE),
@@ -99,12 +107,14 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     let endpoints: Vec<&str> = endpoints.map(EndpointPattern::as_str).collect();
     match (port, endpoints.is_empty()) {
         (ADMIN, false) => {
-            let why = "a token for the admin port is for all of it: expected no ENDPOINT";
+            let why =
+                "an admin token cannot be limited to endpoints; remove the ENDPOINT arguments";
             return Err(Refusal(why.into()).into());
         }
         (ADMIN, true) | (_, false) => {}
         (_, true) => {
-            let why = "expected an ENDPOINT that the token covers, or '*' for all";
+            let why =
+                "expected an ENDPOINT that the token grants access to, or '*' for all endpoints";
             return Err(Refusal(why.into()).into());
         }
     }
@@ -127,7 +137,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let token = token::sign(key, &claims).map_err(io::Error::other)?;
     if token.len() > TOKEN_MAX {
-        let why = "these are more endpoints than a token has room for: expected patterns of them";
+        let why = "too many endpoints to fit in a token; use a pattern such as 'team-*'";
         return Err(Refusal(why.into()).into());
     }
     log::say(&token)?;
@@ -135,13 +145,13 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn pattern(text: &str) -> Result<EndpointPattern, &'static str> {
-    let expected = "expected letters, digits, '-', '.', '_' or '~', and one '*' at most";
+    let expected = "expected letters, digits, '-', '.', '_' or '~', and at most one '*'";
     EndpointPattern::parse(text).map_err(|_| expected)
 }
 
 fn lifetime(text: &str) -> Result<Duration, String> {
     let span = positive(text)?;
-    if span.as_secs() == 0 { Err("expected a second at least".into()) } else { Ok(span) }
+    if span.as_secs() == 0 { Err("expected at least 1s".into()) } else { Ok(span) }
 }
 
 fn now() -> u64 {
@@ -157,9 +167,9 @@ const RULES_FILE: &str = "rules-file";
 const SUBJECT: &str = "subject";
 
 const HELP: &str = "\
-A port asks for tokens once its auth.keys-file names a file of keys, as pico keygen prints them.
-Whoever has a token can do what it says, and whoever has a key can make any token: keep both from
-others.
+A port requires tokens when its auth.keys-file is set to a file of keys from pico keygen. Keep
+tokens and keys secret: anyone with a token has the access that it grants, and anyone with a key
+can create any token.
 
 Examples:
   (umask 077; pico keygen > tokens.keys)

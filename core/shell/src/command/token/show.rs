@@ -22,7 +22,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let keys = keys_file.map(|file| keys_of("--keys-file", file)).transpose().map_err(Refusal)?;
     let text = text.trim();
     let claims = token::claims(text).ok_or_else(|| {
-        let why = "expected one JSON Web Token: three parts with dots between them";
+        let why = "expected one JSON Web Token (JWT): three parts separated by dots";
         Refusal(format!("{}: {why}", file.display()))
     })?;
     let mut said = told(&claims);
@@ -31,7 +31,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let found = found.map_err(|why| Refusal(format!("--rules-file: {why}")))?;
         let taken = by_rules(&mut said, &found);
         log::say(&said)?;
-        let why = "the token is not valid: no rule takes it";
+        let why = "the token is not valid: no rule accepts it";
         return if taken { Ok(()) } else { Err(io::Error::other(why).into()) };
     }
     let Some(keys) = keys else {
@@ -40,13 +40,13 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     };
     let signer = token::signer(&keys, text);
     let flaw = match signer {
-        None => Some("no key of this file has signed it".into()),
+        None => Some("it was not signed with any key in --keys-file".into()),
         Some(_) => token::flaw(&claims, now()),
     };
     if let (Some(number), None) = (signer, &flaw) {
         let over = date(&claims, "exp").is_some_and(|ends| ends <= now());
-        let yes = if over { "for a moment yet" } else { "yes" };
-        row(&mut said, "Valid", &format!("{yes}, signed by key {} of the file", number + 1));
+        let yes = if over { "expired, but within the allowed clock skew" } else { "yes" };
+        row(&mut said, "Valid", &format!("{yes}, signed with key {} in the file", number + 1));
     }
     log::say(&said)?;
     match flaw {
@@ -59,7 +59,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 fn by_rules(said: &mut String, found: &[auth::Explained]) -> bool {
     for (name, found) in found {
         let made = match found {
-            Ok(grant) if grant.endpoints.is_empty() => "yes, for no endpoint".into(),
+            Ok(grant) if grant.endpoints.is_empty() => "yes, but for no endpoints".into(),
             Ok(grant) => {
                 let all: Vec<&str> = grant.endpoints.iter().map(EndpointPattern::as_str).collect();
                 format!("yes, for {}", all.join(", "))
@@ -69,7 +69,7 @@ fn by_rules(said: &mut String, found: &[auth::Explained]) -> bool {
         row(said, "Rule", &format!("{name}: {made}"));
     }
     if found.is_empty() {
-        row(said, "Rule", "none is for its issuer (iss)");
+        row(said, "Rule", "no rule matches the token's issuer (iss)");
     }
     found.iter().any(|(_, found)| found.is_ok())
 }
@@ -90,7 +90,7 @@ fn told(claims: &Claims) -> String {
         if let Some(value) = claims.get(name) {
             let mut text = time(claims, name).unwrap_or_else(|| in_words(value));
             if name == "exp" && date(claims, name).is_some_and(|ends| ends <= now()) {
-                text += ", which is over";
+                text += " (expired)";
             }
             row(&mut said, label, &text);
         }
@@ -129,12 +129,12 @@ const MOST: u64 = 64 * 1024;
 
 /// What the claims that are usual are called, in the order in which they are told.
 const KNOWN: [(&str, &str); 8] = [
-    ("aud", "For"),
+    ("aud", "Audience"),
     ("endpoints", "Endpoints"),
     ("sub", "Subject"),
     ("iss", "Issuer"),
     ("iat", "Issued"),
-    ("nbf", "Begins"),
-    ("exp", "Ends"),
+    ("nbf", "Not before"),
+    ("exp", "Expires"),
     ("jti", "ID"),
 ];

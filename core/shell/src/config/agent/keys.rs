@@ -14,13 +14,26 @@ use pico_core::agent::{Server, TUNNELS_MAX};
 /// The keys, in the order of `--help`.
 pub(crate) static KEYS: Keys<Agent> = Keys {
     groups: &[
-        SERVER,
-        client_tls!("connect.tls", tls),
-        client_tls!("service.tls", service_tls),
-        SERVICE,
-        ACCESS,
-        TUNNEL,
-        PROCESS,
+        ("Server connection", SERVER),
+        ("Server TLS", client_tls!("connect.tls", tls)),
+        ("Service TLS", client_tls!("service.tls", service_tls)),
+        ("Service connection", SERVICE),
+        ("Service TLS", SKIP_VERIFY),
+        ("Service connection", SERVICE_CONNECTIONS),
+        ("Access control", ACCESS),
+        ("Tunnels", TUNNEL),
+        ("Shutdown and workers", SHUTDOWN),
+        ("Logging", LOGGING),
+        ("Shutdown and workers", WORKERS),
+    ],
+    common: &[
+        ("connect.url", "Server URL"),
+        ("connect.token-file", "File with the token to present to the server"),
+        ("connect.tls.root-cas", "Additional CAs to trust for the server"),
+        ("service.host-header", "Host header sent to the service"),
+        ("service.access.users-file", "Require HTTP Basic authentication"),
+        ("access-log.file", "Append one line per request to this file"),
+        ("log.level", "off, error, warn, info or debug"),
     ],
     secret: &["connect.token", proxy::KEY],
     listener: &[
@@ -47,7 +60,7 @@ const SERVER: &[Key<Agent>] = &[
         name: "connect.url",
         value: "URL",
         default: "http://localhost:8002",
-        help: "The node's upstream port",
+        help: "URL of the server's upstream port",
         set: |a, text| {
             let ((host, port), path, tls) = split_tls(text, &["http", "ws"])?;
             let prefix = path.trim_end_matches('/').to_owned();
@@ -60,7 +73,7 @@ const SERVER: &[Key<Agent>] = &[
         name: "connect.token",
         value: "TOKEN",
         default: "",
-        help: "What the agent shows for itself",
+        help: "Token that the agent presents to the server",
         set: |a, text| {
             a.settings.token = Some(text.to_owned()).filter(|token| !token.is_empty());
             Ok(())
@@ -70,7 +83,8 @@ const SERVER: &[Key<Agent>] = &[
         name: "connect.token-file",
         value: "FILE",
         default: "",
-        help: "A file that holds that, in one line",
+        help: "File that contains the token on a single line. The agent reloads the file when it \
+               changes",
         set: |a, text| {
             a.token_file = Some(text.into()).filter(|_| !text.is_empty());
             Ok(())
@@ -80,7 +94,7 @@ const SERVER: &[Key<Agent>] = &[
         name: "connect.timeout",
         value: "DURATION",
         default: "(5s to dial, 10s to shake hands)",
-        help: "For dialling one address and for the handshake",
+        help: "Timeout for connecting to one server address and, separately, for the handshake",
         set: |a, text| {
             let found = positive(text)?;
             (a.limits.dial_timeout, a.limits.handshake_timeout) = (found, found);
@@ -91,7 +105,8 @@ const SERVER: &[Key<Agent>] = &[
         name: proxy::KEY,
         value: "URL",
         default: "(what https_proxy says)",
-        help: "The HTTP proxy by which the node is reached, or off",
+        help: "HTTP proxy through which to connect to the server, or off. Overrides the \
+               https_proxy environment variable",
         set: |a, text| ProxyUrl::parse(text).map(|found| a.proxy_url = found),
     },
 ];
@@ -102,42 +117,50 @@ const SERVICE: &[Key<Agent>] = &[
         name: "service.protocol",
         value: "auto|http1|h2c|h2",
         default: "auto",
-        help: "What services speak: h2 and h2c both mean HTTP/2; auto is that for gRPC alone",
+        help: "HTTP version to use with services. h2 and h2c both mean HTTP/2. auto uses HTTP/2 \
+               for gRPC and HTTP/1 for everything else",
         set: |a, text| Spoken::parse(text).map(|found| a.spoken = found),
     },
     Key {
         name: "service.host-header",
         value: "keep|rewrite|HOST",
         default: "keep",
-        help: "The Host that services hear: the client's, their own address, or a fixed one",
+        help: "Host header to send to services: the client's (keep), the service's own address \
+               (rewrite), or a fixed value",
         set: |a, text| host_header_of(text).map(|found| a.host_header = found),
     },
-    Key {
-        name: "service.tls.insecure-skip-verify",
-        value: "true|false",
-        default: "false",
-        help: "Take any certificate of an https:// service: only for trying out",
-        set: |a, text| flag(text).map(|found| a.service_tls.insecure = found),
-    },
+];
+
+/// The TLS key that exists only for services, not for the server.
+const SKIP_VERIFY: &[Key<Agent>] = &[Key {
+    name: "service.tls.insecure-skip-verify",
+    value: "true|false",
+    default: "false",
+    help: "Do not verify the certificates of https:// services. Insecure: use only for testing",
+    set: |a, text| flag(text).map(|found| a.service_tls.insecure = found),
+}];
+
+/// Timeouts and keep-alive for connections to services.
+const SERVICE_CONNECTIONS: &[Key<Agent>] = &[
     Key {
         name: "service.timeout.body",
         value: "DURATION",
         default: "1h",
-        help: "For a service's response whose body has stopped, or off",
+        help: "Maximum time to wait for more of a response body, or off",
         set: |a, text| timeout(text).map(|found| a.limits.stall_timeout = found),
     },
     Key {
         name: "service.timeout.write",
         value: "DURATION",
         default: "5m",
-        help: "For a service that has stopped reading a request, or off",
+        help: "Maximum time to wait for a service that has stopped reading a request, or off",
         set: |a, text| timeout(text).map(|found| a.limits.write_timeout = found),
     },
     Key {
         name: "service.keep-alive",
         value: "true|false",
         default: "true",
-        help: "Use a connection to a service for more than one request; NTLM needs it",
+        help: "Reuse connections to services for multiple requests. Required for NTLM",
         set: |a, text| {
             a.limits.pool_idle = if flag(text)? { Limits::default().pool_idle } else { 0 };
             Ok(())
@@ -151,28 +174,29 @@ const ACCESS: &[Key<Agent>] = &[
         name: "service.access.methods",
         value: "METHOD...",
         default: "",
-        help: "The methods that are let through; repeatable",
+        help: "Allow only these HTTP methods",
         set: |a, text| a.access.set("methods", text),
     },
     Key {
         name: "service.access.paths",
         value: "PATH...",
         default: "",
-        help: "The paths that are, such as /hooks/new or /hooks/*; repeatable",
+        help: "Allow only these paths, such as /hooks/new or /hooks/*",
         set: |a, text| a.access.set("paths", text),
     },
     Key {
         name: "service.access.networks",
         value: "NETWORK...",
         default: "",
-        help: "Where clients are that may ask; a CIDR; repeatable",
+        help: "Allow only clients from these networks (IP allowlist in CIDR notation)",
         set: |a, text| a.access.set("networks", text),
     },
     Key {
         name: "service.access.users-file",
         value: "FILE",
         default: "",
-        help: "Names and passwords, name:password a line, of which clients have to show one",
+        help: "Require HTTP Basic authentication with the users in this file, one name:password \
+               per line",
         set: |a, text| a.access.set("users-file", text),
     },
 ];
@@ -183,75 +207,81 @@ const TUNNEL: &[Key<Agent>] = &[
         name: "connect.heartbeat",
         value: "DURATION",
         default: "10s",
-        help: "Between two pings on a tunnel; silence for twice as long ends it",
+        help: "Interval between pings on a tunnel. A tunnel is closed after two intervals \
+               without incoming data",
         set: |a, text| positive(text).map(|found| a.limits.heartbeat = found),
     },
     Key {
         name: "connect.write-timeout",
         value: "DURATION",
         default: "30s",
-        help: "For a node that has stopped reading its tunnel, or off",
+        help: "Maximum time to wait for a server that has stopped reading from a tunnel, or off",
         set: |a, text| timeout(text).map(|found| a.limits.tunnel_write_timeout = found),
     },
     Key {
         name: "connect.tunnels",
         value: "NUMBER",
         default: "2",
-        help: "Tunnels for each endpoint: to as many nodes, and beside large bodies on a long way",
+        help: "Maximum number of tunnels per endpoint. Additional tunnels go to other nodes for \
+               failover, or let requests bypass large bodies on a high-latency link",
         set: |a, text| count(text, TUNNELS_MAX).map(|found| a.settings.tunnels = found),
     },
     Key {
         name: "connect.limit.streams",
         value: "NUMBER",
         default: "1024",
-        help: "Calls at once on one tunnel",
+        help: "Maximum number of concurrent requests per tunnel",
         set: |a, text| count(text, 2048).map(|found| a.limits.streams = found),
     },
     Key {
         name: "connect.limit.dials",
         value: "NUMBER",
         default: "256",
-        help: "Endpoints that each worker registers at once",
+        help: "Maximum number of concurrent registration attempts per worker",
         set: |a, text| count(text, 65_536).map(|found| a.limits.dials = found),
     },
 ];
 
 /// The process.
-const PROCESS: &[Key<Agent>] = &[
-    Key {
-        name: "grace-period",
-        value: "DURATION",
-        default: "1m",
-        help: "How long calls under way may take after a signal to stop",
-        set: |a, text| duration(text).map(|found| a.settings.grace = found),
-    },
+const SHUTDOWN: &[Key<Agent>] = &[Key {
+    name: "grace-period",
+    value: "DURATION",
+    default: "1m",
+    help: "Maximum time for in-flight requests to finish after a shutdown signal",
+    set: |a, text| duration(text).map(|found| a.settings.grace = found),
+}];
+
+/// Keys for the log and the access log.
+const LOGGING: &[Key<Agent>] = &[
     Key {
         name: "log.level",
         value: "LEVEL",
         default: "warn",
-        help: "off, error, warn, info or debug, and of a part: warn,tunnel=info; if nobody says, \
-               what the screen shows is not logged too",
+        help: "Log level: off, error, warn, info or debug. Override it per component (request, \
+               tunnel, service, process) as in warn,tunnel=info. If not set, events that the \
+               agent prints on standard output are not also logged",
         set: |a, text| Levels::parse(text, &PARTS).map(|found| a.logs.levels = found),
     },
     Key {
         name: "log.format",
         value: "auto|text|json",
         default: "auto",
-        help: "How it is logged, on standard error; auto is text on a terminal, else json",
+        help: "Format of the log on standard error. auto selects text on a terminal and json \
+               otherwise",
         set: |a, text| Format::parse(text).map(|found| a.logs.format = found),
     },
     Key {
         name: "access-log.file",
         value: "FILE",
         default: "",
-        help: "A file to which a line is added for each request",
+        help: "File to which the agent appends one line per request",
         set: |a, text| file(&mut a.access_log.file, text),
     },
     Key {
         name: "access-log.format",
         value: "text|json",
         default: "text",
-        help: "How these lines are written",
+        help: "Format of the access log",
         set: |a, text| {
             a.access_log.json = match text.to_ascii_lowercase().as_str() {
                 "text" => false,
@@ -265,21 +295,25 @@ const PROCESS: &[Key<Agent>] = &[
         name: "access-log.query",
         value: "true|false",
         default: "false",
-        help: "Show paths with their query, there and wherever requests are shown; it may hold secrets",
+        help: "Include query strings in the access log and all other request output. Query \
+               strings may contain secrets",
         set: |a, text| flag(text).map(|found| a.settings.log_queries = found),
     },
-    Key {
-        name: "workers",
-        value: "NUMBER",
-        default: "1",
-        help: "Threads that share the listeners, no more than there are of these",
-        set: |a, text| {
-            let number = count(text, WORKERS_MAX)?;
-            a.workers = u16::try_from(number).unwrap_or(1);
-            Ok(())
-        },
-    },
 ];
+
+/// The number of worker threads.
+const WORKERS: &[Key<Agent>] = &[Key {
+    name: "workers",
+    value: "NUMBER",
+    default: "1",
+    help: "Number of worker threads. Listeners are divided among the workers, so the agent \
+           starts at most one worker per listener",
+    set: |a, text| {
+        let number = count(text, WORKERS_MAX)?;
+        a.workers = u16::try_from(number).unwrap_or(1);
+        Ok(())
+    },
+}];
 
 /// What of an agent can be logged.
 const PARTS: [Part; 4] = [Part::Request, Part::Tunnel, Part::Service, Part::Process];

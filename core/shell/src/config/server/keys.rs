@@ -16,21 +16,41 @@ use pico_core::routing::PublicUrl;
 /// The keys, in the order of `--help`.
 pub(crate) static KEYS: Keys<Server> = Keys {
     groups: &[
-        PROXY,
-        port_tls!("proxy.tls", tls.proxy),
-        CLIENT_CERT,
-        port_auth!("proxy.auth", auth.proxy),
-        quotas::OF_CLIENTS,
-        UPSTREAM,
-        port_tls!("upstream.tls", tls.upstream),
-        port_auth!("upstream.auth", auth.upstream),
-        quotas::OF_AGENTS,
-        ADMIN,
-        port_tls!("admin.tls", tls.admin),
-        port_auth!("admin.auth", auth.admin),
-        GOSSIP,
-        CLUSTER,
-        PROCESS,
+        ("Proxy port", PROXY),
+        ("Proxy timeouts", PROXY_TIMEOUTS),
+        ("Proxy limits", PROXY_LIMITS),
+        ("Proxy port", PROXY_FORWARDING),
+        ("Proxy TLS", port_tls!("proxy.tls", tls.proxy)),
+        ("Proxy TLS", CLIENT_CERT),
+        ("Proxy authentication", port_auth!("proxy.auth", auth.proxy)),
+        ("Proxy quotas and rate limits", quotas::OF_CLIENTS),
+        ("Upstream port", UPSTREAM),
+        ("Rebalancing", REBALANCE),
+        ("Upstream TLS", port_tls!("upstream.tls", tls.upstream)),
+        ("Upstream authentication", port_auth!("upstream.auth", auth.upstream)),
+        ("Upstream quotas", quotas::OF_AGENTS),
+        ("Admin port", ADMIN),
+        ("Admin TLS", port_tls!("admin.tls", tls.admin)),
+        ("Admin authentication", port_auth!("admin.auth", auth.admin)),
+        ("Cluster", GOSSIP),
+        ("Cluster", CLUSTER),
+        ("Shutdown and workers", PROCESS),
+        ("Logging", LOGGING),
+    ],
+    common: &[
+        ("proxy.bind-addr", "Listen address for clients"),
+        ("proxy.public-url", "Public URL of the endpoints; * is the endpoint name"),
+        ("proxy.tls.cert", "TLS certificate chain for the proxy port"),
+        ("proxy.tls.key", "TLS private key for the proxy port"),
+        ("upstream.bind-addr", "Listen address for agents"),
+        ("upstream.tls.cert", "TLS certificate chain for the upstream port"),
+        ("upstream.tls.key", "TLS private key for the upstream port"),
+        ("upstream.auth.keys-file", "Require agent tokens signed with these keys"),
+        ("admin.bind-addr", "Health, metrics and status"),
+        ("gossip.bind-addr", "Listen address for nodes"),
+        ("cluster.join", "Gossip address of a node to join"),
+        ("cluster.keys-file", "Keys that encrypt traffic between nodes"),
+        ("log.level", "off, error, warn, info or debug"),
     ],
     secret: &["cluster.keys"],
     listener: &[],
@@ -48,14 +68,14 @@ const PROXY: &[Key<Server>] = &[
         name: "proxy.bind-addr",
         value: "HOST:PORT",
         default: ":8001",
-        help: "Where clients connect",
+        help: "Address to listen on for clients",
         set: |s, text| address(text).map(|found| s.proxy = found),
     },
     Key {
         name: "proxy.redirect-addr",
         value: "HOST:PORT",
         default: "",
-        help: "A second port for clients, without TLS, that only sends them to https://",
+        help: "Address of an additional plain HTTP port that only redirects clients to HTTPS",
         set: |s, text| {
             s.redirect = if text.is_empty() { None } else { Some(address(text)?) };
             Ok(())
@@ -65,7 +85,8 @@ const PROXY: &[Key<Server>] = &[
         name: "proxy.redirect-port",
         value: "NUMBER",
         default: "(that of proxy.bind-addr)",
-        help: "Where clients reach https://, if the port is another one outside",
+        help: "HTTPS port to use in redirects, if the public port differs from the port in \
+               proxy.bind-addr",
         set: |s, text| {
             let port = text.parse().ok().filter(|port| *port > 0);
             let wrong = || format!("expected a port from 1 to 65535, not {text:?}");
@@ -77,61 +98,69 @@ const PROXY: &[Key<Server>] = &[
         name: "proxy.public-url",
         value: "https://*.DOMAIN",
         default: "",
-        help: "How clients reach the endpoints from outside, as agents are told; * is the endpoint",
+        help: "Public URL of the endpoints, where * stands for the endpoint name. The node sends \
+               the URL to agents",
         set: |s, text| {
-            let wrong = || format!("expected such as https://*.example.com, not {text:?}");
+            let wrong = || format!("expected a URL like https://*.example.com, not {text:?}");
             let found = PublicUrl::parse(text);
             s.node.public_url = if text.is_empty() { None } else { Some(found.ok_or_else(wrong)?) };
             Ok(())
         },
     },
+];
+
+/// Timeouts on the proxy port.
+const PROXY_TIMEOUTS: &[Key<Server>] = &[
     Key {
         name: "proxy.timeout.head",
         value: "DURATION",
         default: "10s",
-        help: "For a request's head to arrive",
+        help: "Maximum time to receive the request line and headers",
         set: |s, text| timeout(text).map(|found| s.limits.head_timeout = found),
     },
     Key {
         name: "proxy.timeout.response",
         value: "DURATION",
         default: "10m",
-        help: "For a response to begin after the last byte of the request was forwarded",
+        help: "Maximum time to wait for a response to start after the last byte of the request \
+               was forwarded",
         set: |s, text| timeout(text).map(|found| s.limits.response_timeout = found),
     },
     Key {
         name: "proxy.timeout.body",
         value: "DURATION",
         default: "5m",
-        help: "For a body that has stopped arriving",
+        help: "Maximum time to wait for more of a request body",
         set: |s, text| timeout(text).map(|found| s.limits.body_timeout = found),
     },
     Key {
         name: "proxy.timeout.write",
         value: "DURATION",
         default: "5m",
-        help: "For a client that has stopped reading",
+        help: "Maximum time to wait for a client that has stopped reading",
         set: |s, text| timeout(text).map(|found| s.limits.write_timeout = found),
     },
     Key {
         name: "proxy.timeout.idle",
         value: "DURATION",
         default: "11m",
-        help: "For a client's connection between requests",
+        help: "Maximum time that a client connection may stay idle between requests (keep-alive \
+               timeout)",
         set: |s, text| timeout(text).map(|found| s.limits.idle_timeout = found),
     },
     Key {
         name: "proxy.timeout.discard",
         value: "DURATION",
         default: "1m",
-        help: "For a client that goes on sending a request that is answered",
+        help: "Maximum time to discard the rest of a request body after the response has been sent",
         set: |s, text| timeout(text).map(|found| s.limits.discard_timeout = found),
     },
     Key {
         name: "proxy.half-close",
         value: "abort|keep",
         default: "abort",
-        help: "What becomes of a silent call whose client sent FIN",
+        help: "What to do if a client half-closes its connection (sends FIN) and the response \
+               makes no progress: abort the request after 1s, or keep waiting",
         set: |s, text| match text {
             "abort" => {
                 s.limits.half_close_timeout = Limits::default().half_close_timeout;
@@ -144,39 +173,48 @@ const PROXY: &[Key<Server>] = &[
             _ => Err(format!("expected abort or keep, not {text:?}")),
         },
     },
+];
+
+/// Size and concurrency limits on the proxy port.
+const PROXY_LIMITS: &[Key<Server>] = &[
     Key {
         name: "proxy.limit.connections",
         value: "NUMBER",
         default: "65536",
-        help: "Connections of one worker, all ports together",
+        help: "Maximum number of connections per worker, across all ports",
         set: |s, text| count(text, 1 << 24).map(|found| s.limits.connections = found),
     },
     Key {
         name: "proxy.limit.head",
         value: "SIZE",
         default: "64KiB",
-        help: "Bytes of a request's or response's head",
+        help: "Maximum size of the start line and headers of a request or response",
         set: |s, text| within(text, 1024, HEAD_MAX).map(|found| s.limits.head_bytes = found),
     },
     Key {
         name: "proxy.limit.headers",
         value: "NUMBER",
         default: "1000",
-        help: "Fields of a head",
+        help: "Maximum number of headers in a request or response",
         set: |s, text| count(text, FIELDS_MAX).map(|found| s.limits.head_fields = found),
     },
     Key {
         name: "proxy.limit.streams",
         value: "NUMBER",
         default: "128",
-        help: "Requests at once on one connection by HTTP/2; no more than upstream.limit.streams",
+        help: "Maximum number of concurrent requests per HTTP/2 connection, capped at \
+               upstream.limit.streams",
         set: |s, text| count(text, 4096).map(|found| s.limits.client_streams = found),
     },
+];
+
+/// Keys that control how the proxy port accepts and forwards requests.
+const PROXY_FORWARDING: &[Key<Server>] = &[
     Key {
         name: "proxy.trusted-proxies",
         value: "NETWORK...",
         default: "",
-        help: "Proxies in front whose X-Forwarded-* are believed; a CIDR; repeatable",
+        help: "Network (CIDR) of a proxy or load balancer whose X-Forwarded-* headers are trusted",
         set: |s, text| {
             if text.is_empty() {
                 s.node.trusted_proxies.clear();
@@ -189,28 +227,29 @@ const PROXY: &[Key<Server>] = &[
         name: "proxy.endpoints-file",
         value: "FILE",
         default: "",
-        help: "What is said of endpoints: their hosts, and who may ask them for what",
+        help: "YAML file with per-endpoint rules: custom domains and access control",
         set: |s, text| tls::file(&mut s.endpoints_file, text),
     },
     Key {
         name: "proxy.via",
         value: "true|false",
         default: "false",
-        help: "Tell services by Via that a request came through a proxy; some then do not compress",
+        help: "Add a Via header to requests. Some services do not compress responses if this \
+               header is present",
         set: |s, text| flag(text).map(|found| s.node.via = found),
     },
     Key {
         name: "proxy.agents",
         value: "true|false",
         default: "false",
-        help: "Let agents connect here too, so that they and clients share one address",
+        help: "Also accept agents on the proxy port, so that agents and clients share one address",
         set: |s, text| flag(text).map(|found| s.node.agents_at_proxy = found),
     },
     Key {
         name: "proxy.http2",
         value: "true|false",
         default: "true",
-        help: "Speak HTTP/2 with clients that choose it, beside HTTP/1",
+        help: "Accept HTTP/2 from clients in addition to HTTP/1",
         set: |s, text| flag(text).map(|found| s.node.http2 = found),
     },
 ];
@@ -220,7 +259,7 @@ const CLIENT_CERT: &[Key<Server>] = &[Key {
     name: "proxy.tls.forward-client-cert",
     value: "true|false",
     default: "false",
-    help: "Tell services by Client-Cert which certificate a client has shown",
+    help: "Forward the client certificate to services in the Client-Cert header",
     set: |s, text| flag(text).map(|found| s.node.client_cert = found),
 }];
 
@@ -230,35 +269,36 @@ const UPSTREAM: &[Key<Server>] = &[
         name: "upstream.bind-addr",
         value: "HOST:PORT",
         default: ":8002",
-        help: "Where agents connect",
+        help: "Address to listen on for agents",
         set: |s, text| address(text).map(|found| s.upstream = found),
     },
     Key {
         name: "upstream.heartbeat",
         value: "DURATION",
         default: "10s",
-        help: "Between two pings on a tunnel; silence for twice as long ends it",
+        help: "Interval between pings on a tunnel. A tunnel is closed after two intervals \
+               without incoming data",
         set: |s, text| positive(text).map(|found| s.limits.heartbeat = found),
     },
     Key {
         name: "upstream.timeout.write",
         value: "DURATION",
         default: "30s",
-        help: "For an agent, or another node, that has stopped reading its tunnel",
+        help: "Maximum time to wait for an agent or another node that has stopped reading",
         set: |s, text| timeout(text).map(|found| s.limits.tunnel_write_timeout = found),
     },
     Key {
         name: "upstream.limit.streams",
         value: "NUMBER",
         default: "1024",
-        help: "Calls at once on one tunnel",
+        help: "Maximum number of concurrent requests per tunnel",
         set: |s, text| count(text, 1 << 20).map(|found| s.limits.streams = found),
     },
     Key {
         name: "upstream.limit.stream-window",
         value: "SIZE",
         default: "16MiB",
-        help: "Bytes that one call may have under way",
+        help: "Maximum flow-control window (bytes in flight) per request",
         set: |s, text| {
             within(text, 1 << 16, 1 << 30).map(|found| s.limits.window_bytes_max = found)
         },
@@ -267,14 +307,20 @@ const UPSTREAM: &[Key<Server>] = &[
         name: "upstream.limit.tunnel-window",
         value: "SIZE",
         default: "256MiB",
-        help: "Bytes that all calls of a tunnel may have under way; 128KiB at least for each of upstream.limit.streams",
+        help: "Maximum bytes in flight for all requests on a tunnel. Must be at least 128KiB \
+               times upstream.limit.streams",
         set: |s, text| within(text, 1 << 17, 1 << 36).map(|found| s.limits.tunnel_bytes = found),
     },
+];
+
+/// Keys that control how tunnels are rebalanced across nodes.
+const REBALANCE: &[Key<Server>] = &[
     Key {
         name: "upstream.rebalance.threshold",
         value: "PERCENT|off",
         default: "20%",
-        help: "Above its share by more than this, a node has agents move",
+        help: "Ask agents to move to other nodes when this node's tunnel count exceeds the \
+               cluster average by more than this percentage",
         set: |s, text| {
             s.node.rebalance.threshold_permille = match text {
                 "off" => None,
@@ -287,14 +333,15 @@ const UPSTREAM: &[Key<Server>] = &[
         name: "upstream.rebalance.rate",
         value: "PERCENT",
         default: "0.5%",
-        help: "Of its tunnels, in a second, and at least one",
+        help: "Maximum share of this node's tunnels to move per second. The limit is never below \
+               one tunnel per second",
         set: |s, text| permille(text, 1).map(|found| s.node.rebalance.rate_permille = found),
     },
     Key {
         name: "upstream.rebalance.min",
         value: "NUMBER",
         default: "50",
-        help: "A node with so few tunnels keeps them",
+        help: "Do not rebalance while this node has this many tunnels or fewer",
         set: |s, text| {
             let least = count(text, 1 << 32)?;
             s.node.rebalance.least = u64::try_from(least).unwrap_or(u64::MAX);
@@ -308,7 +355,7 @@ const ADMIN: &[Key<Server>] = &[Key {
     name: "admin.bind-addr",
     value: "HOST:PORT",
     default: "127.0.0.1:8003",
-    help: "Where operators ask: health, metrics, status",
+    help: "Address to listen on for health checks, metrics and the status API",
     set: |s, text| address(text).map(|found| s.admin = found),
 }];
 
@@ -318,14 +365,15 @@ const GOSSIP: &[Key<Server>] = &[
         name: "gossip.bind-addr",
         value: "HOST:PORT",
         default: "127.0.0.1:8004",
-        help: "Where other nodes connect, TCP and UDP",
+        help: "Address to listen on for other nodes (TCP and UDP)",
         set: |s, text| address(text).map(|found| s.gossip = found),
     },
     Key {
         name: "gossip.advertise-addr",
         value: "HOST:PORT",
         default: "(as bound)",
-        help: "Where other nodes reach that; an address, not a name",
+        help: "Address at which other nodes reach the gossip port, if it differs from \
+               gossip.bind-addr. Must be an IP address, not a host name",
         set: |s, text| reachable(text).map(|found| s.gossip_advertised = Some(found)),
     },
 ];
@@ -336,7 +384,7 @@ const CLUSTER: &[Key<Server>] = &[
         name: "cluster.node-id",
         value: "NAME",
         default: "(pico- and 8 digits)",
-        help: "What this node is called, at most 64 characters",
+        help: "Unique ID of this node, at most 64 characters. Generated randomly if not set",
         set: |s, text| {
             s.node.node_id = name(text)?;
             s.named = true;
@@ -347,14 +395,15 @@ const CLUSTER: &[Key<Server>] = &[
         name: "cluster.name",
         value: "NAME",
         default: "pico",
-        help: "What the cluster is called, at most 64 characters",
+        help: "Name of the cluster, at most 64 characters",
         set: |s, text| name(text).map(|found| s.cluster = found),
     },
     Key {
         name: "cluster.join",
         value: "HOST:PORT...",
         default: "",
-        help: "The gossip port of another node, or a name or _service of several; repeatable",
+        help: "Gossip address of a node to join. May also be a host name that resolves to \
+               several nodes, or a DNS SRV name (_service._tcp.example.com) without a port",
         set: |s, text| {
             if text.is_empty() {
                 s.join.clear();
@@ -367,21 +416,23 @@ const CLUSTER: &[Key<Server>] = &[
         name: "cluster.join-timeout",
         value: "DURATION",
         default: "10s",
-        help: "For joining; then the node is ready with what it knows",
+        help: "Maximum time to spend joining the cluster. After that, the node becomes ready \
+               with the routes that it has received so far",
         set: |s, text| positive(text).map(|found| s.join_timeout = found),
     },
     Key {
         name: "cluster.abort-if-join-fails",
         value: "true|false",
         default: "false",
-        help: "End with 1 if nobody was found in that time",
+        help: "Exit with status 1 if no other node is found within cluster.join-timeout",
         set: |s, text| flag(text).map(|found| s.abort = found),
     },
     Key {
         name: "cluster.shortcut-requests",
         value: "NUMBER|off",
         default: "1000",
-        help: "So many in 10 s by one link give an agent a shortcut to that node",
+        help: "Number of requests forwarded over one link within 10s after which the agent is \
+               asked to open a shortcut (a direct tunnel) to the entry node",
         set: |s, text| {
             let many = if matches!(text, "off" | "0") { 0 } else { count(text, 1_000_000_000)? };
             s.node.shortcut_requests = u32::try_from(many).unwrap_or(u32::MAX);
@@ -392,7 +443,8 @@ const CLUSTER: &[Key<Server>] = &[
         name: "cluster.keys",
         value: "KEY...",
         default: "",
-        help: "A secret of all nodes, from pico keygen; repeatable, the first one seals",
+        help: "Shared key from pico keygen that encrypts and authenticates traffic between \
+               nodes. The first key encrypts, and all keys are accepted",
         set: |s, text| {
             if text.is_empty() {
                 s.keys.clear();
@@ -405,7 +457,7 @@ const CLUSTER: &[Key<Server>] = &[
         name: "cluster.keys-file",
         value: "FILE",
         default: "",
-        help: "A file of further keys, one a line",
+        help: "File with cluster keys, one per line, used in addition to cluster.keys",
         set: |s, text| {
             s.keys_file = Some(text.into()).filter(|_| !text.is_empty());
             Ok(())
@@ -415,14 +467,15 @@ const CLUSTER: &[Key<Server>] = &[
         name: "cluster.revocations-file",
         value: "FILE",
         default: "",
-        help: "Keeps what pico revoke has ended for the next start",
+        help: "File that stores token revocations (see pico revoke) across restarts",
         set: |s, text| tls::file(&mut s.revocations_file, text),
     },
     Key {
         name: "cluster.insecure",
         value: "true|false",
         default: "false",
-        help: "Let nodes without keys speak beyond this machine",
+        help: "Allow the gossip port to listen on a non-loopback address without a cluster key. \
+               Traffic between nodes is then unencrypted",
         set: |s, text| flag(text).map(|found| s.insecure = found),
     },
 ];
@@ -433,39 +486,47 @@ const PROCESS: &[Key<Server>] = &[
         name: "drain-delay",
         value: "DURATION",
         default: "5s",
-        help: "How long new requests are served after a signal to stop, and after each that still comes; at most half of grace-period",
+        help: "After a shutdown signal, keep serving until no new request has arrived for this \
+               long, but for at most half of grace-period",
         set: |s, text| duration(text).map(|found| s.node.drain_delay = found),
     },
     Key {
         name: "grace-period",
         value: "DURATION",
         default: "1m",
-        help: "How long until what is under way is cut, drain-delay included; to close takes some seconds more",
+        help: "Maximum time for a graceful shutdown, including drain-delay. Requests still in \
+               flight are then aborted, and closing takes up to 5s more",
         set: |s, text| duration(text).map(|found| s.node.grace_period = found),
     },
     Key {
         name: "workers",
         value: "NUMBER",
         default: "(one per core, up to 16)",
-        help: "Threads that carry requests",
+        help: "Number of worker threads that handle requests",
         set: |s, text| {
             let number = count(text, WORKERS_MAX)?;
             s.workers = u16::try_from(number).unwrap_or(1);
             Ok(())
         },
     },
+];
+
+/// Logging keys.
+const LOGGING: &[Key<Server>] = &[
     Key {
         name: "log.level",
         value: "LEVEL",
         default: "info",
-        help: "off, error, warn, info or debug, and of a part: warn,request=info",
+        help: "Log level: off, error, warn, info or debug. Override it per component (request, \
+               upstream, cluster, process) as in warn,request=info",
         set: |s, text| Levels::parse(text, &PARTS).map(|found| s.logs.levels = found),
     },
     Key {
         name: "log.format",
         value: "auto|text|json",
         default: "auto",
-        help: "How it is logged, on standard error; auto is text on a terminal, else json",
+        help: "Format of the log on standard error. auto selects text on a terminal and json \
+               otherwise",
         set: |s, text| Format::parse(text).map(|found| s.logs.format = found),
     },
 ];

@@ -20,18 +20,18 @@ macro_rules! quota {
 
 /// At the port for clients.
 pub(super) const OF_CLIENTS: &[Key<Server>] = &[
-    quota!(ClientConnections, "Connections of one address"),
-    quota!(AddressRequests, "Requests of one address in a second"),
-    quota!(TokenRequests, "Requests by one token in a second"),
-    quota!(EndpointRequests, "Requests for one endpoint in a second"),
+    quota!(ClientConnections, "Maximum number of connections per client IP address"),
+    quota!(AddressRequests, "Rate limit per client IP address, in requests per second"),
+    quota!(TokenRequests, "Rate limit per token, in requests per second"),
+    quota!(EndpointRequests, "Rate limit per endpoint, in requests per second"),
 ];
 
 /// At the port for agents.
 pub(super) const OF_AGENTS: &[Key<Server>] = &[
-    quota!(AgentConnections, "Connections of one address, each a tunnel"),
-    quota!(TokenTunnels, "Tunnels by one token"),
-    quota!(TokenEndpoints, "Endpoints that are served by one token"),
-    quota!(EndpointTunnels, "Tunnels of one endpoint"),
+    quota!(AgentConnections, "Maximum number of connections (tunnels) per agent IP address"),
+    quota!(TokenTunnels, "Maximum number of tunnels per token"),
+    quota!(TokenEndpoints, "Maximum number of endpoints per token"),
+    quota!(EndpointTunnels, "Maximum number of tunnels per endpoint"),
 ];
 
 fn set(server: &mut Server, quota: Quota, text: &str) -> Result<(), String> {
