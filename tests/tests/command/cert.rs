@@ -1,4 +1,5 @@
-//! `pico cert`: what it makes is taken by Pico and by others, and it destroys nothing.
+//! Tests that Pico and other TLS clients accept certificates from `pico cert`, and that the command
+//! does not overwrite files.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use pico_sim::e2e::{Runtime, Server, Service, behind_time, skip_without};
@@ -12,7 +13,7 @@ pico_sim::on_each_runtime!(
     what_is_wrong_is_told_with_the_name_or_the_file,
 );
 
-/// An empty folder.
+/// Creates an empty directory for a test.
 fn folder(on: &Runtime, name: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("cert-{}-{name}", on.name));
     let _ = fs::remove_dir_all(&path);
@@ -65,7 +66,7 @@ fn a_server_an_agent_and_others_trust_what_it_has_made(on: &'static Runtime) {
     says("python3", &["-c", PYTHON, &ca, &server.proxy.port().to_string()], "200");
 }
 
-/// A program that the machine may have, and what it is to say.
+/// Runs an external program and checks its output. Skips the check if the program is not installed.
 fn says(program: &str, arguments: &[&str], expected: &str) {
     match Command::new(program).args(arguments).stdin(Stdio::null()).output() {
         Ok(output) => {
@@ -76,7 +77,7 @@ fn says(program: &str, arguments: &[&str], expected: &str) {
     }
 }
 
-/// As strict as Python is by default from 3.13 on.
+/// A Python client with strict certificate verification, which is the default since Python 3.13.
 const PYTHON: &str = "\
 import http.client, ssl, sys
 context = ssl.create_default_context(cafile=sys.argv[1])
@@ -123,7 +124,7 @@ fn what_is_wrong_is_told_with_the_name_or_the_file(on: &'static Runtime) {
     assert!(said.lines().count() == 2 && !said.contains("good.test"), "{said}");
     assert!(refused(&["client", "../laptop"]).contains("../laptop"));
     assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
-    // The key of another authority.
+    // Replace `ca.key` with the key of a different CA.
     let other = folder(on, "other");
     made(on, &dir, &["ca"]);
     made(on, &other, &["ca"]);

@@ -1,4 +1,4 @@
-//! `pico config`, `pico completions` and `pico man` as a user meets them.
+//! Command-line tests of `pico config`, `pico completions` and `pico man`.
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -221,9 +221,9 @@ fn every_shell_gets_its_completions(on: &'static Runtime) {
         let output = pico(on, &["completions", shell]);
         let script = String::from_utf8(output.stdout).unwrap();
         assert!(script.contains("proxy.bind-addr"), "{shell}");
-        // What is a choice is offered as one, and what help does not show is not offered.
+        // Completions include the possible values of flags and omit hidden flags.
         let words = ["abort", "keep", "auto", "text", "debug", "true"];
-        // What is made for these two knows commands and flags only.
+        // The elvish and PowerShell scripts complete only commands and flags, not values.
         for word in words.iter().filter(|_| !["elvish", "powershell"].contains(&shell)) {
             assert!(script.contains(word), "{shell}: {word}");
         }
@@ -313,7 +313,8 @@ fn listeners_that_cannot_be_meant_are_mistakes(on: &'static Runtime) {
             assert_eq!(output.status.code(), Some(2));
         }
     }
-    // Two services may share one endpoint, and a file need not name what a command line does.
+    // Two services may share an endpoint. A file may omit listeners, because the command line can
+    // supply one.
     let two = "listeners: [{endpoint: a, addr: 1}, {endpoint: a, addr: 2}]\n";
     assert_eq!(pico(on, &["config", "check", &file(on, "two", two)]).status.code(), Some(0));
     let lack = file(on, "lack", "connect.url: a:1\n");

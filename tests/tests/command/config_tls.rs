@@ -1,4 +1,4 @@
-//! What is said of a configuration whose TLS cannot be: the place, and what to do.
+//! Tests that TLS configuration errors include their location and a remedy.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
@@ -19,7 +19,7 @@ fn folder(on: &Runtime, name: &str) -> PathBuf {
     path
 }
 
-/// What is wrong with a file of this text, a line for each mistake, without the file's name.
+/// Runs `pico config check` on `text` and returns one line per error, without the file name.
 fn wrong(on: &Runtime, dir: &Path, text: &str) -> Vec<String> {
     fs::write(dir.join("x.yaml"), text).unwrap();
     let output = on.command().args(["config", "check", "x.yaml"]).current_dir(dir).output();
@@ -27,7 +27,7 @@ fn wrong(on: &Runtime, dir: &Path, text: &str) -> Vec<String> {
     said.lines().map(|line| line.replace("pico: x.yaml:", "")).collect()
 }
 
-/// Each line begins and ends so, or has that in it.
+/// Asserts that each line starts with the first string of its pair and contains the second.
 fn are(lines: &[String], expected: &[(&str, &str)]) {
     let fits = |(line, (begin, word)): (&String, &(&str, &str))| {
         line.starts_with(begin) && line.contains(word)

@@ -1,4 +1,4 @@
-//! What a command does when whoever reads it has read enough.
+//! Tests of how commands behave when the reader of their output closes the pipe.
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -77,7 +77,7 @@ fn a_mistake_that_nobody_reads_keeps_its_exit_code(on: &'static Runtime) {
     assert_eq!(status.code(), Some(2));
 }
 
-/// What somebody sees who reads one line and closes the pipe.
+/// The result of running a command, reading one line of its output and closing the pipe.
 struct Seen {
     line: String,
     complaints: String,
@@ -91,7 +91,7 @@ fn first_line(command: &mut Command) -> Seen {
     let (sender, seen) = channel();
     thread::spawn(move || {
         let mut line = String::new();
-        // The pipe is closed at the end of the statement.
+        // The temporary reader closes the pipe at the end of this statement.
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
         let mut complaints = String::new();
         child.stderr.take().unwrap().read_to_string(&mut complaints).unwrap();
@@ -104,7 +104,7 @@ fn first_line(command: &mut Command) -> Seen {
     })
 }
 
-/// The end of a pipe that nobody reads.
+/// Returns the write end of a pipe whose read end is closed.
 fn closed_pipe() -> Stdio {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);

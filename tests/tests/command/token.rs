@@ -1,4 +1,4 @@
-//! `pico token`, and the file from which an agent takes its token.
+//! Tests of `pico token` and of the agent's token file.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use pico_sim::e2e::{Answer, ConnectProxy, Runtime, skip_without, until};
@@ -17,7 +17,7 @@ pico_sim::on_each_runtime!(
     an_agent_that_is_refused_by_somebody_else_tries_again,
 );
 
-/// A folder with a file of two keys.
+/// Creates a test directory with a file named `keys` that contains two keys.
 fn folder(on: &Runtime, name: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("token-{}-{name}", on.name));
     let _ = fs::remove_dir_all(&path);
@@ -27,21 +27,21 @@ fn folder(on: &Runtime, name: &str) -> PathBuf {
     path
 }
 
-/// 32 bytes, from 0 on.
+/// A test key: the bytes 0 to 31 in hexadecimal.
 const KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 
 fn pico(on: &Runtime, dir: &Path, arguments: &[&str]) -> Output {
     on.command().args(arguments).current_dir(dir).stdin(Stdio::null()).output().unwrap()
 }
 
-/// What a command prints that succeeds.
+/// Runs a command that must succeed and returns its standard output.
 fn said(on: &Runtime, dir: &Path, arguments: &[&str]) -> String {
     let output = pico(on, dir, arguments);
     assert!(output.status.success() && output.stderr.is_empty(), "{arguments:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// What a command says that is refused, or fails, and ends with this code.
+/// Runs a command that must fail with exit code `code` and returns its one-line error.
 fn complaint(on: &Runtime, dir: &Path, code: i32, arguments: &[&str]) -> String {
     let output = pico(on, dir, arguments);
     let said = String::from_utf8(output.stderr).unwrap();
@@ -108,7 +108,7 @@ fn a_token_that_no_port_takes_is_told_with_its_reason(on: &'static Runtime) {
     let dir = folder(on, "refused");
     fs::write(dir.join("others"), format!("{}\n", "8".repeat(64))).unwrap();
     let token = said(on, &dir, &["token", "create", "*", "--keys-file", "keys"]);
-    // Of 2001, with the signature that Python makes by the same key.
+    // The second token expired in 2001. It was signed with the test key using Python.
     for (token, keys, why) in [
         (&*token, "others", "it was not signed with any key in --keys-file"),
         (ENDED, "keys", "the token has expired or has no expiration time (exp)"),
@@ -180,7 +180,7 @@ fn an_agent_that_was_refused_shows_what_its_file_holds_by_then(on: &'static Runt
     let agent = ["agent", "http", "a", "3000", "--connect.url", &url, "--connect.token-file"];
     let _agent = on.run(&[&agent[..], &[file.to_str().unwrap()]].concat());
     assert!(server.request().contains("Authorization: Bearer old\r\n"));
-    // What is not written yet is no token.
+    // An empty file may be in the middle of an update, so the agent keeps its old token.
     fs::write(&file, "").unwrap();
     assert!(server.request().contains("Authorization: Bearer old\r\n"));
     fs::write(&file, "new\n").unwrap();

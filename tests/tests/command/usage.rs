@@ -1,4 +1,4 @@
-//! The program as a user meets it: its words, its exit codes, and a request through it.
+//! Command-line tests of error messages, help, exit codes and a basic proxied request.
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -152,7 +152,7 @@ fn a_key_is_made_that_a_server_takes(on: &'static Runtime) {
     let rest = ["--gossip.bind-addr", "0.0.0.0:0", "--proxy.bind-addr", &address];
     let free = ["--upstream.bind-addr", "127.0.0.1:0", "--admin.bind-addr", "127.0.0.1:0"];
     let output = pico(on, &keys).args(rest).args(free).output().unwrap();
-    // It came as far as its ports.
+    // The server accepted the keys and failed only when binding its ports.
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(told.starts_with("pico: proxy.bind-addr: cannot listen on"), "{told}");
 }
@@ -256,7 +256,7 @@ fn a_request_passes_from_a_client_to_a_service_and_both_processes_drain(on: Pair
     assert_eq!(said(&agent.line()), format!("Endpoint   web  ->  http://{service}\n"));
     assert!(said(&agent.line()).starts_with("Status     web online   node n1   rtt "));
 
-    // The worker that the client comes to may hear of the upstream a moment after the agent does.
+    // The client's worker may learn of the upstream slightly after the agent reports being online.
     let response = (0..1000).map(|_| get(&proxy)).find(|got| !got.contains("no_upstream"));
     let response = response.unwrap();
     assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
@@ -271,7 +271,7 @@ fn a_node_that_drains_closes_its_ports_before_it_ends(on: Pair) {
     let mut server = Process::server(on.server);
     let proxy = server.port("proxy");
     let upstream = server.port("upstream");
-    // Requests to it are never answered.
+    // This service never responds.
     let service = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = service.local_addr().unwrap().to_string();
     let url = format!("http://{upstream}");
@@ -279,7 +279,7 @@ fn a_node_that_drains_closes_its_ports_before_it_ends(on: Pair) {
         Process::start(on.agent, &["agent", "http", "web", &address, "--connect.url", &url]);
     agent.line();
     assert!(agent.line().contains(" online "));
-    // The worker that a client comes to may hear of the upstream a moment later.
+    // The client's worker may learn of the upstream slightly later, so retry rejected requests.
     service.set_nonblocking(true).unwrap();
     let ask = || {
         let mut client = TcpStream::connect(&proxy).unwrap();
@@ -309,7 +309,7 @@ fn a_log_that_nobody_reads_stops_nobody(on: &'static Runtime) {
     let long = "x".repeat(4000);
     let mut client = TcpStream::connect(&proxy).unwrap();
     let mut buffer = vec![0; 16 * 1024];
-    // More lines than a pipe and the buffer hold together.
+    // Produce more log lines than the pipe and the log buffer can hold together.
     for _ in 0..2000 {
         let request = format!("GET /{long} HTTP/1.1\r\nhost: a\r\nx-pico-endpoint: no\r\n\r\n");
         client.write_all(request.as_bytes()).unwrap();
@@ -396,7 +396,7 @@ fn an_agent_drains_though_its_first_worker_has_ended(on: &'static Runtime) {
     assert_eq!(agent.stop(), Some(0));
 }
 
-/// Sends a request to the endpoint `web` and returns all that comes back.
+/// Sends a request to the endpoint `web` and returns the raw response.
 fn get(proxy: &str) -> String {
     let mut client = TcpStream::connect(proxy).unwrap();
     let request = "GET /x HTTP/1.1\r\nhost: a\r\nx-pico-endpoint: web\r\nconnection: close\r\n\r\n";
@@ -406,7 +406,7 @@ fn get(proxy: &str) -> String {
     response
 }
 
-/// A running `pico`, which does not outlive the test.
+/// A running `pico` process, which is killed on drop.
 struct Process {
     child: Child,
     stdout: BufReader<ChildStdout>,
@@ -432,14 +432,14 @@ impl Process {
         Self::start(on, &arguments)
     }
 
-    /// The next line of standard output.
+    /// Reads the next line of standard output.
     fn line(&mut self) -> String {
         let mut line = String::new();
         self.stdout.read_line(&mut line).unwrap();
         line
     }
 
-    /// The address of a port, from the next line of the log.
+    /// Reads the log until it reports the address of the named port.
     fn port(&mut self, name: &str) -> String {
         loop {
             let mut line = String::new();
@@ -456,7 +456,7 @@ impl Process {
 
     fn stop(mut self) -> Option<i32> {
         kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
-        // Whoever ends must not be kept by a full pipe.
+        // Keep reading stderr so that a full pipe cannot block the process from exiting.
         let mut stderr = self.stderr.take().unwrap();
         let reader = thread::spawn(move || stderr.read_to_end(&mut Vec::new()));
         let code = self.child.wait().unwrap().code();
@@ -467,12 +467,13 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It has ended already, unless the test failed.
+        // The process has already exited unless the test failed.
         let _ = self.child.kill();
     }
 }
 
-/// A service that says hello to each request, on a thread that ends with the process.
+/// Starts a service that responds with `hello` and returns its address. The service runs until the
+/// test process exits.
 fn service() -> String {
     let bound = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = bound.local_addr().unwrap().to_string();

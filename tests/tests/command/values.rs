@@ -1,4 +1,4 @@
-//! Files and values, as people write them.
+//! Tests of the value formats that configuration files and environment variables accept.
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -11,7 +11,8 @@ pico_sim::on_each_runtime!(
     an_empty_variable_is_none,
 );
 
-/// What is said to be wrong with a file that can be read only once.
+/// Runs `pico config check` on `text` through a pipe, which can be read only once, and returns the
+/// errors.
 fn check(on: &Runtime, text: &str) -> String {
     let mut command = on.command();
     command.args(["config", "check", "/dev/stdin"]).stdin(Stdio::piped());

@@ -1,4 +1,4 @@
-//! How commands ask the admin port of a node.
+//! The HTTP client that commands use to call a node's admin API.
 
 use super::{Failure, tls};
 use crate::client::{Event, Handle};
@@ -14,7 +14,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The flags that say which node is asked, and by which token.
+/// Returns the flags for the admin URL, the token file and TLS.
 pub(super) fn arguments() -> impl Iterator<Item = Arg> {
     let url = Arg::new(URL)
         .long(URL)
@@ -33,17 +33,17 @@ pub(super) fn arguments() -> impl Iterator<Item = Arg> {
     [url, token].into_iter().chain(tls::arguments())
 }
 
-/// Somebody to ask.
+/// A client for the admin port of one node.
 pub(super) struct Session {
     client: Handle,
-    /// Where the name leads, the best first.
+    /// The resolved addresses of the host. The last address that worked comes first.
     places: Vec<SocketAddr>,
     host: String,
-    /// What is shown there.
+    /// The bearer token to send, if any.
     token: Option<String>,
 }
 
-/// What a node says when it does not answer.
+/// The JSON body of an error response from the admin API.
 #[derive(Deserialize)]
 struct Refused {
     error: String,
@@ -51,7 +51,7 @@ struct Refused {
 }
 
 impl Session {
-    /// Looks the host up that the flags name, and gets ready to ask it.
+    /// Resolves the admin URL given by the flags and starts the HTTP client.
     pub(super) fn open<P: Platform>(matches: &ArgMatches) -> Result<Self, Failure> {
         let text = |name: &str| matches.get_one::<String>(name);
         let url = text(URL).map_or(USUAL, String::as_str);
@@ -68,12 +68,12 @@ impl Session {
         Ok(Self { client, places, host: names::written(&host, port), token })
     }
 
-    /// What the node answers: the body, if it is an answer.
+    /// Sends a GET request and returns the response body. Any status other than 200 is an error.
     pub(super) fn get(&mut self, target: &str) -> io::Result<String> {
         self.ask(&Method::GET, target)
     }
 
-    /// Has the node do something.
+    /// Sends a POST request and returns the response body. Any status other than 200 is an error.
     pub(super) fn post(&mut self, target: &str) -> io::Result<String> {
         self.ask(&Method::POST, target)
     }
@@ -162,7 +162,7 @@ impl Session {
 }
 
 enum Failed {
-    /// Nobody was there: another address may do.
+    /// The connection could not be established, so the next address is tried.
     Nobody(io::Error),
     Otherwise(io::Error),
 }
@@ -170,7 +170,8 @@ enum Failed {
 const URL: &str = "admin.url";
 const TOKEN_FILE: &str = "token-file";
 const USUAL: &str = "http://127.0.0.1:8003";
-/// The longest wait for anything: longer than a node waits for another one.
+/// Maximum time to wait for each part of a response. Longer than a node's own timeout for querying
+/// another node.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Bytes of the longest answer: no piece of a list is longer.
+/// Maximum size of a response body in bytes. No page of a list is larger.
 const ANSWER_MAX: usize = 4 << 20;

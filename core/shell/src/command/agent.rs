@@ -1,4 +1,4 @@
-//! `pico agent`: tunnels from here to a node.
+//! `pico agent`: runs an agent that opens tunnels to a server.
 
 use super::merged_notes::merged_notes;
 use super::pause::Pause;
@@ -51,7 +51,8 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
     let plan = Plan::new(agent, notes)?;
     log::when_nobody_reads(plan.drain());
     let pause = Pause::heed(plan.post.clone(), screen)?;
-    // A signal before that would leave the terminal without what restores it.
+    // Read the keyboard only after the signal handlers are installed. An earlier signal would exit
+    // without restoring the terminal.
     match plan.run_and_tell::<P>(true, || pause.heed_keys())? {
         Ended::Drained => Ok(()),
         Ended::Refused => {
@@ -62,8 +63,10 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
     }
 }
 
-/// Each tunnel is a connection. One that the system will never let us make is better told now than
-/// found out by requests, which need connections too: spare tunnels leave half of them to those.
+/// Fits the number of tunnels to the file descriptor limit.
+///
+/// Each tunnel needs a connection, so this fails at startup if there cannot be one per endpoint.
+/// Additional tunnels are reduced to leave half of the descriptors for connections to services.
 fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
     let endpoints = settings.listeners.len();
     let most = process::raise_descriptors().and_then(|most| usize::try_from(most).ok());
@@ -79,7 +82,7 @@ fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
         settings.tunnels = tunnels;
         log::few_descriptors(most, settings.tunnels);
     }
-    // Linux takes long to find a port when half of them are in use.
+    // Linux becomes slow at finding a free ephemeral port once half of them are in use.
     let wanted = u64::try_from(endpoints.saturating_mul(settings.tunnels)).unwrap_or(u64::MAX);
     if let Some(ports) = process::own_ports().filter(|ports| wanted > ports / 2) {
         log::few_ports(endpoints, ports);
@@ -87,8 +90,8 @@ fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// What curl is told to reach the endpoints, if the node has its default ports, and clients speak TLS
-/// where agents do.
+/// Returns the curl arguments that reach the endpoints, if the server appears to use the default
+/// ports. Assumes that the proxy port uses TLS if the upstream port does.
 fn clients(agent: &Agent) -> Option<String> {
     let (defaults, server) = (Server::default(), &agent.settings.server);
     if server.port != defaults.upstream.port() || !server.prefix.is_empty() {
@@ -102,7 +105,7 @@ fn clients(agent: &Agent) -> Option<String> {
     })
 }
 
-/// An agent that is ready to run.
+/// A configured agent that is ready to run.
 pub struct Plan {
     agent: Agent,
     clock: Clock,
@@ -111,36 +114,39 @@ pub struct Plan {
     seed: Seed,
 }
 
-/// How an agent ended.
+/// The reason why an agent stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ended {
-    /// It was asked to.
+    /// The agent shut down gracefully on request.
     Drained,
-    /// None of its endpoints may be served.
+    /// The server permanently refused every endpoint.
     Refused,
 }
 
 impl Plan {
-    /// An agent with these settings.
+    /// Prepares an agent that reports its events to `notes`.
     pub fn new(agent: Agent, notes: Notes) -> Result<Self, Failure> {
         let (clock, seed) = (Clock::start(), process::seed()?);
         let post = Post::new(agent.workers);
         Ok(Self { agent, clock, post, notes, seed })
     }
 
-    /// Asks the agent to drain, when it runs.
+    /// Returns a function that starts a graceful shutdown of the running agent.
     pub fn drain(&self) -> impl Fn() + Send + 'static {
         let post = self.post.clone();
         move || post.send_to_workers(Letter::Drain)
     }
 
-    /// Runs the agent on this thread, and its other workers on threads of their own, until it
-    /// ends. With `signals`, the first one drains it and the second one ends the process.
+    /// Runs the agent until it stops. The first worker runs on this thread, and the others on their
+    /// own threads.
+    ///
+    /// If `signals` is set, the first shutdown signal drains the agent and the second exits the
+    /// process.
     pub fn run<P: Platform>(self, signals: bool) -> Result<Ended, Failure> {
         self.run_and_tell::<P>(signals, || ())
     }
 
-    /// Does so, and calls `heeded` as soon as signals do what they should.
+    /// Like [`Self::run`], but also invokes a callback once the signal handlers are installed.
     fn run_and_tell<P: Platform>(
         self,
         signals: bool,
@@ -153,7 +159,8 @@ impl Plan {
         let _watch = token.map(watch).transpose()?;
         let _users = users_file::watch(&self.agent.users, self.post.clone())?;
         let mut workers = self.workers()?.into_iter();
-        // They have what they need of it, which is much where there are many endpoints.
+        // The workers have their own copies of the settings. Free the original, which is large if
+        // there are many endpoints.
         drop(self);
         let Some((machine, wiring)) = workers.next() else { return Ok(Ended::Drained) };
         let mut threads = Threads::default();
@@ -177,7 +184,8 @@ impl Plan {
         Ok(if all { Ended::Refused } else { Ended::Drained })
     }
 
-    /// Deals the listeners out to the workers: none is shared, and none has none.
+    /// Creates the workers and assigns listeners round-robin. Each listener belongs to one worker,
+    /// and each worker has at least one listener.
     fn workers(&self) -> Result<Vec<(Machine, Wiring<Letter>)>, Refusal> {
         let listeners = u16::try_from(self.agent.settings.listeners.len()).unwrap_or(u16::MAX);
         let workers = self.agent.workers.min(listeners).max(1);
@@ -200,7 +208,7 @@ impl Plan {
     }
 }
 
-/// What one of so many workers gets of a list.
+/// Returns one worker's round-robin share of a list.
 fn dealt<T>(all: Vec<T>, worker: u16, workers: u16) -> Vec<T> {
     all.into_iter().skip(worker.into()).step_by(workers.into()).collect()
 }

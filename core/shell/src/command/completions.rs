@@ -1,4 +1,4 @@
-//! `pico completions`: what a shell needs to complete Pico's commands and keys.
+//! `pico completions`: generates shell completion scripts.
 
 use crate::config::Level;
 use crate::log;
@@ -28,9 +28,11 @@ pub(super) fn run(matches: &ArgMatches, pico: &Command) -> io::Result<()> {
     Ok(())
 }
 
-/// The command as shells complete it: without what is hidden, and with the words of each choice.
-/// The command itself takes any word there, so that the configuration can report all mistakes at
-/// once.
+/// Returns a copy of the command for generating completions, without hidden flags and with the
+/// possible values of each flag.
+///
+/// The real command accepts any value for these flags, so that the configuration loader can report
+/// all errors at once.
 fn offered(command: &Command) -> Command {
     let seen = |argument: &&Arg| !argument.is_hide_set();
     let arguments = command.get_arguments().filter(seen).cloned().map(|argument| {
@@ -51,7 +53,8 @@ fn offered(command: &Command) -> Command {
         .subcommands(command.get_subcommands().map(offered))
 }
 
-/// The words that a value may be, if it is one of a few: all that stand in lower case.
+/// Returns the keywords in a value placeholder, such as `off` in `NUMBER|off`. Keywords are the
+/// lowercase alternatives.
 fn words(shape: &str) -> Vec<String> {
     match shape {
         "LEVEL" => Level::ALL.map(|level| level.name().to_owned()).into(),

@@ -1,4 +1,4 @@
-//! `pico config`: what a configuration comes to be, and what is wrong with it.
+//! `pico config`: validates a configuration, prints its effective values, or prints the reference.
 
 use super::{Failure, flag};
 use crate::config::{Kind, Refusal, Setting, reference};
@@ -8,7 +8,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command, ValueHint};
 use serde_json::json;
 
-/// The command and those below it.
+/// Defines `pico config` and its subcommands.
 pub(super) fn command() -> Command {
     let names = || PossibleValuesParser::new(Kind::ALL.iter().map(|kind| kind.name()));
     let file = Arg::new(FILE)

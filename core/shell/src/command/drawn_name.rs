@@ -1,4 +1,4 @@
-//! Names for endpoints whose owners give them none.
+//! Generates a random endpoint name when the user gives none.
 
 use crate::auth::token;
 use crate::process;
@@ -6,22 +6,23 @@ use pico_core::auth::EndpointPattern;
 use serde_json::Value;
 use std::io;
 
-/// A name that nobody guesses; or one that the agent's token is for, if it names any.
+/// Generates an unguessable endpoint name. If the agent's token lists endpoints, returns the first
+/// one, with any `*` replaced by a random name.
 pub(super) fn draw(token: Option<&str>) -> io::Result<String> {
     let words = words()?;
     let pattern = token.and_then(first_pattern);
     Ok(pattern.map_or_else(|| words.clone(), |pattern| pattern.as_str().replace('*', &words)))
 }
 
-/// The first endpoints that a token of the cluster's own names.
+/// Returns the first endpoint pattern in the `endpoints` claim of a token from `pico token create`.
 fn first_pattern(text: &str) -> Option<EndpointPattern> {
     let claims = token::claims(text)?;
     let first = claims.get("endpoints")?.as_array()?.first().and_then(Value::as_str)?;
     EndpointPattern::parse(first).ok()
 }
 
-/// What can be said on the telephone: three words of 16 random bits each (D. Wilkerson, "A Proposal for
-/// Proquints").
+/// Returns three pronounceable words (proquints) of 16 random bits each. See D. Wilkerson, "A
+/// Proposal for Proquints".
 fn words() -> io::Result<String> {
     let random = process::random()?;
     let (pairs, _) = random.as_chunks();
@@ -29,7 +30,7 @@ fn words() -> io::Result<String> {
     Ok(words.collect::<Vec<_>>().join("-"))
 }
 
-/// The word that says these bits, four by a consonant and two by a vowel.
+/// Encodes 16 bits as a proquint: four bits per consonant and two per vowel.
 fn word(bits: u16) -> String {
     let letter = |letters: &str, shift: u16| {
         let place = usize::from(bits >> shift) % letters.len();
@@ -50,7 +51,7 @@ mod tests {
 
     #[test]
     fn words_are_those_of_the_proposal_and_names_differ() {
-        // 127.0.0.1 is lusab-babad there.
+        // The proquint proposal encodes 127.0.0.1 as lusab-babad.
         assert_eq!([0x7f00, 0x0001].map(word), ["lusab", "babad"]);
         assert_ne!(draw(None).unwrap(), draw(None).unwrap());
     }

@@ -1,4 +1,4 @@
-//! `pico man`: manual pages, from what the commands say of themselves.
+//! `pico man`: generates man pages from the command definitions.
 
 use super::cert::quoted;
 use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};

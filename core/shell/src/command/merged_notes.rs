@@ -1,12 +1,14 @@
-//! Merges the notes of an agent's workers: of its end they tell as one.
+//! Merges the shutdown events of an agent's workers, so that each is reported once per process.
 
 use crate::driver::Notes;
 use pico_core::note::Note;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Where so many workers are to say what they have to say. That they drain is told once, when all
-/// do that have not ended, and that they have drained when all have ended.
+/// Returns one event sink per worker, each forwarding to `notes`.
+///
+/// A single `Draining` event is emitted once every worker is draining or has exited, and a single
+/// `Drained` event once every worker has exited.
 pub(super) fn merged_notes(workers: u16, notes: &Notes) -> Vec<Notes> {
     if workers == 1 {
         return vec![Arc::clone(notes)];
@@ -20,26 +22,26 @@ pub(super) fn merged_notes(workers: u16, notes: &Notes) -> Vec<Notes> {
     (0..workers).map(worker).collect()
 }
 
-/// What all workers tell, and who hears it.
+/// The shutdown state shared by all workers, and the sink for the merged events.
 struct NoteMerger {
     notes: Notes,
     said: Mutex<Said>,
 }
 
-/// What they said and nobody was told yet.
+/// Worker counts, and the shutdown totals that have not been reported yet.
 struct Said {
-    /// Workers that neither drain nor have ended.
+    /// The number of workers that are neither draining nor exited.
     serving: u16,
-    /// Workers that have not ended.
+    /// The number of workers that have not exited.
     running: u16,
-    /// Calls under way when they began to drain.
+    /// The total number of calls in flight when the workers started draining.
     calls: Option<usize>,
-    /// Calls that were cut.
+    /// The total number of calls aborted during shutdown.
     cut: Option<usize>,
 }
 
 impl NoteMerger {
-    /// Takes in something, and tells what is complete by it.
+    /// Applies `step` to the shared state, then emits any merged event that has become complete.
     fn take(&self, step: impl FnOnce(&mut Said)) {
         let (draining, drained) = {
             let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
@@ -52,7 +54,7 @@ impl NoteMerger {
     }
 }
 
-/// The notes of one worker, which drops them when it ends.
+/// The event sink of one worker. Dropping the sink marks the worker as exited.
 struct WorkerNotes {
     merger: Arc<NoteMerger>,
     drains: AtomicBool,

@@ -1,4 +1,4 @@
-//! The command line.
+//! The `pico` command-line interface.
 
 mod admin;
 pub mod agent;
@@ -34,27 +34,29 @@ use std::ffi::OsString;
 use std::io;
 use std::process::ExitCode;
 
-/// Why a command ended otherwise than well.
+/// The error that a command failed with, which determines the exit code.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The command line or the configuration: exit code 2.
+    /// A usage or configuration error (exit code 2).
     #[error(transparent)]
     Usage(#[from] Refusal),
-    /// Something that went wrong while running: exit code 1.
+    /// A runtime error (exit code 1).
     #[error(transparent)]
     Runtime(#[from] io::Error),
 }
 
-/// The whole program, on one runtime: reads the command line, runs the command, and says how it
-/// went. 0 is well, 1 a failure while running, 2 a usage or configuration error.
+/// Runs the `pico` program on the runtime `P`: parses the command line and executes the command.
+///
+/// Returns exit code 0 on success, 1 on a runtime error, and 2 on a usage or configuration error.
 pub fn main<P: Platform>() -> ExitCode {
-    // A file that may grow no more (`ulimit -f`) is like a full disk, and ends no process.
+    // Handle SIGXFSZ so that exceeding the file size limit (`ulimit -f`) fails the write, like a
+    // full disk, instead of killing the process.
     #[cfg(unix)]
     let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, std::sync::Arc::default());
     let result = match command(P::NAME).try_get_matches() {
         Ok(matches) => run::<P>(&matches),
         Err(told) if !told.use_stderr() => {
-            // Help or the version. A closed pipe is a reader that has seen enough.
+            // Print the help or version. Ignore write errors: the reader may have closed the pipe.
             let _ = told.print();
             return ExitCode::SUCCESS;
         }
@@ -133,7 +135,7 @@ fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refus
         (_, true) => Show::Json,
         (false, false) => Show::Auto,
     };
-    // What the screen shows is not logged besides, unless somebody asks for it.
+    // Do not also log the events that the screen shows, unless `log.level` was set explicitly.
     let asked = told.iter().any(|told| told.key == "log.level" && told.from != "default");
     if show != Show::Nothing && !asked {
         agent.logs.levels.silence(&[Part::Tunnel, Part::Service]);
@@ -236,12 +238,12 @@ fn agent_command() -> Command {
         )
 }
 
-/// An argument that is there or not.
+/// Defines a boolean flag that takes no value.
 pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
 }
 
-/// What clap has to say, in one line.
+/// Converts a clap error into a one-line usage error.
 fn usage(told: &clap::Error, pico: &Command) -> Refusal {
     if told.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
         || told.kind() == ErrorKind::MissingSubcommand
@@ -271,8 +273,8 @@ fn usage(told: &clap::Error, pico: &Command) -> Refusal {
     Refusal(words.join("; ").replace(":;", ":"))
 }
 
-/// The flags of the command that was typed, of which this one is all but the section: `--connect.url` for
-/// `--url`. clap looks for those that begin alike.
+/// Returns the flags of the invoked subcommand that end in the unknown `flag`, such as
+/// `--connect.url` for `--url`. clap's own suggestions favor a common prefix and miss these.
 fn flags_ending_in(flag: &str, pico: &Command) -> Vec<String> {
     let Some(end) = flag.strip_prefix("--").map(|name| format!(".{name}")) else { return vec![] };
     let is_other = |word: &OsString| !word.as_encoded_bytes().starts_with(flag.as_bytes());
@@ -290,10 +292,10 @@ fn one_of(names: &[String]) -> String {
     }
 }
 
-/// What is said to somebody who named no command, or none of those below it.
+/// Returns the error message for a missing command or subcommand.
 fn lacking(told: &clap::Error) -> String {
     if let Some(ContextValue::String(command)) = told.get(ContextKind::InvalidSubcommand)
-        // The binary's own name comes first, whatever it is called.
+        // Skip the first word, which is the name of the executable.
         && let Some((_, below)) = command.split_once(' ')
         && let Some(ContextValue::Strings(known)) = told.get(ContextKind::ValidSubcommand)
     {

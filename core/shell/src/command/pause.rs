@@ -1,4 +1,4 @@
-//! An agent whose owner lets no requests through for a while.
+//! Pauses and resumes an agent. A paused agent rejects requests.
 
 use crate::log;
 use crate::mail::Post;
@@ -7,7 +7,7 @@ use pico_core::agent::Letter;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Whether requests are refused, and who is told when that changes.
+/// The agent's paused state, and the workers and screen to notify when it changes.
 pub(super) struct Pause {
     paused: Mutex<bool>,
     post: Post<Letter>,
@@ -15,8 +15,8 @@ pub(super) struct Pause {
 }
 
 impl Pause {
-    /// Heeds SIGUSR1 and SIGUSR2, where there are such signals. Call it before a runtime takes over the
-    /// signals.
+    /// On Unix, starts a thread that pauses the agent on SIGUSR1 and resumes it on SIGUSR2. Call
+    /// this before the runtime installs its signal handlers.
     #[cfg_attr(
         not(unix),
         expect(clippy::unnecessary_wraps, reason = "only signal registration can fail")
@@ -36,7 +36,7 @@ impl Pause {
         Ok(pause)
     }
 
-    /// Heeds the key `p` on the screen.
+    /// Toggles the paused state whenever the user presses `p` on the status screen.
     pub(super) fn heed_keys(self: Arc<Self>) {
         let screen = Arc::clone(&self.screen);
         screen.heed_keys(move |key| {

@@ -1,4 +1,4 @@
-//! `pico revoke` and `pico disconnect`: end what tokens allow, and close tunnels, on all nodes.
+//! `pico revoke` and `pico disconnect`: revoke tokens or close tunnels on all nodes.
 
 use super::Failure;
 use super::admin::{self, Session};
@@ -85,8 +85,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Tokens say in which second they were issued, and those of the next one are not concerned: whoever
-/// makes one now is to have a good one.
+/// Sleeps until the next full second. A token's issue time has one-second resolution, so a token
+/// created right after the command returns would otherwise be revoked too.
 #[expect(clippy::disallowed_methods, reason = "this waits for the clock, not for an event")]
 fn wait_for_next_second() {
     thread::sleep(Duration::from_millis(1_000 - Clock::milliseconds_since_1970() % 1_000));
@@ -112,7 +112,7 @@ pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failur
     Ok(())
 }
 
-/// The name that is given, as a query has it.
+/// Returns the name argument, percent-encoded for use in a URL.
 fn encoded(matches: &ArgMatches) -> String {
     let name = matches.get_one::<String>(NAME).map(String::as_str).unwrap_or_default();
     utf8_percent_encode(name, RESERVED).to_string()
@@ -124,7 +124,7 @@ fn lasts(text: &str) -> Result<Duration, String> {
 
 const NAME: &str = "name";
 const LASTS: &str = "lasts";
-/// All but unreserved characters (RFC 3986, section 2.3).
+/// The characters to percent-encode: all except the unreserved ones (RFC 3986, section 2.3).
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 const HELP: &str = "\

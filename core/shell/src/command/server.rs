@@ -1,4 +1,4 @@
-//! `pico server`: a node.
+//! `pico server`: runs a node.
 
 use super::Failure;
 use crate::admin;
@@ -39,7 +39,7 @@ pub struct Plan {
     redirect: Option<TcpListener>,
     upstream: TcpListener,
     admin: TcpListener,
-    /// For other nodes' links and consultations, and for datagrams.
+    /// The gossip port: TCP for links and sync requests from other nodes, and UDP for datagrams.
     gossip: (TcpListener, UdpSocket),
     membership: Membership,
 }
@@ -76,7 +76,8 @@ pub(super) fn run<P: Platform>(mut server: Server) -> Result<(), Failure> {
     end.get().map_or(Ok(()), |why| Err(io::Error::other(why.clone()).into()))
 }
 
-/// The same notes, and why the node ends though nobody has asked it to, as soon as they say so.
+/// Wraps an event sink to detect fatal events: a duplicate node ID or a failed join. Returns the
+/// new sink and a cell that receives the error message.
 fn watch(notes: Notes, patience: Duration) -> (Notes, Arc<OnceLock<String>>) {
     let end = Arc::new(OnceLock::new());
     let seen = Arc::clone(&end);
@@ -96,7 +97,7 @@ fn watch(notes: Notes, patience: Duration) -> (Notes, Arc<OnceLock<String>>) {
     (watching, end)
 }
 
-/// Binds a port; what is wrong is said in one line, which begins with the key of its address.
+/// Binds a port. The error is a single line that starts with the configuration key of the address.
 pub(crate) fn bind<T>(
     key: &str,
     address: SocketAddr,
@@ -115,7 +116,8 @@ pub(crate) fn bind<T>(
 }
 
 impl Plan {
-    /// Binds all ports.
+    /// Binds all ports and prepares the node to run. If several ports fail, the error lists them
+    /// all.
     pub fn bind(mut server: Server, notes: Notes) -> Result<Self, Failure> {
         let mut wrong = Vec::new();
         let mut told = |why| wrong.push(why);
@@ -123,7 +125,8 @@ impl Plan {
         let upstream = bind("upstream.bind-addr", server.upstream, listen::bind).map_err(&mut told);
         let admin = bind("admin.bind-addr", server.admin, listen::bind).map_err(&mut told);
         let gossip = bind("gossip.bind-addr", server.gossip, listen::bind_both).map_err(&mut told);
-        // After the others: if it has the address of one of them, it is the one to be changed.
+        // Bind the redirect port last, so that a conflict with another port is reported against
+        // `proxy.redirect-addr`.
         let redirect = server.redirect.map(|at| bind("proxy.redirect-addr", at, listen::bind));
         let redirect = redirect.transpose().map_err(told);
         let (Ok(proxy), Ok(upstream), Ok(admin), Ok(gossip), Ok(redirect)) =
@@ -137,7 +140,7 @@ impl Plan {
         let post = Post::new(server.workers).balanced(server.node.limits.connections);
         let clock = Clock::start();
         let seed = process::seed()?;
-        // A name for this run of the process. 0 is nobody's.
+        // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
         let boot = Boot(seed.fork("boot").roll().long().max(1));
         server.node.boot = boot;
         server.node.write = Some(admin::write);
@@ -146,7 +149,8 @@ impl Plan {
             server.node.node_id = format!("pico-{:08x}", boot.0 >> 32);
         }
         let membership = membership(&server, gossip.0.local_addr()?)?;
-        // Who cannot write it is to hear that now, and not when something is revoked.
+        // Write the revocations file now, so that an unwritable file fails at startup and not at
+        // the first revocation.
         if let Some((saved, kept)) = &server.revocations {
             let written = saved.write(kept);
             written.map_err(|why| Refusal(format!("cluster.revocations-file: {why}")))?;
@@ -166,7 +170,7 @@ impl Plan {
         })
     }
 
-    /// The ports and their sockets.
+    /// Returns the name and listening socket of each port, except the redirect port.
     pub fn ports(&self) -> [(&'static str, &TcpListener); 4] {
         [
             ("proxy", &self.proxy),
@@ -176,13 +180,16 @@ impl Plan {
         ]
     }
 
-    /// The letterboxes, by which the node can be told to drain.
+    /// Returns the node's mailboxes, which can be used to request a graceful shutdown.
     pub fn post(&self) -> Post<Letter> {
         self.post.clone()
     }
 
-    /// Runs the node on this thread, and its other workers on threads of their own, until it has
-    /// drained. With `signals`, the first one drains it and the second one ends the process.
+    /// Runs the node until it has drained. The first worker runs on this thread, and the others on
+    /// their own threads.
+    ///
+    /// If `signals` is set, the first shutdown signal drains the node and the second exits the
+    /// process.
     pub fn run<P: Platform>(mut self, signals: bool) -> io::Result<()> {
         self.server.node.about.runtime = P::NAME;
         let mut threads = Threads::default();
@@ -204,11 +211,13 @@ impl Plan {
         let _watch = self.watch(signals)?;
         let (post, letters) = (self.post.clone(), self.post.clone());
         let drain = signals.then_some(move || post.send(Address::Node, Letter::Drain));
-        // From here on the workers alone hold their ports, and close them when they drain.
+        // Drop these handles so that the ports close when the workers drop their copies during a
+        // drain.
         let Self { gossip, proxy, redirect, upstream, admin, .. } = self;
         drop((proxy, redirect, upstream, admin, gossip));
         P::block_on(async {
-            // Whoever is served is drained, however early the first signal comes.
+            // Install the signal handlers before any worker starts, so that even an early signal
+            // drains gracefully.
             let signals = drain.is_some().then(P::signals).transpose()?;
             for (id, wiring, worker) in others {
                 threads.spawn::<P, _>(format!("pico-worker-{}", id.0), wiring, worker, |_| ())?;
@@ -222,7 +231,7 @@ impl Plan {
         verifier.join().map(|_| ())
     }
 
-    /// Verifies tokens on a thread of its own, if any are asked for.
+    /// Starts the token verifier thread, if any port requires tokens.
     fn verifier<P: Platform>(&self) -> io::Result<Threads<()>> {
         let (mut threads, ports) = (Threads::default(), self.server.auth_ports.clone());
         if !ports.is_empty() {
@@ -236,8 +245,8 @@ impl Plan {
         Ok(threads)
     }
 
-    /// Looks at the files of certificates until what is returned is dropped, and at once at SIGHUP if
-    /// this process has its `signals`.
+    /// Watches the TLS, authentication and endpoints files for changes until the returned handle is
+    /// dropped. If `signals` is set, SIGHUP triggers an immediate check.
     fn watch(&self, signals: bool) -> io::Result<Option<Sender<()>>> {
         let post = self.post.clone();
         let (ports, to) = (self.server.auth_ports.clone(), self.post.clone());
@@ -251,7 +260,7 @@ impl Plan {
         })?;
         #[cfg(unix)]
         if let Some(watch) = watch.clone().filter(|_| signals) {
-            // Where nobody looks any more, nobody is served either.
+            // Ignore a send error: the watcher stops only when the node has stopped serving.
             hangup::take_over(move || watch.send(()).unwrap_or_default())?;
         }
         #[cfg(not(unix))]
@@ -265,7 +274,8 @@ impl Plan {
         move || Worker::new(clock.now(), id, settings, &seed)
     }
 
-    /// Every worker listens for clients, agents and other nodes; one is enough for operators.
+    /// Builds the sockets and transports for one state machine. Every worker listens on the proxy,
+    /// upstream and gossip ports. Only the first worker listens on the admin port.
     fn wiring(&self, me: Address) -> io::Result<Wiring<Letter>> {
         let mut ports = Vec::new();
         if let Address::Worker(worker) = me {
@@ -289,8 +299,8 @@ impl Plan {
     }
 }
 
-/// What the node says of itself to others, which reach its gossip port at `bound` or where the
-/// operator says.
+/// Builds the node's gossip identity and join settings. The advertised address is
+/// `gossip.advertise-addr` if set, and is otherwise derived from `bound`.
 fn membership(server: &Server, bound: SocketAddr) -> Result<Membership, Failure> {
     let id = NodeId::parse(server.node.node_id.as_bytes());
     let id = id.map_err(|_| Refusal("cluster.node-id: invalid node ID".into()))?;

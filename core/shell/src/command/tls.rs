@@ -1,11 +1,12 @@
-//! How a command asks by TLS: by the flags of an agent's `connect.tls`, also without the first word.
+//! TLS flags for commands that act as clients. Each `--tls.*` flag also accepts the agent's
+//! spelling, `--connect.tls.*`.
 
 use crate::config::{AGENT_KEYS, CLIENT_TLS_KEYS, Refusal};
 use crate::tls::{ClientTls, Profile, ReloadedConfig};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
 
-/// The flag by which HTTP/2 is spoken, for a command that can.
+/// The flag that enables HTTP/2, in commands that support it.
 pub(crate) const HTTP2: &str = "http2";
 
 pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
@@ -17,7 +18,8 @@ pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
     })
 }
 
-/// How `host` is asked, if by TLS, as the `url` that names it says.
+/// Builds the TLS profile for connecting to `host`, or returns `None` if the URL does not use TLS.
+/// `url` is the name of the URL argument, for error messages.
 pub(crate) fn profile(
     matches: &ArgMatches,
     host: &str,
@@ -25,7 +27,8 @@ pub(crate) fn profile(
     url: &str,
 ) -> Result<Option<Profile>, Refusal> {
     if !secure {
-        // What is in the environment may be for other commands.
+        // Reject TLS flags but ignore TLS environment variables, which may be meant for other
+        // commands.
         let flag = matches.ids().find(|id| {
             let given = matches.value_source(id.as_str()) == Some(ValueSource::CommandLine);
             given && id.as_str().starts_with("tls.")
@@ -35,7 +38,7 @@ pub(crate) fn profile(
         return flag.map_or(Ok(None), |flag| Err(why(flag)));
     }
     let mut tls = CLIENT_TLS_KEYS.read(matches)?;
-    // Only some commands have it.
+    // Only some commands define `--http2`.
     tls.http2 = matches.try_get_one(HTTP2).ok().flatten().copied().unwrap_or_default();
     let refuse = |wrong: Vec<String>| {
         let told = wrong.into_iter().map(|why| format!("--tls.{why}"));

@@ -1,4 +1,4 @@
-//! An agent's token: whether there is another in its file, and whether it ends soon.
+//! Reloads the agent's token file and warns before the token expires.
 
 use crate::auth;
 use crate::clock::Clock;
@@ -12,8 +12,8 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::Builder;
 use std::time::Duration;
 
-/// Looks again and again, on a thread of its own, until what this returns is dropped. The agent shows
-/// what the file holds by then, and people are told if nothing follows a token that ends soon.
+/// Starts a thread that polls the token file until the returned handle is dropped. The thread sends
+/// each new token to the workers, and logs a warning if the current token is about to expire.
 pub(super) fn watch(
     file: Option<PathBuf>,
     mut shown: String,
@@ -24,14 +24,14 @@ pub(super) fn watch(
         let mut end = End::of(&shown);
         loop {
             end.tell(file.as_deref());
-            // There may be nothing to wait for.
+            // Stop if there is neither a file to reload nor an expiration to warn about.
             if file.is_none() && end.0.is_none() {
                 return;
             }
             if holds.recv_timeout(EVERY) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
-            // It may be about to be written.
+            // Ignore read errors: the file may be in the middle of an update.
             let found = file.as_ref().and_then(|file| token_in(file).ok());
             if let Some(token) = found.filter(|found| *found != shown) {
                 post.send_to_workers(Letter::Token(Token(token.clone().leak())));
@@ -44,16 +44,17 @@ pub(super) fn watch(
     Ok(held)
 }
 
-/// When a token ends, and when people are told of it next; nothing, if there is nothing to tell.
+/// A token's expiration time and the time of the next warning, or `None` if no warning is pending.
 struct End(Option<(u64, u64)>);
 
 impl End {
-    /// Of this token, if it says that.
+    /// Schedules expiration warnings for `token`, if it has an expiration time.
     fn of(token: &str) -> Self {
         Self(auth::end(token, now()))
     }
 
-    /// Tells people, if it is time for that: once a day, and when it has ended.
+    /// Logs an expiration warning if one is due. Warnings repeat daily, with a final one when the
+    /// token expires.
     fn tell(&mut self, file: Option<&Path>) {
         let now = now();
         let Some((ends, _)) = self.0.filter(|(_, next)| *next <= now) else { return };
@@ -67,6 +68,7 @@ fn now() -> u64 {
     Clock::milliseconds_since_1970() / 1_000
 }
 
-/// How long another token may go unseen, and who was refused for the last one without it.
+/// The polling interval of the token file. It also bounds how long an agent whose token was
+/// rejected waits to pick up a new one.
 const EVERY: Duration = Duration::from_secs(1);
 const DAY: u64 = 24 * 60 * 60;

@@ -1,5 +1,4 @@
-//! Whom an agent's owner lets through to its services: whether the files of names and passwords say
-//! something else by now.
+//! Reloads the agent's HTTP Basic authentication users files when they change.
 
 use crate::endpoints::users_in;
 use crate::log;
@@ -14,8 +13,8 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::Builder;
 use std::time::Duration;
 
-/// Looks again and again, on a thread of its own, until what this returns is dropped, and tells the
-/// agent of what it finds. What is no file, but a pipe, can be read once only.
+/// Starts a thread that polls the users files and sends changes to the workers, until the returned
+/// handle is dropped. Pipes are not watched, because they can be read only once.
 pub(super) fn watch(
     known: &BTreeMap<PathBuf, Users>,
     post: Post<Letter>,
@@ -25,7 +24,7 @@ pub(super) fn watch(
         let again = file.clone();
         let make = move || users_in(&again).map_err(|why| vec![why]);
         let reloaded = Reloaded::known(users.clone(), vec![file.clone()], make);
-        // It may have changed since it was read.
+        // Check now, in case the file changed after the configuration was loaded.
         let _ = reloaded.look();
         (file.clone(), users.clone(), reloaded)
     });
@@ -57,5 +56,5 @@ pub(super) fn watch(
     Ok(Some(held))
 }
 
-/// How long other names and passwords may go unseen.
+/// The polling interval of the users files.
 const EVERY: Duration = Duration::from_secs(1);

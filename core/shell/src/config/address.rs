@@ -1,8 +1,9 @@
-//! Addresses as people write them: `host:port`, or a URL.
+//! Parsing of addresses written as `host:port` or as a URL.
 
 use pico_core::agent::Service;
 
-/// A service: a port of this machine, `host:port` or a URL. Says whether it is one of TLS.
+/// Parses a service address: a local port, `host:port` or a URL. The flag in the result is true if
+/// the service uses TLS.
 pub(super) fn service(addr: &str) -> Result<(Service, bool), String> {
     let port = addr.strip_prefix(':').unwrap_or(addr);
     let ((host, port), tls) = if !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit())
@@ -22,8 +23,8 @@ pub(super) fn service(addr: &str) -> Result<(Service, bool), String> {
 
 type Place = (String, u16);
 
-/// Takes `[scheme://]host[:port][/path]` apart, where the scheme may be one of these or one of TLS,
-/// and says whether it is that.
+/// Splits `[scheme://]host[:port][/path]` into host and port, path, and whether the scheme uses
+/// TLS. The scheme must be `https`, `wss` or one of `schemes`.
 pub(crate) fn split_tls<'a>(
     text: &'a str,
     schemes: &[&str],
@@ -37,7 +38,8 @@ pub(crate) fn split_tls<'a>(
     }
     let parts = text.split_once("://").map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest));
     let (rest, port, tls) = match parts.as_ref().map(|(scheme, rest)| (scheme.as_str(), *rest)) {
-        // Only the scheme is repeated: what follows may hold a password, and so may what is none.
+        // Errors quote only the scheme, because the rest of the URL may contain a password. Text
+        // with an `@` is not a real scheme and may contain a password too.
         Some((scheme, _)) if scheme.contains('@') => return Err(USER.into()),
         Some(("https" | "wss", rest)) => (rest, Some(443), true),
         Some((scheme, rest)) if schemes.contains(&scheme) => (rest, Some(80), false),
@@ -52,21 +54,22 @@ pub(crate) fn split_tls<'a>(
         },
     };
     let (place, path) = place_and_path(rest, port).map_err(|why| {
-        // With a scheme it would be one.
+        // Check whether the address lacks only a port, which a scheme would have implied.
         let lacks = port.is_none() && place_and_path(rest, Some(443)).is_ok();
         if lacks { format!("{why}; add a port, or write https://{rest}") } else { why }
     })?;
     Ok((place, path, tls))
 }
 
-/// Takes what follows a scheme apart.
+/// Splits the part of a URL after the scheme into host, port and path.
 fn place_and_path(text: &str, port: Option<u16>) -> Result<(Place, &str), String> {
     let (authority, path) = text.split_at(text.find('/').unwrap_or(text.len()));
     let path = if path == "/" { "" } else { path };
     Ok((place(authority, port)?, path))
 }
 
-/// Takes `host:port` apart; an IPv6 address stands in brackets.
+/// Parses `host:port`. An IPv6 address must be in brackets. The port is optional if there is a
+/// `default`.
 pub(super) fn place(text: &str, default: Option<u16>) -> Result<Place, String> {
     if text.contains('@') {
         return Err(USER.into());
@@ -87,7 +90,7 @@ pub(super) fn place(text: &str, default: Option<u16>) -> Result<Place, String> {
     Ok((host.to_owned(), port))
 }
 
-/// It is not repeated: it may hold a password.
+/// The error for an address that contains `@`. It omits the address, which may contain a password.
 const USER: &str = "expected host:port, without a user name or password";
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! How an agent is set up.
+//! Agent configuration.
 
 mod access;
 mod keys;
@@ -35,44 +35,46 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How an agent is set up.
+/// The configuration of an agent.
 #[derive(Clone, Debug)]
 pub struct Agent {
-    /// What is logged.
+    /// Log levels and format.
     pub logs: Logs,
-    /// Bounds and time-outs.
+    /// Resource limits and timeouts.
     pub limits: Limits,
-    /// What the agent's machine needs to know.
+    /// Settings for the agent's state machine.
     pub settings: Settings,
-    /// Threads that share the listeners.
+    /// The number of worker threads among which the listeners are divided.
     pub workers: u16,
-    /// Where requests are logged besides.
+    /// The optional access log file and its format.
     pub(crate) access_log: AccessLog,
-    /// The file that holds the token, if one does.
+    /// The file from which the token is read, if any.
     pub(crate) token_file: Option<PathBuf>,
-    /// How those are spoken with whom it dials: each [`Wire::Profile`] is a place in this list.
+    /// TLS and proxy settings for outbound connections. Each [`Wire::Profile`] is an index into
+    /// this list.
     pub(crate) profiles: Vec<DialProfile>,
-    /// Whether the server is dialled by TLS, and how.
+    /// Whether the connection to the server uses TLS.
     secure: bool,
     tls: ClientTls,
     proxy_url: ProxyUrl,
-    /// How it reaches the server.
+    /// Whether the agent connects to the server directly or through an HTTP proxy.
     pub(crate) proxy: ProxyChoice,
-    /// How services are that are dialled by TLS, unless a listener says otherwise.
+    /// Default TLS settings for `https://` services. A listener can override them.
     service_tls: ClientTls,
-    /// What services speak, unless a listener says otherwise.
+    /// Default HTTP version for services. A listener can override it.
     spoken: Spoken,
-    /// What they hear as `Host`, unless a listener says otherwise.
+    /// Default `Host` header policy for services. A listener can override it.
     host_header: HostHeader,
-    /// Who may ask services for what, unless a listener says otherwise.
+    /// Default access rules for services. A listener can override them.
     access: OwnAccess,
-    /// The files of names and passwords of which clients have to show one: each is read once.
+    /// HTTP Basic authentication users, keyed by file so that each file is read only once.
     pub(crate) users: BTreeMap<PathBuf, Users>,
-    /// What was taken of its file, and can hardly be meant.
+    /// Warnings about values in the configuration file that were accepted but are probably
+    /// mistakes.
     pub(super) warnings: Vec<String>,
 }
 
-/// A log of requests in a file of its own.
+/// Settings for the access log file.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct AccessLog {
     pub(crate) file: Option<PathBuf>,
@@ -80,8 +82,10 @@ pub(crate) struct AccessLog {
 }
 
 impl Agent {
-    /// The defaults, overridden by the file, the environment and the flags, and the file's
-    /// listeners; and what each key came to be. If it is `whole`, there must be a listener.
+    /// Loads the agent configuration from the defaults, the file, the environment and the flags, in
+    /// increasing precedence. Also returns the effective value of each key.
+    ///
+    /// If `whole` is set, the file must define at least one listener.
     pub(crate) fn load(matches: &ArgMatches, whole: bool) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut agent, mut mistakes) = (Self::default(), Mistakes::default());
         let layers = KEYS.load(&mut agent, matches, &mut mistakes);
@@ -98,7 +102,8 @@ impl Agent {
                 mistakes.add(format!("{}: {}: {why}", item.place(entry.at), entry.name));
             }
             let Service { host, port } = &listener.service;
-            // Two services of one endpoint share its requests; the same one twice means nothing.
+            // Two services of one endpoint share its requests, but listing the same service twice
+            // is an error.
             let both = (listener.endpoint.clone(), host.clone(), *port);
             if let Some(at) = before.insert(both, item.at) {
                 let place = item.place(item.at);
@@ -133,7 +138,7 @@ impl Agent {
         Ok((agent, settings))
     }
 
-    /// Has it serve this listener and no other, whose service is dialled by TLS or not.
+    /// Replaces all listeners with `listener`. `tls` is true if its service uses TLS.
     pub(crate) fn serve_alone(&mut self, listener: Listener, tls: bool) -> Result<(), Refusal> {
         self.settings.listeners.clear();
         self.settings.service_wires.clear();
@@ -150,8 +155,8 @@ impl Agent {
             .map_err(|wrong| Refusal(wrong.into_iter().map(told).collect::<Vec<_>>().join("\n")))
     }
 
-    /// Says what is doubtful in its file, whom it is told to trust blindly, and of a proxy that it cannot
-    /// use.
+    /// Logs warnings about suspicious configuration values, disabled certificate verification and
+    /// unusable proxy variables.
     pub(crate) fn warn(&self) {
         self.warnings.iter().for_each(|warning| log::doubtful(warning));
         for (listener, wire) in self.settings.listeners.iter().zip(&self.settings.service_wires) {
@@ -164,12 +169,14 @@ impl Agent {
         }
     }
 
-    /// Who may have issued the server's certificate, besides those whom the system trusts.
+    /// Returns the file of CAs that are trusted for the server in addition to the system's root
+    /// CAs.
     pub(crate) fn root_cas(&self) -> Option<&Path> {
         self.tls.root_cas.as_deref()
     }
 
-    /// The TLS by which somebody is spoken with, if it is by TLS.
+    /// Returns the TLS profile of a transport, or `None` if the transport is not a direct TLS
+    /// connection.
     fn tls_of(&self, wire: Wire) -> Option<&Profile> {
         let Wire::Profile(number) = wire else { return None };
         match self.profiles.get(usize::try_from(number).ok()?)? {
@@ -178,7 +185,7 @@ impl Agent {
         }
     }
 
-    /// Adds a listener, whose service is dialled by TLS if that is said how.
+    /// Adds a listener. The agent connects to its service over TLS if `tls` is set.
     pub(crate) fn serve(
         &mut self,
         listener: Listener,
@@ -187,7 +194,7 @@ impl Agent {
     ) -> Result<(), Vec<String>> {
         let (mut wire, mut http2) = (Wire::Plain, Wire::Plain);
         if let Some(tls) = tls {
-            // Both agree in the handshake on what is spoken.
+            // The HTTP version is negotiated with ALPN, so each version needs its own TLS profile.
             wire = self.trust(&tls, &listener.service.host)?;
             http2 = self.trust(&ClientTls { http2: true, ..tls }, &listener.service.host)?;
         }
@@ -197,7 +204,7 @@ impl Agent {
         Ok(())
     }
 
-    /// How `host` is dialled by TLS.
+    /// Adds a TLS profile for connecting to `host` and returns the transport that refers to it.
     fn trust(&mut self, tls: &ClientTls, host: &str) -> Result<Wire, Vec<String>> {
         let profile = self.profile(tls, host)?;
         Ok(self.add(DialProfile::Tls(profile)))
@@ -205,7 +212,8 @@ impl Agent {
 
     fn profile(&self, tls: &ClientTls, host: &str) -> Result<Profile, Vec<String>> {
         let name = tls.name(host).map_err(|why| vec![why])?;
-        // Many services may be alike, and the system's list of authorities is long.
+        // Reuse an identical TLS configuration: many services may share the same settings, and the
+        // system's list of root CAs is large.
         let config = self.profiles.iter().find_map(|known| match known {
             DialProfile::Tls(known) if known.config.tls == *tls => Some(Arc::clone(&known.config)),
             DialProfile::Tls(_) | DialProfile::Connect(_) => None,
@@ -219,7 +227,7 @@ impl Agent {
         Wire::Profile(u32::try_from(self.profiles.len() - 1).unwrap_or(u32::MAX))
     }
 
-    /// Finds out how the server is reached, and how it is spoken with.
+    /// Selects the HTTP proxy and the TLS settings for the connection to the server.
     fn check_server(&mut self, mistakes: &mut Mistakes) {
         let Server { host, port, .. } = self.settings.server.clone();
         let variable = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
@@ -234,7 +242,7 @@ impl Agent {
         if let Some(profile) = tls.clone() {
             self.settings.wire = self.add(DialProfile::Tls(profile));
         }
-        // A proxy's certificate is of the same authorities.
+        // An HTTPS proxy is verified against the same root CAs as the server.
         let roots = ClientTls { root_cas: self.tls.root_cas.clone(), ..ClientTls::default() };
         let mut used = self.secure;
         if let ProxyChoice::By(proxy, _) = self.proxy.clone() {
@@ -255,7 +263,7 @@ impl Agent {
         }
     }
 
-    /// What no key alone can know.
+    /// Reads the token file and validates constraints that involve several keys.
     fn check(&mut self, mistakes: &mut Mistakes) {
         if let Some(file) = &self.token_file {
             if self.settings.token.is_some() {
@@ -281,7 +289,7 @@ impl Default for Agent {
         let mut settings = Settings::new(server, me, Vec::new());
         settings.log_requests = true;
         let logs = Logs { levels: Level::Warn.into(), ..Logs::default() };
-        // As much as a node can be set to let pass.
+        // Accept the largest headers that any node can be configured to forward.
         let limits = Limits { head_bytes: HEAD_MAX, head_fields: FIELDS_MAX, ..Limits::default() };
         Self {
             logs,
@@ -305,13 +313,13 @@ impl Default for Agent {
     }
 }
 
-/// The token that a file holds now.
+/// Reads the agent's current token from `file`.
 pub(crate) fn token_in(file: &Path) -> Result<String, String> {
     secret::token("connect.token-file", file)
 }
 
-/// From the words of a command line: the address is a port, `host:port` or a URL. Says whether it is
-/// one of TLS.
+/// Builds a listener from the `ENDPOINT` and `SERVICE` arguments. `addr` is a port, `host:port` or
+/// a URL. The flag in the result is true if the service uses TLS.
 pub(crate) fn listener(endpoint: &str, addr: &str) -> Result<(Listener, bool), Refusal> {
     let endpoint = endpoint_id(endpoint).map_err(|why| format!("ENDPOINT: {why}"));
     let service = service(addr).map_err(|why| format!("SERVICE: {why}"));
@@ -329,10 +337,11 @@ fn endpoint_id(text: &str) -> Result<EndpointId, String> {
     EndpointId::parse(text.as_bytes()).map_err(|_| wrong())
 }
 
-/// What an address lacks of which it is said how TLS is spoken there.
+/// The end of the error message for TLS options on a service address that does not use TLS.
 const HTTPS: &str = "must start with https:// to use TLS options";
 
-/// The listener that an item of the file describes, if it does.
+/// Parses one item of the `listeners` list. Returns `None` if its endpoint or address is missing or
+/// invalid.
 fn item_listener(
     item: &Item,
     agent: &mut Agent,
@@ -377,7 +386,8 @@ fn item_listener(
     let service = mistakes.take(service(&addr.text).map_err(|why| told(addr, why)));
     let host_header = host_header.map_or(agent.host_header.clone(), |entry| {
         host_header_of(&entry.text).unwrap_or_else(|why| {
-            // Files of format 1 may say anything here that a field can hold.
+            // Format 1 configuration files accepted any valid header value here, so only warn about
+            // such values.
             if entry.text.is_empty() || !valid_value(entry.text.as_bytes()) {
                 mistakes.add(told(entry, why));
                 return HostHeader::Keep;
@@ -396,10 +406,11 @@ fn item_listener(
     Some((listener, secure.then_some(tls), spoken))
 }
 
-/// What a service hears as `Host`.
+/// Parses a `host-header` value: `keep`, `rewrite` or a fixed host.
 fn host_header_of(text: &str) -> Result<HostHeader, String> {
     let lower = text.to_ascii_lowercase();
-    // Somebody may have a host of nearly that name, but hardly of one letter less.
+    // Treat a keyword with one letter missing as a typo. Other near matches could be real host
+    // names.
     let short =
         |word: &&&str| lower.len() < word.len() && strsim::damerau_levenshtein(&lower, word) == 1;
     match lower.as_str() {

@@ -1,11 +1,11 @@
-//! The keys by which a port asks for tokens, the same for each port that can.
+//! Token authentication keys, shared by the proxy, upstream and admin ports.
 
 use super::Mistakes;
 use crate::auth::{AuthPort, Files};
 use pico_core::host::Port;
 use std::sync::Arc;
 
-/// The files of each port.
+/// The authentication key and rules files of each port.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Auth {
     pub(super) proxy: Files,
@@ -14,7 +14,8 @@ pub(super) struct Auth {
 }
 
 impl Auth {
-    /// The ports whose files are configured, and can be used.
+    /// Loads the authentication files and returns the ports that require tokens. Files that cannot
+    /// be loaded are reported as configuration errors.
     pub(super) fn open(&self, mistakes: &mut Mistakes) -> Vec<Arc<AuthPort>> {
         let ports = [
             ("proxy", Port::Proxy, &self.proxy),
@@ -36,7 +37,8 @@ impl Auth {
     }
 }
 
-/// The keys of a port that may ask for tokens: how they begin, and where its [`Files`] are.
+/// Defines the token authentication keys of a port, given the key prefix and the field that stores
+/// the port's [`Files`].
 macro_rules! port_auth {
     ($name:literal, $($files:ident).+) => {
         &[

@@ -1,4 +1,4 @@
-//! The keys of `pico cluster`.
+//! The configuration keys of `pico cluster`.
 
 use super::key::{Key, Keys};
 use super::tls::file;
@@ -9,24 +9,24 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How a local cluster is set up.
+/// The configuration of a local test cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Cluster {
-    /// Nodes.
+    /// The number of nodes.
     pub(crate) nodes: usize,
-    /// Where clients connect to the balancer before them.
+    /// The load balancer's listen address for clients.
     pub(crate) proxy: SocketAddr,
-    /// Where agents connect to it.
+    /// The load balancer's listen address for agents.
     pub(crate) upstream: SocketAddr,
-    /// How long a node that drains serves new requests.
+    /// How long a draining node keeps serving new requests.
     pub(crate) drain_delay: Duration,
-    /// What else the nodes are told.
+    /// An optional configuration file that is passed to every node.
     pub(crate) server_config: Option<PathBuf>,
 }
 
 impl Cluster {
-    /// The defaults, overridden by the file, the environment and the flags; and what each key
-    /// came to be.
+    /// Loads the cluster configuration from the defaults, the file, the environment and the flags,
+    /// in increasing precedence. Also returns the effective value of each key.
     pub(crate) fn load(matches: &ArgMatches) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut cluster, mut mistakes) = (Self::default(), Mistakes::default());
         let layers = KEYS.load(&mut cluster, matches, &mut mistakes);
@@ -48,7 +48,7 @@ impl Default for Cluster {
     }
 }
 
-/// The keys, in the order of `--help`.
+/// All configuration keys of `pico cluster`.
 pub(crate) static KEYS: Keys<Cluster> = Keys {
     groups: &[("Local cluster", LOCAL_CLUSTER)],
     common: &[],
@@ -95,5 +95,6 @@ const LOCAL_CLUSTER: &[Key<Cluster>] = &[
     },
 ];
 
-/// A node is a process of some megabytes, and this is one machine.
+/// Maximum number of nodes. Each node is a process of several megabytes, and all run on one
+/// machine.
 const NODES_MAX: usize = 64;

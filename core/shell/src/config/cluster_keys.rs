@@ -1,23 +1,23 @@
-//! Keys, as they are written on the command line and in a file of their own. Nothing that is said
-//! about them shows one.
+//! Parsing of secret keys from the command line and from key files. Error messages never include a
+//! key.
 
 use super::secret;
 use pico_core::gossip::{KEYS_MAX, Key, Ring};
 use std::path::Path;
 
-/// Keys, separated by commas.
+/// Parses a comma-separated list of secret keys.
 pub(super) fn keys(text: &str) -> Result<Vec<Key>, String> {
     let key = |text: &str| Key::parse(text.trim()).map_err(|error| error.to_string());
     text.split(',').map(key).collect()
 }
 
-/// The keys of the file that the key `name` names.
+/// Reads the secret keys in `file`. `name` is the configuration key to use in error messages.
 pub(crate) fn keys_of(name: &str, file: &Path) -> Result<Vec<Key>, String> {
     let text = secret::read(name, file)?;
     keys_in(file, &text).map_err(|why| format!("{name}: {why}"))
 }
 
-/// The keys of such a file, which has this text: one a line. What follows a `#` is for people.
+/// Parses the contents of a key file: one key per line, with `#` starting a comment.
 pub(crate) fn keys_in(file: &Path, text: &str) -> Result<Vec<Key>, String> {
     let shown = file.display();
     let mut found = Vec::new();
@@ -34,7 +34,7 @@ pub(crate) fn keys_in(file: &Path, text: &str) -> Result<Vec<Key>, String> {
     Ok(found)
 }
 
-/// The ring of all of them.
+/// Builds the cluster's key ring. Fails if there are too many keys.
 pub(super) fn ring(keys: Vec<Key>) -> Result<Ring, String> {
     if keys.len() > KEYS_MAX {
         return Err(format!("cluster.keys: expected at most {KEYS_MAX} keys; remove unused keys"));

@@ -1,9 +1,9 @@
-//! What is wrong with a file that is not YAML, or not the YAML of a configuration, in words.
+//! User-facing messages for YAML syntax and structure errors.
 
 use serde_saphyr::Error;
 use std::net::Ipv6Addr;
 
-/// What is wrong, for somebody who does not know what reads the file. The place is told beside it.
+/// Describes a YAML error without the parser's terminology. The caller adds the line and column.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most variants cannot occur for these files")]
 pub(crate) fn told(error: &Error) -> String {
     match error {
@@ -31,8 +31,8 @@ pub(crate) fn told(error: &Error) -> String {
     }
 }
 
-/// What to write where the value of a line lacks quotes: YAML takes the brackets of an IPv6 address for a
-/// list, and the `*` of a host for an alias.
+/// Returns a hint if the value on `line` needs quotes. Without quotes, YAML reads the brackets of
+/// an IPv6 address as a list and the `*` of a wildcard host as an alias.
 pub(super) fn unquoted(line: &str) -> Option<String> {
     let line = line.split(" #").next()?.trim();
     let (_, value) = line.split_once(": ").or_else(|| line.split_once("- "))?;
@@ -52,7 +52,7 @@ pub(super) fn unquoted(line: &str) -> Option<String> {
     Some(format!("an IPv6 address in brackets must be quoted: \"{value}\""))
 }
 
-/// What a parser found, in its words, turned into ours.
+/// Translates a message from the YAML parser into a user-facing message.
 fn parsed(found: &str) -> String {
     let found = found.lines().next().unwrap_or_default();
     let found = found.split(" at line ").next().unwrap_or_default();
@@ -63,7 +63,7 @@ fn parsed(found: &str) -> String {
     }
 }
 
-/// What the parser says, and what is said instead.
+/// Pairs of a fragment of a YAML parser message and the message to show instead.
 const WORDS: [(&str, &str); 10] = [
     ("unclosed bracket", "this bracket is never closed"),
     ("misplaced bracket", "this closing bracket has no opening bracket"),

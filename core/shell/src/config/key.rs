@@ -1,36 +1,37 @@
-//! One row of the table of keys, and what follows from it on the command line.
+//! Definitions of configuration keys, and the command-line flags and help derived from them.
 
 use clap::{Arg, ArgAction};
 use std::fmt::Write as _;
 
-/// One key.
+/// The definition of one configuration key for the settings type `S`.
 pub(crate) struct Key<S> {
-    /// Its name, with dots.
+    /// The dotted name, such as `proxy.bind-addr`.
     pub(super) name: &'static str,
-    /// What stands for its value in `--help`. If it ends in `...`, the key is a list: it may be
-    /// given several times, each adds to it, and an empty value empties it.
+    /// The placeholder for the value in `--help`. A trailing `...` marks a list: the key can be
+    /// repeated, each value is appended, and an empty value clears the list.
     pub(super) value: &'static str,
-    /// What it is if nobody says, as it would be written; in parentheses if only words say it;
-    /// empty if it is nothing then.
+    /// The default value as a user would write it, a description in parentheses if the default is
+    /// not a literal value, or an empty string if there is no default. `pico config show --json`
+    /// prints this text.
     pub(super) default: &'static str,
-    /// What it is for.
+    /// The description shown in `--help` and in the configuration reference.
     pub(super) help: &'static str,
-    /// Takes its value, or says what was expected.
+    /// Parses a value and stores it in the settings. The error describes the expected format.
     pub(super) set: fn(&mut S, &str) -> Result<(), String>,
 }
 
-/// The keys of one kind of process.
+/// All configuration keys of one command, such as `pico server`.
 pub(crate) struct Keys<S: 'static> {
     /// The keys, in groups under a topic heading. `--help` and the reference merge groups that have
     /// the same heading. `pico config show` lists the keys in the order given here.
     pub(super) groups: &'static [(&'static str, &'static [Key<S>])],
     /// The keys that `-h` lists, each with a one-line summary. If empty, `-h` lists every key.
     pub(super) common: &'static [(&'static str, &'static str)],
-    /// Those of them whose values nobody is shown.
+    /// The names of keys whose values are never displayed.
     pub(super) secret: &'static [&'static str],
-    /// The keys of an item of `listeners`, or none if the kind has no such list.
+    /// The keys allowed in an item of `listeners`. Empty if the command has no listeners.
     pub(super) listener: &'static [&'static str],
-    /// Keys, or beginnings of keys, that this version knows but cannot serve.
+    /// Keys or key prefixes that this version recognizes but does not support.
     pub(super) missing: &'static [&'static str],
 }
 
@@ -39,7 +40,7 @@ impl<S> Key<S> {
         self.value.ends_with("...")
     }
 
-    /// The shape of a value, for people.
+    /// Returns the value placeholder without the list marker, such as `HOST:PORT`.
     pub(super) fn shape(&self) -> &'static str {
         self.value.trim_end_matches("...")
     }
@@ -90,7 +91,7 @@ impl<S> Key<S> {
 }
 
 impl<S> Keys<S> {
-    /// All of them, in the order of `--help`.
+    /// Iterates over all keys in definition order.
     pub(super) fn rows(&self) -> impl Iterator<Item = &'static Key<S>> + Clone {
         self.groups.iter().flat_map(|(_, keys)| *keys)
     }
@@ -107,12 +108,12 @@ impl<S> Keys<S> {
         topics
     }
 
-    /// What they are called.
+    /// Iterates over the names of all keys.
     pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
         self.rows().map(|key| key.name)
     }
 
-    /// The flags for these keys, and `--config`.
+    /// Returns `--config`, a flag for each key, and hidden flags for the unsupported keys.
     pub(crate) fn arguments(&self) -> Vec<Arg> {
         let file = Arg::new(CONFIG)
             .long(CONFIG)
@@ -127,7 +128,7 @@ impl<S> Keys<S> {
         std::iter::once(file).chain(self.flags()).chain(missing).collect()
     }
 
-    /// The flags for these keys alone.
+    /// Returns a flag for each key, under its topic heading.
     pub(crate) fn flags(&self) -> impl Iterator<Item = Arg> {
         let has_summary = !self.common.is_empty();
         self.topics().into_iter().flat_map(move |(heading, keys)| {
@@ -162,13 +163,13 @@ impl<S> Keys<S> {
     }
 }
 
-/// The environment variable of a key.
+/// Returns the name of the environment variable for a key.
 pub(super) fn variable(name: &str) -> String {
     let upper = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' };
     "PICO_".chars().chain(name.chars().map(upper)).collect()
 }
 
-/// The flag that names the file.
+/// The flag that names the configuration file.
 pub(super) const CONFIG: &str = "config";
 
 #[cfg(test)]
@@ -182,7 +183,8 @@ mod tests {
         assert_eq!(variable("proxy.bind-addr"), "PICO_PROXY_BIND_ADDR");
     }
 
-    /// Values of this shape that nothing has by default.
+    /// Returns sample values for a value placeholder, at least one of which differs from any
+    /// default.
     fn others(value: &str) -> Vec<&str> {
         match value {
             "HOST:PORT" => vec!["127.0.0.1:9"],
@@ -204,7 +206,8 @@ mod tests {
         }
     }
 
-    /// What setting a default changes, alone and above a layer that says something else.
+    /// Checks that setting a key to its documented default gives the default settings, both
+    /// initially and after the key was set to another value.
     fn hold<S: Default + Debug>(keys: &Keys<S>) {
         let untouched = format!("{:?}", S::default());
         for key in keys.rows() {

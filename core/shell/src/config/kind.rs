@@ -1,4 +1,4 @@
-//! Which process a configuration is for.
+//! Selects the set of configuration keys by command: server, agent or cluster.
 
 use super::{AGENT_KEYS, Agent, Refusal, SERVER_KEYS, Server, Setting, yaml};
 #[cfg(unix)]
@@ -7,7 +7,7 @@ use crate::{log, process};
 use clap::{Arg, ArgMatches};
 use std::path::Path;
 
-/// A kind of process, each with keys of its own.
+/// A command that has its own set of configuration keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     /// `pico server`.
@@ -20,7 +20,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// All of them.
+    /// Every command that has configuration keys.
     pub(crate) const ALL: &[Self] = &[
         Self::Server,
         Self::Agent,
@@ -28,7 +28,7 @@ impl Kind {
         Self::Cluster,
     ];
 
-    /// Its command's name.
+    /// Returns the name of the subcommand.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Server => "server",
@@ -38,7 +38,7 @@ impl Kind {
         }
     }
 
-    /// The kind that a file seems to be for.
+    /// Guesses from the keys in a configuration file whether it is for an agent or a server.
     pub(crate) fn of(file: &str) -> Self {
         let Ok(document) = yaml::read(Path::new(file)) else { return Self::Server };
         let mut names = document.entries.iter().map(|entry| entry.name.as_str());
@@ -46,7 +46,7 @@ impl Kind {
         if document.listed.is_some() || names.any(agents) { Self::Agent } else { Self::Server }
     }
 
-    /// The flags for its keys.
+    /// Returns the flags for this command's configuration keys.
     pub(crate) fn arguments(self) -> Vec<Arg> {
         match self {
             Self::Server => SERVER_KEYS.arguments(),
@@ -66,8 +66,11 @@ impl Kind {
         }
     }
 
-    /// What each of its keys comes to be. If they are `whole`, a process can run with them. What is
-    /// doubtful is said on standard error.
+    /// Loads the configuration and returns the effective value of each key. Warnings go to standard
+    /// error.
+    ///
+    /// If `whole` is set, also checks that the configuration is ready to run: an agent has a
+    /// listener, and a server's certificates have not expired.
     pub(crate) fn settings(
         self,
         matches: &ArgMatches,
@@ -91,7 +94,8 @@ impl Kind {
     }
 }
 
-/// The settings of a node as they hold on this machine, where that is not as it was written.
+/// Updates a node's settings with the values that depend on this machine: the worker count, and the
+/// connection limit if the file descriptor limit lowers it.
 fn in_force(mut server: Server, mut settings: Vec<Setting>) -> Vec<Setting> {
     let asked = server.node.limits.connections;
     if let Some(descriptors) = process::raise_descriptors() {

@@ -1,4 +1,5 @@
-//! The layers of a configuration, laid over each other: who says what, and who wins.
+//! Merges the configuration file, environment variables and flags, and tracks the source of each
+//! value.
 
 use super::key::{CONFIG, Key, Keys, variable};
 use super::near::{begins, unknown};
@@ -10,46 +11,47 @@ use clap::parser::ValueSource;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// What one key came to be, for people.
+/// The effective value of one key, as printed by `pico config show`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Setting {
-    /// The key.
+    /// The name of the key.
     pub(crate) key: String,
-    /// Its value as it was written; a secret is not shown.
+    /// The value as the user wrote it. Secrets are masked.
     pub(crate) value: String,
-    /// Who said so: `default`, a place in the file, a variable or a flag.
+    /// The source of the value: `default`, a file location, an environment variable or a flag.
     pub(crate) from: String,
 }
 
-/// What the layers said besides what they set.
+/// Information collected while loading a configuration: the source of each value, and the
+/// listeners.
 #[derive(Default)]
 pub(super) struct Layers {
-    /// The file, if there is one that could be read.
+    /// The path of the configuration file, if one was read successfully.
     pub(super) file: Option<String>,
-    /// Where the file has its `listeners`, if it has.
+    /// The location of the `listeners` key in the file, if present.
     pub(super) listed: Option<String>,
     /// The items of `listeners` in the file.
     pub(super) listeners: Vec<Item>,
     given: BTreeMap<&'static str, Given>,
 }
 
-/// What the last layer that spoke of a key said.
+/// The values of one key from the highest-precedence source that set it.
 #[derive(Default)]
 struct Given {
     texts: Vec<String>,
     from: String,
-    /// Where the file has each of them, if it was the file.
+    /// The file location of each value. Empty if the values came from a flag or variable.
     places: Vec<String>,
 }
 
 impl Layers {
-    /// Whether anybody has said what this key is.
+    /// Returns whether `key` was set in the file, the environment or a flag.
     pub(super) fn is_given(&self, key: &str) -> bool {
         self.given.contains_key(key)
     }
 
-    /// Puts before each mistake that begins with a key where the file says what it is about. That
-    /// may be another key: one of TLS is missing only if others are there.
+    /// Prefixes each error that starts with a key name with the file location of that key. An error
+    /// about a missing TLS key gets the location of another TLS key of the same port.
     pub(super) fn locate(&self, mistakes: &mut Mistakes) {
         for mistake in &mut mistakes.0 {
             let key = mistake.split([':', ' ']).next().unwrap_or_default();
@@ -67,25 +69,26 @@ impl Layers {
     }
 }
 
-/// One item of a list of the file.
+/// One item of the `listeners` list in the configuration file.
 pub(super) struct Item {
-    /// The file.
+    /// The path of the configuration file.
     pub(super) file: String,
-    /// Where it begins.
+    /// The position at which the item starts.
     pub(super) at: yaml::At,
-    /// Its keys.
+    /// The item's keys and values.
     pub(super) entries: Vec<Entry>,
 }
 
 impl Item {
-    /// A place in it, as it is told.
+    /// Formats a position in the item's file as `file:line:column`.
     pub(super) fn place(&self, at: yaml::At) -> String {
         format!("{}:{at}", self.file)
     }
 }
 
 impl<S: Default> Keys<S> {
-    /// What the flags and the environment say, where there is no file.
+    /// Reads the settings from flags and environment variables, for commands without a
+    /// configuration file.
     pub(crate) fn read(&self, matches: &ArgMatches) -> Result<S, Refusal> {
         let (mut settings, mut mistakes) = (S::default(), Mistakes::default());
         self.load_flags(&mut settings, matches, &mut Layers::default(), &mut mistakes);
@@ -95,7 +98,7 @@ impl<S: Default> Keys<S> {
 }
 
 impl<S> Keys<S> {
-    /// Fills `settings` from all layers. What is wrong in any of them becomes a mistake.
+    /// Fills `settings` from the file, the environment and the flags, collecting all errors.
     pub(super) fn load(
         &self,
         settings: &mut S,
@@ -124,13 +127,13 @@ impl<S> Keys<S> {
             let Some(texts) = matches.get_many::<String>(key.name) else { continue };
             let texts = texts.map(|text| bare(text));
             let from = match matches.value_source(key.name) {
-                // An empty variable is as good as none.
+                // An empty environment variable counts as unset.
                 Some(ValueSource::EnvVariable) if texts.clone().all(str::is_empty) => continue,
                 Some(ValueSource::EnvVariable) => variable(key.name),
                 Some(_) | None => format!("--{}", key.name),
             };
             if key.is_list() {
-                // The file's list is not added to but replaced.
+                // A list from a flag or variable replaces the list from the file.
                 let emptied = (key.set)(settings, "");
                 mistakes.take(emptied.map_err(|why| format!("{from}: {why}")));
             }
@@ -153,7 +156,7 @@ impl<S> Keys<S> {
     ) {
         let Some(document) = mistakes.take(yaml::read(Path::new(path))) else { return };
         layers.file = Some(path.to_owned());
-        // In the order of the file, whoever found them.
+        // Collect YAML errors and value errors together, to report them in file order.
         let mut wrong = document.wrong;
         let place = |at| format!("{path}:{at}");
         for entry in &document.entries {
@@ -169,7 +172,7 @@ impl<S> Keys<S> {
             }
             match (key.set)(settings, &entry.text) {
                 Ok(()) => {}
-                // An empty variable is as good as none.
+                // A value that consists of empty variables counts as unset, so the default applies.
                 Err(_) if entry.unset && !key.default.is_empty() => continue,
                 Err(why) => wrong.push((entry.at, format!("{name}: {why}"))),
             }
@@ -195,7 +198,7 @@ impl<S> Keys<S> {
         }
     }
 
-    /// What is wrong with a key that is none of these.
+    /// Returns the error message for an unknown or unsupported key.
     fn stranger(&self, name: &str) -> String {
         if self.missing.iter().any(|missing| begins(name, missing, '.')) {
             return format!("{name} {UNAVAILABLE}");
@@ -217,7 +220,8 @@ impl<S> Keys<S> {
         }
     }
 
-    /// What each key came to be, in the order of `--help`, and then the listeners.
+    /// Returns the effective value and source of each key in definition order, followed by the
+    /// listeners.
     pub(super) fn settings(&self, layers: &Layers) -> Vec<Setting> {
         let mut all = Vec::new();
         for key in self.rows() {
@@ -241,7 +245,7 @@ impl<S> Keys<S> {
     }
 }
 
-/// What is wrong with an entry of the file besides its value, if anything is.
+/// Returns an error if a file entry is a duplicate, or a list for a key that takes a single value.
 fn odd<S>(key: &Key<S>, entry: &Entry, known: bool) -> Option<&'static str> {
     match (key.is_list(), entry.listed, known) {
         (true, true, _) | (_, false, false) => None,

@@ -1,4 +1,4 @@
-//! Files that are a list of rules, in YAML.
+//! Parsing of YAML files that contain a list of rules, such as the endpoints file.
 
 use super::near::{nearest, unknown};
 use super::{flaw, yaml};
@@ -10,8 +10,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-/// The rules of a file, which has this text, and where each begins. What is no rule is a flaw. An empty
-/// list `means` something, which is told to whoever has forgotten it; and rules begin like the `first`.
+/// Parses `text` as a list of rules and returns each rule with its location. Errors are added to
+/// `flaws`.
+///
+/// Two strings are used in error messages: `first` is an example of a rule's first line, and
+/// `means` describes the effect of an empty list.
 pub(crate) fn list<T: DeserializeOwned>(
     text: &str,
     (first, means): (&str, &str),
@@ -37,7 +40,7 @@ pub(crate) fn list<T: DeserializeOwned>(
         let missing = matches!(error, Error::SerdeMissingField { .. });
         let begins = extent(&text, line).filter(|_| missing).map_or(line, |(first, _)| first);
         flaws.add(begins, told(&error));
-        // What is left may have flaws of its own.
+        // Remove the invalid key or rule and parse again, to find further errors.
         let key = if let Error::SerdeUnknownField { field, .. } = &error {
             without_key(&text, line, field)
         } else {
@@ -54,8 +57,8 @@ fn read<T: DeserializeOwned>(text: &str, duplicates: DuplicateKeyPolicy) -> Resu
     serde_saphyr::from_str_with_options(text, yaml::options(duplicates))
 }
 
-/// The same text without this key, which begins in this line, and what is below it; if it has lines of
-/// its own.
+/// Returns `text` with the key that starts on `line` and its nested values blanked out. Returns
+/// `None` if the key is not the first on its line.
 fn without_key(text: &str, line: u64, key: &str) -> Option<String> {
     let own = text.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
     let column = own.len() - own.trim_start_matches([' ', '-']).len();
@@ -78,7 +81,8 @@ fn without_key(text: &str, line: u64, key: &str) -> Option<String> {
     Some(rest.join("\n"))
 }
 
-/// The same text without the rule to which this line belongs, if that has lines of its own.
+/// Returns `text` with the rule that contains `line` blanked out. Returns `None` if the rule shares
+/// a line with another rule.
 fn without(text: &str, line: u64) -> Option<String> {
     let (first, end) = extent(text, line)?;
     let mut own = text.lines().zip(1..).filter(|(_, at)| [first, end].contains(at));
@@ -89,7 +93,7 @@ fn without(text: &str, line: u64) -> Option<String> {
     Some(text.lines().zip(1..).map(kept).collect::<Vec<_>>().join("\n"))
 }
 
-/// The first line of the rule to which this line belongs, and the one behind its last.
+/// Returns the first line of the rule that contains `line`, and the first line after that rule.
 fn extent(text: &str, line: u64) -> Option<(u64, u64)> {
     let rules: Vec<Spanned<IgnoredAny>> = read(text, DuplicateKeyPolicy::PassThrough).ok()?;
     let begins = |rule: &Spanned<IgnoredAny>| rule.referenced.line();
@@ -98,7 +102,7 @@ fn extent(text: &str, line: u64) -> Option<(u64, u64)> {
     Some((first, rules.get(next).map_or(u64::MAX, begins)))
 }
 
-/// What is wrong with a rule that is no rule, in words.
+/// Describes why a rule could not be deserialized.
 fn told(error: &Error) -> String {
     if let Error::SerdeUnknownField { field, expected, .. } = error {
         unknown(field, expected.iter().copied())
@@ -123,27 +127,27 @@ fn told(error: &Error) -> String {
     }
 }
 
-/// What is wrong with a file, and in which lines.
+/// The errors found in a rules file, with their line numbers.
 #[derive(Default, Debug)]
 pub(crate) struct Flaws(Vec<(u64, String)>);
 
 impl Flaws {
-    /// Adds one.
+    /// Records an error on `line`.
     pub(crate) fn add(&mut self, line: u64, why: String) {
         self.0.push((line, why));
     }
 
-    /// What came of one step, or what is wrong there.
+    /// Returns the value of `result`, or records its error on `line` and returns `None`.
     pub(crate) fn take<T>(&mut self, line: u64, result: Result<T, String>) -> Option<T> {
         result.map_err(|why| self.add(line, why)).ok()
     }
 
-    /// Whether there are so many that nobody wants to read more at once.
+    /// Returns whether so many errors were found that the search for more should stop.
     pub(crate) const fn are_many(&self) -> bool {
         self.0.len() >= FLAWS_MAX
     }
 
-    /// All that is wrong with this file, if anything is, with its place.
+    /// Returns all errors in line order, each prefixed with `file:line`, or `Ok` if there are none.
     pub(crate) fn end(mut self, file: &Path) -> Result<(), Vec<String>> {
         self.0.sort_by_key(|(line, _)| *line);
         let place = |(line, why)| format!("{}:{line}: {why}", file.display());
@@ -152,17 +156,17 @@ impl Flaws {
     }
 }
 
-/// One value or a list of them.
+/// A YAML value that is either a single string or a list of strings.
 pub(crate) struct Items(Vec<Spanned<String>>);
 
 impl Items {
-    /// Whether it is a list of nothing.
+    /// Returns whether the list has no values.
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// What each value of a key comes to. Those that cannot be read are flaws.
+/// Parses each value of `key` with `read`. Invalid values are skipped and recorded in `flaws`.
 pub(crate) fn read_each<T>(
     key: &str,
     given: Spanned<Items>,
@@ -173,7 +177,7 @@ pub(crate) fn read_each<T>(
     items(given).filter_map(|(line, text)| flaws.take(line, read(&text).map_err(told))).collect()
 }
 
-/// Each value, and its line.
+/// Iterates over the values with their line numbers.
 fn items(all: Spanned<Items>) -> impl Iterator<Item = (u64, String)> {
     let alone = all.referenced.line();
     all.value.0.into_iter().map(move |item| (item.referenced.line().max(alone), item.value))
@@ -206,5 +210,5 @@ impl<'de> Deserialize<'de> for Items {
     }
 }
 
-/// Flaws after which rules are not searched for others.
+/// The number of errors after which a rules file is not searched for more.
 const FLAWS_MAX: usize = 20;

@@ -1,87 +1,87 @@
-//! What is logged, and how.
+//! Logging configuration: levels and format.
 
 use super::near::nearest;
 
-/// What is logged, and how.
+/// Logging configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Logs {
-    /// The least important events that are logged.
+    /// The minimum level to log for each component.
     pub levels: Levels,
-    /// How they are written.
+    /// The output format.
     pub format: Format,
 }
 
-/// The least important events that are logged, of each part of the process.
+/// A default log level with optional overrides per component.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Levels {
     all: Level,
     parts: [Option<Level>; Part::ALL.len()],
 }
 
-/// How important an event is.
+/// A log level, ordered from least to most verbose.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Level {
-    /// Nothing is logged.
+    /// Disables logging.
     Off,
-    /// What needs somebody's attention.
+    /// Problems that need an operator's attention.
     Error,
-    /// What may need it.
+    /// Problems that may need an operator's attention.
     Warn,
-    /// What happened, each request included.
+    /// Normal events, including every request.
     #[default]
     Info,
-    /// What is of use to those who know the code.
+    /// Details for developers.
     Debug,
 }
 
-/// A part of a process that has events of its own.
+/// A log component: a category of events that can have its own log level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Part {
-    /// Requests, each of which is one event.
+    /// One event per request.
     Request,
-    /// Agents' tunnels, as a node sees them.
+    /// Agent tunnels, as logged by a node.
     Upstream,
-    /// The other nodes, and links to them.
+    /// Other nodes and the links to them.
     Cluster,
-    /// An agent's tunnels, as it sees them itself.
+    /// An agent's own tunnels, as logged by the agent.
     Tunnel,
     /// The service behind an agent.
     Service,
-    /// The process: ports, draining.
+    /// Process lifecycle events, such as listening on ports and draining.
     Process,
 }
 
-/// How a log is written.
+/// The log output format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Format {
-    /// Text on a terminal, JSON elsewhere.
+    /// Text on a terminal, JSON otherwise.
     #[default]
     Auto,
-    /// For people.
+    /// Human-readable text.
     Text,
     /// One JSON object per line.
     Json,
 }
 
 impl Logs {
-    /// What needs somebody's attention, as text.
+    /// Returns a configuration that logs only errors, as text.
     pub fn quiet() -> Self {
         Self { levels: Levels::from(Level::Error), format: Format::Text }
     }
 }
 
 impl Levels {
-    /// The least important events of a part that are logged.
+    /// Returns the log level of a component.
     pub fn of(&self, part: Part) -> Level {
         self.parts.get(part as usize).copied().flatten().unwrap_or(self.all)
     }
 
-    /// The least important events of no part in particular.
+    /// Returns the default log level, which applies to events without a component.
     pub fn rest(&self) -> Level {
         self.all
     }
 
-    /// Logs nothing of these parts.
+    /// Turns off logging for the given components.
     pub(crate) fn silence(&mut self, parts: &[Part]) {
         for part in parts {
             if let Some(level) = self.parts.get_mut(*part as usize) {
@@ -90,7 +90,8 @@ impl Levels {
         }
     }
 
-    /// `info`, or `warn,request=off,process=debug`; of a process that has these parts.
+    /// Parses a level specification such as `info` or `warn,request=off,process=debug`. Only the
+    /// components in `parts` are accepted.
     pub(super) fn parse(text: &str, parts: &[Part]) -> Result<Self, String> {
         let wrong = || {
             format!(
@@ -121,10 +122,10 @@ impl From<Level> for Levels {
 }
 
 impl Level {
-    /// All of them.
+    /// All log levels.
     pub(crate) const ALL: [Self; 5] = [Self::Off, Self::Error, Self::Warn, Self::Info, Self::Debug];
 
-    /// What it is called.
+    /// Returns the level's name in the configuration.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -142,11 +143,11 @@ impl Level {
 }
 
 impl Part {
-    /// All of them.
+    /// All log components.
     pub const ALL: [Self; 6] =
         [Self::Request, Self::Upstream, Self::Cluster, Self::Tunnel, Self::Service, Self::Process];
 
-    /// What it is called, in the configuration and as the `target` of an event.
+    /// Returns the component's name, used in the configuration and as the `target` of its events.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Request => "request",
@@ -160,7 +161,7 @@ impl Part {
 }
 
 impl Format {
-    /// `auto`, `text` or `json`.
+    /// Parses `auto`, `text` or `json`.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         match text.to_ascii_lowercase().as_str() {
             "auto" => Ok(Self::Auto),
@@ -171,7 +172,7 @@ impl Format {
     }
 }
 
-/// What is said of a part that the process does not have.
+/// Returns the error message for an unknown log component, suggesting the closest valid name.
 fn stranger(name: &str, parts: &[Part]) -> String {
     let names: Vec<&str> = parts.iter().copied().map(Part::name).collect();
     let meant = match nearest(name, names.iter().copied()) {

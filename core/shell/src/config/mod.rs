@@ -1,7 +1,8 @@
-//! Configuration: a YAML file, the environment and dotted flags, in rising order.
+//! Configuration from a YAML file, environment variables and dotted flags, in increasing
+//! precedence.
 //!
-//! Each key is one row of a table; its flag, its environment variable, its place in the file, its
-//! line in `--help` and in the reference follow from the row.
+//! Each key is defined once, as a row in a table. Its flag, environment variable, position in the
+//! file, and entries in `--help` and the reference are all derived from that row.
 
 mod address;
 mod agent;
@@ -49,38 +50,38 @@ pub(crate) use cluster::KEYS as CLUSTER_KEYS;
 pub(crate) use server::KEYS as SERVER_KEYS;
 pub(crate) use tls::CLIENT_TLS_KEYS;
 
-/// Why a command line or a configuration was refused, for people: a line for each mistake.
+/// A usage or configuration error. The message has one line per problem.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Refusal(pub String);
 
-/// All that is wrong with a configuration, so that it is said at once.
+/// Collects configuration errors so that they can all be reported at once.
 #[derive(Default, Debug)]
 struct Mistakes(Vec<String>);
 
 impl Mistakes {
-    /// Adds one, unless the same was found before.
+    /// Records an error, unless the same error was already recorded.
     fn add(&mut self, mistake: String) {
         if !self.0.contains(&mistake) {
             self.0.push(mistake);
         }
     }
 
-    /// What came of one step, or its mistake.
+    /// Returns the value of `result`, or records its error and returns `None`.
     fn take<T>(&mut self, result: Result<T, String>) -> Option<T> {
         result.map_err(|mistake| self.add(mistake)).ok()
     }
 
-    /// Whether any of them is about this key, or one whose name begins so.
+    /// Returns whether any recorded error mentions `key`, which may be a key name or a prefix.
     fn speak_of(&self, key: &str) -> bool {
         self.0.iter().any(|mistake| mistake.contains(key))
     }
 
-    /// Refuses the configuration if anything is wrong with it.
+    /// Returns all recorded errors, or `Ok` if there are none.
     fn end(self) -> Result<(), Refusal> {
         if self.0.is_empty() { Ok(()) } else { Err(Refusal(self.0.join("\n"))) }
     }
 }
 
-/// What is said of what this version knows but cannot serve.
+/// The end of the error message for a key that this version recognizes but does not support.
 pub(crate) const UNAVAILABLE: &str = "is not supported in this version; remove it";

@@ -1,6 +1,7 @@
-//! What somebody may have meant.
+//! "Did you mean" suggestions for misspelled names.
 
-/// What is wrong with a key that nobody knows: it names the nearest one that is known.
+/// Returns the error message for an unknown key, suggesting a nested or similar key if there is
+/// one.
 pub(super) fn unknown<'a>(name: &str, known: impl Iterator<Item = &'a str> + Clone) -> String {
     let below: Vec<&str> = known.clone().filter(|key| begins(key, name, '.')).collect();
     if let Some(first) = below.first() {
@@ -12,13 +13,14 @@ pub(super) fn unknown<'a>(name: &str, known: impl Iterator<Item = &'a str> + Clo
     }
 }
 
-/// The nearest of what is known, if it is not far.
+/// Returns the known name with the smallest Damerau-Levenshtein distance to `name`, if that
+/// distance is at most a third of the longer name's length.
 pub(super) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let near = known.map(|key| (strsim::damerau_levenshtein(name, key), key)).min();
     near.filter(|(far, key)| *far <= name.len().max(key.len()) / 3).map(|(_, key)| key)
 }
 
-/// Whether `name` is `start`, or goes on after it at a `joint`.
+/// Returns whether `name` equals `start`, or starts with `start` followed by a separator.
 pub(super) fn begins(name: &str, start: &str, joint: char) -> bool {
     name.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with(joint))
 }

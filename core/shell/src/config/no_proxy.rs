@@ -1,10 +1,10 @@
-//! Servers that are reached without a proxy, as `NO_PROXY` names them: all that curl, Go or Python
-//! would take for one of its entries (`spec/proxies.md`).
+//! Matching of `NO_PROXY` entries. A server bypasses the proxy if curl, Go or Python would match it
+//! against an entry (`spec/proxies.md`).
 
 use ipnet::IpNet;
 use std::net::IpAddr;
 
-/// Whether a server is this machine itself.
+/// Returns whether `host` refers to the local machine.
 pub(super) fn is_local(host: &str) -> bool {
     match host.parse::<IpAddr>() {
         Ok(address) => {
@@ -15,7 +15,7 @@ pub(super) fn is_local(host: &str) -> bool {
     }
 }
 
-/// Whether one of the entries of this list names a server.
+/// Returns whether any entry in a `NO_PROXY` list matches the host and port.
 pub(super) fn names(list: &str, host: &str, port: u16) -> bool {
     let entries = list.split(|c: char| c == ',' || c.is_whitespace());
     entries.filter(|entry| !entry.is_empty()).any(|entry| is_named(entry, host, port))
@@ -38,7 +38,8 @@ fn is_named(entry: &str, host: &str, port: u16) -> bool {
     }
 }
 
-/// Takes a port off an entry, if it has one. The colons of an IPv6 address are none of its.
+/// Splits an entry into a host and an optional port. The colons of an IPv6 address do not start a
+/// port.
 fn split(entry: &str) -> (&str, Option<u16>) {
     let (name, port) = match entry.rsplit_once(':') {
         Some((name, port)) if !name.contains(':') || name.ends_with(']') => {
@@ -49,12 +50,12 @@ fn split(entry: &str) -> (&str, Option<u16>) {
     if port.is_none() { (bare(entry), None) } else { (bare(name), port) }
 }
 
-/// An address without its brackets.
+/// Strips the brackets from an IPv6 address.
 fn bare(name: &str) -> &str {
     name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name)
 }
 
-/// Whether a host has this name, or one below it.
+/// Returns whether `host` is the domain `name` or one of its subdomains.
 fn is_below(host: &str, name: &str) -> bool {
     let [host, name] = [host, name].map(|name| name.trim_end_matches('.').to_ascii_lowercase());
     let front = host.strip_suffix(&name).filter(|_| !name.is_empty());

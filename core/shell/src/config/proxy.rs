@@ -1,46 +1,48 @@
-//! The proxy by which an agent reaches its server: what a key or the usual variables say
-//! (`spec/proxies.md`).
+//! Selects the HTTP proxy through which an agent connects to its server, from `connect.proxy-url`
+//! or the standard environment variables (`spec/proxies.md`).
 
 use super::{Setting, address, no_proxy};
 use crate::names::written;
 use percent_encoding::percent_decode_str;
 use std::fmt;
 
-/// An HTTP proxy.
+/// The address and credentials of an HTTP proxy.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Proxy {
     pub(super) host: String,
     pub(super) port: u16,
-    /// Whether it speaks TLS itself.
+    /// Whether the connection to the proxy itself uses TLS.
     pub(super) tls: bool,
-    /// `user:password`, if it is to be told.
+    /// The `user:password` credentials for the proxy, if any.
     pub(super) user: Option<Vec<u8>>,
 }
 
-/// What `connect.proxy-url` says.
+/// The value of `connect.proxy-url`.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) enum ProxyUrl {
-    /// Nothing: the variables decide.
+    /// The key is not set, so the environment variables select the proxy.
     #[default]
     Unsaid,
     Off,
     Given(Proxy),
 }
 
-/// How the server is reached.
+/// Whether and through which proxy the agent connects to the server.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) enum ProxyChoice {
-    /// Without a proxy.
+    /// Connect without a proxy.
     #[default]
     Direct,
-    /// By a proxy, as this key or variable says.
+    /// Connect through a proxy. The string names the key or variable that selected it.
     By(Proxy, &'static str),
-    /// Without one, because what this variable says is of no use, for this reason.
+    /// Connect directly, because a proxy variable is invalid. Contains the variable name and the
+    /// reason.
     Unusable(&'static str, String),
 }
 
 impl ProxyChoice {
-    /// Says in a list of settings what the key has come to be, which is written there as a secret.
+    /// Replaces the masked value of `connect.proxy-url` in `settings` with the effective proxy URL,
+    /// without credentials.
     pub(super) fn show(&self, url: &ProxyUrl, settings: &mut [Setting]) {
         let Some(setting) = settings.iter_mut().find(|setting| setting.key == KEY) else { return };
         match self {
@@ -57,8 +59,8 @@ impl ProxyChoice {
 }
 
 impl Proxy {
-    /// From `http://user:password@host:port`, or `https://` if it speaks TLS itself. Nothing of it is repeated: any of it may be a
-    /// password.
+    /// Parses `http://user:password@host:port`, or `https://` for a proxy that uses TLS. Errors
+    /// never quote the input, because any part of it may be a password.
     fn parse(text: &str) -> Result<Self, String> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
         if let Some(other) = OTHERS.iter().find(|other| scheme.eq_ignore_ascii_case(other)) {
@@ -83,7 +85,7 @@ impl Proxy {
     }
 }
 
-/// Its URL, without the user and the password.
+/// Formats the proxy URL without credentials.
 impl fmt::Display for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "https" } else { "http" };
@@ -103,8 +105,8 @@ impl ProxyUrl {
         if off { Ok(Self::Off) } else { Proxy::parse(text).map(Self::Given) }
     }
 
-    /// How a server is reached that is spoken with by TLS or not, where the environment has these
-    /// variables.
+    /// Selects the proxy for a server. `tls` is true if the server URL uses TLS, and `variable`
+    /// looks up environment variables.
     pub(super) fn choose(
         &self,
         (host, port): (&str, u16),
@@ -113,7 +115,8 @@ impl ProxyUrl {
     ) -> ProxyChoice {
         match self {
             Self::Given(proxy) => return ProxyChoice::By(proxy.clone(), KEY),
-            // Many proxies open the way to port 443 alone, which plain HTTP is not for.
+            // Use the environment variables only for TLS servers. Many proxies allow CONNECT only
+            // to port 443, which plain HTTP does not use.
             Self::Unsaid if tls => {}
             Self::Off | Self::Unsaid => return ProxyChoice::Direct,
         }
@@ -136,11 +139,11 @@ impl ProxyUrl {
     }
 }
 
-/// The key that says more than any variable.
+/// The configuration key that overrides all proxy environment variables.
 pub(super) const KEY: &str = "connect.proxy-url";
 const VARIABLES: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"];
 const NO_PROXY: [&str; 2] = ["no_proxy", "NO_PROXY"];
-/// Schemes of proxies that others speak with.
+/// SOCKS URL schemes, which other tools support but Pico does not.
 const OTHERS: [&str; 4] = ["socks4", "socks4a", "socks5", "socks5h"];
 const EXPECTED: &str = "expected http://host:port, or http://user:password@host:port";
 
@@ -200,7 +203,7 @@ mod tests {
         assert_eq!(proxy.to_string(), "https://proxy:3128");
     }
 
-    /// How a server is reached, where these variables are set.
+    /// Describes the proxy that is selected for `server` when the variables in `set` are defined.
     fn chosen(url: &str, server: (&str, u16), tls: bool, set: &[(&str, &str)]) -> String {
         let url = if url == "-" { ProxyUrl::Unsaid } else { ProxyUrl::parse(url).unwrap() };
         let variable = |name: &str| {

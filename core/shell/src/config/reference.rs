@@ -1,10 +1,10 @@
-//! The reference of all keys, written from their tables.
+//! Generates the configuration reference (`spec/configuration.md`) from the key tables.
 
 use super::key::{Key, Keys, variable};
 use super::{AGENT_KEYS, SERVER_KEYS};
 use std::fmt::Write as _;
 
-/// The page on configuration, in Markdown.
+/// Returns the configuration reference as Markdown.
 pub(crate) fn reference() -> String {
     let mut page = INTRODUCTION.to_owned();
     section(&mut page, "pico server", &SERVER_KEYS);
@@ -50,7 +50,8 @@ fn table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
     }
 }
 
-/// Which values a key takes, if not all: as it says itself when it refuses zero.
+/// Returns the valid range of a numeric key, if it has one. The range is extracted from the error
+/// message that the key's parser returns for zero.
 fn range<S: Default>(key: &Key<S>) -> Option<String> {
     let refusal = |zero| (key.set)(&mut S::default(), zero).err();
     let told = match key.shape().trim_end_matches("|off") {

@@ -1,10 +1,10 @@
-//! Secrets that stand in files of their own, so that they stand in no configuration.
+//! Reads secrets from their own files, which keeps them out of the configuration.
 
 use super::text;
 use pico_core::gossip::Key;
 use std::path::Path;
 
-/// The text of the file that the key `name` names.
+/// Reads a secret file. `name` is the configuration key to use in error messages.
 pub(super) fn read(name: &str, file: &Path) -> Result<String, String> {
     text::read(file, FILE_MAX).map_err(|why| {
         let file = file.display().to_string();
@@ -15,7 +15,7 @@ pub(super) fn read(name: &str, file: &Path) -> Result<String, String> {
     })
 }
 
-/// The only line of such a file.
+/// Reads a secret file that must contain exactly one non-empty line.
 pub(crate) fn line(name: &str, file: &Path) -> Result<String, String> {
     let text = read(name, file)?;
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
@@ -28,7 +28,8 @@ pub(crate) fn line(name: &str, file: &Path) -> Result<String, String> {
     }
 }
 
-/// The token that such a file holds, and not a key: that is for nobody else.
+/// Reads a token file. Rejects a signing key given by mistake, so that the key is never sent to a
+/// server.
 pub(crate) fn token(name: &str, file: &Path) -> Result<String, String> {
     let token = line(name, file)?;
     if Key::parse(&token).is_ok() {
@@ -38,7 +39,7 @@ pub(crate) fn token(name: &str, file: &Path) -> Result<String, String> {
     Ok(token)
 }
 
-/// Bytes of a file of secrets that are read.
+/// Maximum number of bytes read from a secret file.
 const FILE_MAX: u64 = 64 * 1024;
-/// How every JSON Web Token begins: so does an object in base64.
+/// The prefix of a JWT, whose header is a JSON object encoded in base64.
 const TOKEN: &str = "eyJ";

@@ -1,4 +1,4 @@
-//! How a node is set up.
+//! Server (node) configuration.
 
 mod keys;
 mod quotas;
@@ -26,62 +26,64 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How one node is set up.
+/// The configuration of one node.
 #[derive(Clone, Debug)]
 pub struct Server {
-    /// Where clients connect.
+    /// Listen address of the proxy port, for clients.
     pub proxy: SocketAddr,
-    /// Where clients connect without TLS, to be sent to that.
+    /// Listen address of an optional plain HTTP port that redirects clients to HTTPS.
     pub redirect: Option<SocketAddr>,
-    /// Where agents connect.
+    /// Listen address of the upstream port, for agents.
     pub upstream: SocketAddr,
-    /// Where operators connect.
+    /// Listen address of the admin port, for operators.
     pub admin: SocketAddr,
-    /// Where other nodes connect, and send datagrams.
+    /// Listen address of the gossip port, for TCP connections and UDP datagrams from other nodes.
     pub gossip: SocketAddr,
-    /// Where other nodes reach that, if it is not where it is bound.
+    /// The gossip address advertised to other nodes, if it differs from the listen address.
     pub gossip_advertised: Option<SocketAddr>,
-    /// Where other nodes may be found: hosts and ports.
+    /// Hosts and ports of the seed nodes to join.
     pub join: Vec<(String, u16)>,
-    /// Whether the node ends if nobody is found there.
+    /// Whether the node exits if it finds none of the seed nodes.
     pub abort: bool,
-    /// How long it may take to catch up with whoever is found.
+    /// Maximum time to join the cluster and synchronize with the other nodes.
     pub join_timeout: Duration,
-    /// Whether nodes may speak to each other in the clear, beyond this machine.
+    /// Whether unencrypted traffic between nodes is allowed on a non-loopback address.
     pub insecure: bool,
-    /// Whether somebody has named the node.
+    /// Whether the node ID was configured. If not, a random ID is generated at startup.
     pub named: bool,
-    /// Threads that carry requests.
+    /// The number of worker threads that handle requests.
     pub workers: u16,
-    /// The cluster's name.
+    /// The name of the cluster.
     pub cluster: String,
-    /// The cluster's keys.
+    /// The keys that encrypt and authenticate traffic between nodes.
     pub ring: Ring,
     keys: Vec<gossip::Key>,
     keys_file: Option<PathBuf>,
     tls: Tls,
     auth: Auth,
     revocations_file: Option<PathBuf>,
-    /// What keeps revocations, and those that it has kept.
+    /// The revocations file and the revocations loaded from it.
     pub(crate) revocations: Option<(Saved, BTreeSet<Revocation>)>,
-    /// The ports that ask for tokens.
+    /// The ports that require tokens.
     pub(crate) auth_ports: Vec<Arc<AuthPort>>,
-    /// What is said of endpoints, and the file that says it.
+    /// The path of the file with per-endpoint rules. Loading moves it into `endpoints`.
     endpoints_file: Option<PathBuf>,
     pub(crate) endpoints: Option<Arc<EndpointsFile>>,
-    /// The ports that speak TLS.
+    /// The ports that use TLS.
     pub(crate) tls_ports: Vec<Arc<TlsPort>>,
-    /// What is logged.
+    /// Log levels and format.
     pub logs: Logs,
-    /// What the node's machines need to know.
+    /// Settings for the node's state machines.
     pub node: Settings,
     limits: Limits,
 }
 
 impl Server {
-    /// The defaults, overridden by the file, the environment and the flags; and what each key
-    /// came to be. If it is to be `valid`, certificates must not have expired: a node shows them all
-    /// the same.
+    /// Loads the server configuration from the defaults, the file, the environment and the flags,
+    /// in increasing precedence. Also returns the effective value of each key.
+    ///
+    /// If `valid` is set, expired certificates are errors. Otherwise they are accepted, and the
+    /// node serves them.
     pub(crate) fn load(matches: &ArgMatches, valid: bool) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut server, mut mistakes) = (Self::default(), Mistakes::default());
         let layers = KEYS.load(&mut server, matches, &mut mistakes);
@@ -94,8 +96,8 @@ impl Server {
         Ok((server, KEYS.settings(&layers)))
     }
 
-    /// Takes no more connections than there are descriptors for: the last ones are for agents and
-    /// operators.
+    /// Lowers the per-worker connection limit to fit the file descriptor limit, reserving some
+    /// descriptors for agents and operators.
     pub(crate) fn fit(&mut self, descriptors: u64) {
         let share = descriptors.saturating_sub(OTHER_FILES) / u64::from(self.workers.max(1));
         let most = usize::try_from(share.saturating_sub(OTHER_FILES)).unwrap_or(usize::MAX).max(16);
@@ -103,7 +105,8 @@ impl Server {
         self.node.limits = Arc::new(self.limits.clone());
     }
 
-    /// What no key alone can know.
+    /// Loads the files that the configuration refers to, and validates constraints that involve
+    /// several keys.
     fn check(&mut self, mistakes: &mut Mistakes) {
         let limits = &self.limits;
         let first = limits.streams.saturating_mul(limits.window_bytes).saturating_mul(2);
@@ -118,7 +121,7 @@ impl Server {
         }
         self.ring = mistakes.take(ring(mem::take(&mut self.keys))).unwrap_or_default();
         let near = self.gossip.ip().to_canonical().is_loopback();
-        // A key that is wrong is mistake enough.
+        // If an invalid cluster key was already reported, do not also report a missing key.
         if !near && self.ring.is_empty() && !self.insecure && !mistakes.speak_of("cluster.keys") {
             mistakes.add(format!(
                 "gossip.bind-addr: {} is not a loopback address, and traffic between nodes is \
@@ -221,12 +224,12 @@ impl Default for Server {
     }
 }
 
-/// Descriptors of a process that are no connections, and connections of a worker that it takes beyond
-/// its limit.
+/// File descriptors to reserve: once per process for files that are not connections, and once per
+/// worker for connections accepted beyond its limit.
 const OTHER_FILES: u64 = 64;
 pub(super) const WORKERS_MAX: usize = 1024;
-/// Workers at most, unless somebody says how many: each new connection wakes all that are idle.
+/// Maximum number of workers by default. Each new connection wakes every idle worker.
 const WORKERS_USUAL: usize = 16;
-/// The most that a node can be set to take of a head.
+/// The largest allowed value of `proxy.limit.head`.
 pub(super) const HEAD_MAX: usize = 1 << 20;
 pub(super) const FIELDS_MAX: usize = 10_000;

@@ -1,4 +1,4 @@
-//! Files as people write them, in whatever coding their editor left them.
+//! Reads text files in the encodings that editors commonly produce.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-/// The text of a file, of which at most so many bytes are read.
+/// Reads and decodes a text file, up to a limit in bytes.
 pub(super) fn read(file: &Path, most: u64) -> Result<String, String> {
     let mut bytes = Vec::new();
     let opened = File::open(file).map_err(|error| error.to_string())?;
@@ -14,19 +14,21 @@ pub(super) fn read(file: &Path, most: u64) -> Result<String, String> {
     decode(&bytes)
 }
 
-/// The text of a configuration, which is read once in the life of a process: it may come by a pipe.
+/// Reads a configuration file and caches the result for the life of the process, because a pipe can
+/// be read only once.
 pub(super) fn read_once(file: &Path) -> Result<String, String> {
     static READ: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
     let mut files = READ.lock().unwrap_or_else(PoisonError::into_inner);
     files.entry(file.to_owned()).or_insert_with(|| read(file, u64::MAX)).clone()
 }
 
-/// A value without what the file had around it from which it came into a variable.
+/// Strips a leading byte order mark and trailing line breaks, which remain when a value is copied
+/// from a file into an environment variable.
 pub(super) fn bare(value: &str) -> &str {
     value.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches(['\r', '\n'])
 }
 
-/// Text in UTF-8, or in UTF-16 behind a byte order mark, as PowerShell writes it.
+/// Decodes UTF-8, or UTF-16 with a byte order mark as written by PowerShell.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, odd) = rest.as_chunks();
@@ -44,7 +46,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
         _ => String::from_utf8(bytes.into())
             .map_err(|_| "the file is not valid UTF-8; save it as UTF-8".into()),
     }?;
-    // It may be several files in a row.
+    // Strip byte order marks from every line, because the text may be several concatenated files.
     Ok(text.split_inclusive('\n').map(|line| line.trim_start_matches(BYTE_ORDER_MARK)).collect())
 }
 

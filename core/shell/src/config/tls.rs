@@ -1,4 +1,4 @@
-//! The keys by which a port speaks TLS, the same for each port that can.
+//! TLS configuration keys, shared by all ports and by all outbound connections.
 
 use super::key::{Key, Keys};
 use super::{Mistakes, tls};
@@ -8,7 +8,7 @@ use pico_core::host::Port;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The files of each port.
+/// The TLS files of each port.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Tls {
     pub(super) proxy: Files,
@@ -25,7 +25,7 @@ impl Tls {
         ]
     }
 
-    /// Refuses certificates that have expired, whatever else is wrong.
+    /// Reports every expired certificate as an error, even if the TLS files have other errors.
     pub(super) fn refuse_expired(&self, mistakes: &mut Mistakes) {
         let now = Clock::milliseconds_since_1970() / 1_000;
         for (name, _, files) in self.ports() {
@@ -36,7 +36,8 @@ impl Tls {
         }
     }
 
-    /// The ports whose files are configured, and can be used.
+    /// Loads the TLS files and returns the ports that use TLS. Files that cannot be loaded are
+    /// reported as configuration errors.
     pub(super) fn open(&self, mistakes: &mut Mistakes) -> Vec<Arc<TlsPort>> {
         let mut found = Vec::new();
         for (name, port, files) in self.ports() {
@@ -53,7 +54,8 @@ impl Tls {
     }
 }
 
-/// The keys of a port that can speak TLS: how they begin, and where their [`Files`] are.
+/// Defines the TLS keys of a port, given the key prefix and the field that stores the port's
+/// [`Files`].
 macro_rules! port_tls {
     ($name:literal, $($files:ident).+) => {
         &[
@@ -106,7 +108,8 @@ macro_rules! port_tls {
 }
 pub(super) use port_tls;
 
-/// The keys of who dials by TLS: how they begin, and where their [`ClientTls`] is.
+/// Defines the TLS keys for outbound connections, given the key prefix and the field that stores
+/// the [`ClientTls`].
 macro_rules! client_tls {
     ($name:literal $(, $tls:ident)?) => {
         &[
@@ -144,7 +147,7 @@ macro_rules! client_tls {
 }
 pub(super) use client_tls;
 
-/// What a command says of TLS that dials as an agent does.
+/// The TLS keys of commands that act as clients, such as `pico status` and `pico bench`.
 pub(crate) static CLIENT_TLS_KEYS: Keys<ClientTls> = Keys {
     groups: &[("TLS", client_tls!("tls"))],
     common: &[],
@@ -153,7 +156,7 @@ pub(crate) static CLIENT_TLS_KEYS: Keys<ClientTls> = Keys {
     missing: &[],
 };
 
-/// Adds files, with commas between them, to a list; nothing empties it.
+/// Appends comma-separated paths to `files`. An empty value clears the list.
 pub(super) fn list(files: &mut Vec<PathBuf>, text: &str) -> Result<(), String> {
     if text.is_empty() {
         files.clear();

@@ -1,11 +1,12 @@
-//! How values are written: durations, sizes, addresses and choices.
+//! Parsers for configuration values: durations, sizes, numbers and addresses.
 
 use crate::srv;
 use ipnet::{IpNet, Ipv4Net};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
-/// `10s`, `1m30s`, `100ms`, `1.5h`, `1d`, also with blanks.
+/// Parses a duration such as `10s`, `1m30s`, `100ms`, `1.5h` or `1d`. Spaces between numbers and
+/// units are allowed.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("expected a duration like 10s, 1m30s or 100ms, not {text:?}");
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -37,12 +38,12 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     if text.is_empty() { Err(wrong()) } else { Ok(total) }
 }
 
-/// What a number is made of.
+/// Returns whether `c` can be part of a decimal number.
 fn number_has(c: char) -> bool {
     c.is_ascii_digit() || c == '.'
 }
 
-/// So many units: `number` may have up to three decimals.
+/// Multiplies `unit` by `number`, which may have up to three decimal places.
 fn times(number: &str, unit: u64) -> Option<u64> {
     let (whole, part) = number.split_once('.').unwrap_or((number, "0"));
     let thousandths = format!("{part:0<3}").parse::<u64>().ok().filter(|_| part.len() <= 3)?;
@@ -51,7 +52,7 @@ fn times(number: &str, unit: u64) -> Option<u64> {
     units.try_into().ok()
 }
 
-/// A duration that is not zero.
+/// Parses a duration greater than zero.
 pub(crate) fn positive(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         Duration::ZERO => Err("expected a duration greater than zero".into()),
@@ -59,12 +60,12 @@ pub(crate) fn positive(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// A time-out: a duration that is not zero, or `off`.
+/// Parses a timeout: a duration greater than zero, or `off`.
 pub(super) fn timeout(text: &str) -> Result<Duration, String> {
     if text.eq_ignore_ascii_case("off") { Ok(AGES) } else { positive(text).map_err(or_off) }
 }
 
-/// What was expected of a value that may be `off` too.
+/// Adds `off` to the values that an "expected ..." error message lists.
 pub(super) fn or_off(expected: String) -> String {
     match expected.strip_prefix("expected ") {
         Some(rest) => format!("expected off, or {rest}"),
@@ -72,8 +73,8 @@ pub(super) fn or_off(expected: String) -> String {
     }
 }
 
-/// `65536`, `64KiB`, `1MiB`, `64kB`: bytes. `64k` and `64Ki` are what nginx, systemd and Kubernetes
-/// mean by them, or nearly so.
+/// Parses a size in bytes, such as `65536`, `64KiB`, `1MiB` or `64kB`. `64k` and `64Ki` are binary
+/// units, which matches or approximates their meaning in nginx, systemd and Kubernetes.
 pub(crate) fn size(text: &str) -> Result<usize, String> {
     let wrong = || format!("expected a size like 64KiB or 1MiB, not {text:?}");
     let digits = text.find(|c: char| !number_has(c)).unwrap_or(text.len());
@@ -92,7 +93,7 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
     bytes.filter(|bytes| *bytes <= GIB_64).ok_or_else(wrong)
 }
 
-/// `true` or `false`, or what else people write for them.
+/// Parses a boolean: `true`, `yes`, `on` or `1`, and their opposites, in any case.
 pub(super) fn flag(text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
@@ -101,13 +102,14 @@ pub(super) fn flag(text: &str) -> Result<bool, String> {
     }
 }
 
-/// A number from 1 to `max`.
+/// Parses a number from 1 to `max`.
 pub(crate) fn count(text: &str, max: usize) -> Result<usize, String> {
     let number = text.parse().ok().filter(|number| (1..=max).contains(number));
     number.ok_or_else(|| format!("expected a number from 1 to {max}, not {text:?}"))
 }
 
-/// `20%`, `0.5%`: from `least` thousandths to ten times the whole.
+/// Parses a percentage such as `20%` or `0.5%` into thousandths. The valid range is `least`
+/// thousandths to 1000%.
 pub(super) fn permille(text: &str, least: u32) -> Result<u32, String> {
     let wrong = || {
         let tenths =
@@ -130,7 +132,8 @@ pub(super) fn permille(text: &str, least: u32) -> Result<u32, String> {
     found.filter(|found| (least..=10_000).contains(found)).ok_or_else(wrong)
 }
 
-/// `host:port`, or `:port` or `*:port` for all interfaces. Names are looked up.
+/// Parses a listen address: `host:port`, or `:port` or `*:port` for all interfaces. A host name is
+/// resolved with a blocking DNS lookup.
 pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
     let wrong = || format!("expected an address like 127.0.0.1:8000 or :8000, not {text:?}");
     if let Ok(address) = text.parse() {
@@ -146,7 +149,8 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
     found.ok_or_else(|| format!("cannot resolve {host}; check the host name, or use an IP address"))
 }
 
-/// An address by which others reach this machine.
+/// Parses an IP address and port that other machines can connect to. Rejects unspecified and
+/// multicast addresses and port 0.
 pub(super) fn reachable(text: &str) -> Result<SocketAddr, String> {
     let found = text.parse().ok().filter(|found: &SocketAddr| {
         !found.ip().is_unspecified() && !found.ip().is_multicast() && found.port() > 0
@@ -156,18 +160,18 @@ pub(super) fn reachable(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
-/// The items of a list with commas between them, and perhaps one behind the last.
+/// Splits a comma-separated list, allowing a trailing comma.
 fn items(text: &str) -> impl Iterator<Item = &str> {
     text.trim_end().strip_suffix(',').unwrap_or(text).split(',').map(str::trim)
 }
 
-/// Where another node may be found: a host name or an address, and a port; or a service, whose
-/// port its records say, and which is written without one. Several are separated by commas.
+/// Parses a comma-separated list of seed nodes. Each is a `host:port`, or a DNS SRV name without a
+/// port, which is returned with port 0.
 pub(super) fn places(text: &str) -> Result<Vec<(String, u16)>, String> {
     let wrong = |text: &str| format!("expected HOST:PORT, such as node-1:8004, not {text:?}");
     let place = |text: &str| {
         if text.contains('@') {
-            // Not repeated: it may hold a password.
+            // Do not quote the value in the error: it may contain a password.
             return Err("expected HOST:PORT, without a user name or password".into());
         }
         if srv::is_service(text) && !text.contains([':', '/']) {
@@ -189,8 +193,8 @@ pub(super) fn places(text: &str) -> Result<Vec<(String, u16)>, String> {
     items(text).map(place).collect()
 }
 
-/// Networks, or single addresses, with commas between them. What is of IPv4 is of IPv4 however it
-/// is written, as peers' addresses are.
+/// Parses a comma-separated list of CIDR networks or single addresses. IPv4-mapped IPv6 networks
+/// are converted to IPv4, as peer addresses are.
 pub(crate) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
     let network = |text: &str| {
         let whole = |address: IpAddr| IpNet::from(address);
@@ -209,8 +213,8 @@ pub(crate) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
     items(text).map(network).collect()
 }
 
-/// A name for people and peers: what a header field carries without quotes, and short enough for
-/// what nodes say of themselves.
+/// Parses a node or cluster name. The name must be valid unquoted in an HTTP header and short
+/// enough for gossip messages.
 pub(super) fn name(text: &str) -> Result<String, String> {
     let fine = |c: char| c.is_ascii_alphanumeric() || "-._~".contains(c);
     if (1..=NAME_MAX).contains(&text.len()) && text.chars().all(fine) {
@@ -220,9 +224,9 @@ pub(super) fn name(text: &str) -> Result<String, String> {
     }
 }
 
-/// As good as for ever, and far from the end of any clock.
+/// The duration that represents "never": 100 years, which is far from overflowing any clock.
 pub(super) const AGES: Duration = Duration::from_hours(24 * 365 * 100);
-/// Bytes of a node's or a cluster's name (`spec/gossip.md`).
+/// Maximum length of a node or cluster name in bytes (`spec/gossip.md`).
 const NAME_MAX: usize = 64;
 const GIB_64: usize = 64 << 30;
 

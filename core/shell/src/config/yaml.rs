@@ -1,4 +1,4 @@
-//! Reading a YAML file into dotted keys, each with its place.
+//! Parses a YAML configuration file into dotted keys with their line and column.
 
 use super::{flaw, text};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
@@ -8,37 +8,37 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 
-/// What a file says.
+/// The parsed contents of a configuration file.
 #[derive(Default)]
 pub(super) struct Document {
-    /// Its keys, in order.
+    /// The keys and values, in file order.
     pub(super) entries: Vec<Entry>,
-    /// Where the key `listeners` is, if it is there.
+    /// The position of the `listeners` key, if present.
     pub(super) listed: Option<At>,
-    /// Each item of `listeners`: where it begins, and its keys.
+    /// The start position and the entries of each item in `listeners`.
     pub(super) listeners: Vec<(At, Vec<Entry>)>,
-    /// What is wrong with it, and where.
+    /// The errors found in the file, with their positions.
     pub(super) wrong: Vec<Wrong>,
 }
 
-/// One key and its value.
+/// One key and value from a configuration file. A list produces one entry per item.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Entry {
-    /// The key's name, with dots.
+    /// The dotted name of the key.
     pub(super) name: String,
-    /// The value as it was written, with variables filled in.
+    /// The value as written, with environment variables expanded.
     pub(super) text: String,
-    /// Where the key is.
+    /// The position of the key.
     pub(super) key: At,
-    /// Where the value is.
+    /// The position of the value.
     pub(super) at: At,
     /// Whether the value is an item of a list.
     pub(super) listed: bool,
-    /// Whether it consists of variables that are empty.
+    /// Whether the value consists only of environment variables that expanded to nothing.
     pub(super) unset: bool,
 }
 
-/// A place in a file: line and column, both from 1.
+/// A position in a file: line and column, both starting at 1.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct At(u64, u64);
 
@@ -54,7 +54,7 @@ impl fmt::Display for At {
     }
 }
 
-/// Reads the file at `path`, or says why it cannot be read.
+/// Reads and parses the configuration file at `path`.
 pub(super) fn read(path: &Path) -> Result<Document, String> {
     let shown = path.display();
     let source = text::read_once(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
@@ -65,7 +65,7 @@ pub(super) fn read(path: &Path) -> Result<Document, String> {
 type Wrong = (At, String);
 
 fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, Wrong> {
-    // A key that is given twice is one mistake of several, and ends nothing.
+    // Let duplicate keys through the parser, so that they are reported along with all other errors.
     let options = options(DuplicateKeyPolicy::PassThrough);
     let root: Spanned<Node> =
         serde_saphyr::from_str_with_options(source, options).map_err(|error| {
@@ -89,9 +89,9 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
     Ok(reader.document)
 }
 
-/// How files are read, where it is not said of keys that are given twice.
+/// Returns the YAML parser options, with the given policy for duplicate keys.
 pub(super) fn options(duplicate_keys: DuplicateKeyPolicy) -> Options {
-    // Enough for two hundred thousand listeners.
+    // These limits are large enough for 200,000 listeners.
     let mut budget = Budget::default();
     (budget.max_events, budget.max_nodes) = (3_000_000, 1_000_000);
     serde_saphyr::options! { with_snippet: false, budget: Some(budget), duplicate_keys: duplicate_keys }
@@ -101,7 +101,7 @@ struct Reader<'a> {
     source: &'a str,
     env: &'a dyn Fn(&str) -> Option<String>,
     document: Document,
-    /// Whether it reads an item of `listeners`.
+    /// Whether the reader is inside an item of `listeners`.
     item: bool,
 }
 
@@ -139,7 +139,7 @@ impl Reader<'_> {
                         self.entry(&name, key, item, true, entries);
                     }
                 }
-                // A key without a value is as good as none.
+                // A key without a value counts as unset.
                 Node::Null => {}
                 Node::Text(_) | Node::Plain => self.entry(&name, key, node, false, entries),
             }
@@ -200,8 +200,8 @@ impl Reader<'_> {
         self.item = false;
     }
 
-    /// The text of a scalar, as it was written, with variables filled in. If they are `needed`, none
-    /// may be empty.
+    /// Returns the text of a scalar as written, with environment variables expanded. If `needed` is
+    /// set, an empty variable without a default is an error.
     fn text(&self, node: &Spanned<Node>, needed: bool) -> Result<String, String> {
         let text = match &node.value {
             Node::Text(text) => text::bare(text),
@@ -220,8 +220,8 @@ impl Reader<'_> {
     }
 }
 
-/// Puts the values of `${VAR}` and `${VAR:default}` in their places, and of a shell's `${VAR:-default}`,
-/// `${VAR:=default}` and `${VAR:?message}`.
+/// Expands `${VAR}` and `${VAR:default}`, and the shell forms `${VAR:-default}`, `${VAR:=default}`
+/// and `${VAR:?message}`.
 fn expand(
     text: &str,
     env: &dyn Fn(&str) -> Option<String>,
@@ -241,7 +241,7 @@ fn expand(
             None => (inner, None),
         };
         done.push_str(before);
-        // An empty variable is as good as none where there is something else to say.
+        // If there is a default, an empty variable counts as unset.
         let value = env(name).filter(|value| default.is_none() || !value.is_empty());
         match value.or_else(|| default.map(str::to_owned)) {
             Some(value) if needed && value.is_empty() && default.is_none() => {
@@ -264,28 +264,30 @@ fn expand(
     Ok(done)
 }
 
-/// Whether a key keeps somebody out: one that says nothing would open what it was to close.
+/// Returns whether a key restricts access. Such a key must not be empty, because that would allow
+/// everything.
 fn restricts(name: &str) -> bool {
     name.trim_start_matches("service.").split('.').next() == Some("access")
 }
 
-/// Whether a key protects something, and must not do nothing because a variable was forgotten.
+/// Returns whether a key is a security setting that an accidentally empty variable must not
+/// disable.
 fn protects(name: &str) -> bool {
     name.split('.').any(|part| matches!(part, "auth" | "tls" | "endpoints-file"))
 }
 
-/// What is said of a file that may be one of rules.
+/// The error for a configuration file that is a list, and so is probably a rules file.
 const RULES: &str = "expected keys and values, not a list. If this is a rules file, check the \
      configuration file that refers to it: pico config check pico.yaml";
 const ANY: &str = "expected at least one value; remove the key to allow everything";
 
-/// The key whose value is a list of keys.
+/// The key whose value is the list of an agent's listeners.
 pub(super) const LISTENERS: &str = "listeners";
 
 /// A YAML value.
 enum Node {
     Null,
-    /// A number or a truth value: what was written counts, not what YAML takes it for.
+    /// A number or boolean. The source text is used, not the value that YAML would convert it to.
     Plain,
     Text(String),
     List(Vec<Spanned<Node>>),
@@ -293,7 +295,7 @@ enum Node {
 }
 
 impl Node {
-    /// Whether nothing stands there.
+    /// Returns whether the value is null, an empty list or an empty mapping.
     const fn is_empty(&self) -> bool {
         match self {
             Self::Null => true,

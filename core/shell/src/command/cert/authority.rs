@@ -1,6 +1,7 @@
-//! A local authority, and the certificates that it issues.
+//! A local certificate authority (CA) and the certificates that it issues.
 //!
-//! Its name follows from its key, so that nobody has to read a certificate to sign under it.
+//! The CA's name is derived from its key, so signing does not require parsing the name out of the
+//! CA certificate.
 
 use super::subject::{Name, Subject};
 use crate::tls::end;
@@ -13,23 +14,23 @@ use rustls::pki_types::pem::PemObject as _;
 use std::time::Duration;
 use webpki::anchor_from_trusted_cert;
 
-/// Who issues certificates.
+/// A CA that can issue certificates.
 pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// When its own certificate ends, in seconds since 1970.
+    /// The expiration time of the CA certificate, in seconds since the Unix epoch.
     pub(super) ends: u64,
 }
 
-/// A certificate and its key, as files hold them.
+/// A certificate and its private key, in PEM format.
 pub(super) struct Issued {
     pub(super) cert: String,
     pub(super) key: String,
-    /// When it ends, in seconds since 1970.
+    /// The expiration time of the certificate, in seconds since the Unix epoch.
     pub(super) ends: u64,
 }
 
 impl Authority {
-    /// A new one.
+    /// Generates a CA and returns it with its self-signed certificate and key.
     pub(super) fn new(now: u64) -> Result<(Self, Issued), rcgen::Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let ends = now + AUTHORITY;
@@ -39,9 +40,10 @@ impl Authority {
         Ok((Self { issuer: Issuer::new(params, key), ends }, issued))
     }
 
-    /// One that was made before; or what is wrong, and with which of its files.
+    /// Loads an existing CA from its PEM certificate and key. The error identifies the unusable
+    /// file.
     pub(super) fn read(cert: &str, key: &str, now: u64) -> Result<Self, Wrong> {
-        // What the crates have to say may repeat a part of the key.
+        // Discard the libraries' error messages, which may quote part of the private key.
         let own = CertificateDer::from_pem_slice(cert.as_bytes());
         let own = own.map_err(|_| {
             Wrong::Cert(
@@ -81,7 +83,8 @@ impl Authority {
         Ok(Self { issuer: Issuer::new(params, key), ends })
     }
 
-    /// A certificate for so long, and no longer than its own.
+    /// Issues a certificate that is valid for `lifetime`, or until the CA expires if that is
+    /// sooner.
     pub(super) fn issue(
         &self,
         subject: &Subject,
@@ -101,7 +104,8 @@ impl Authority {
             }
         };
         let mut params = valid(now, ends);
-        // Longer ones have no place there (RFC 5280, appendix A), and nobody reads it of a server.
+        // A common name is limited to 64 characters (RFC 5280, appendix A). Omitting it is
+        // harmless, because clients ignore a server's common name.
         if called.len() <= 64 {
             params.distinguished_name.push(DnType::CommonName, called);
         }
@@ -115,7 +119,7 @@ impl Authority {
     }
 }
 
-/// Which file of an authority cannot be used, and why.
+/// Identifies which file of a CA is unusable, and why.
 pub(super) enum Wrong {
     Cert(&'static str),
     Key(&'static str),
@@ -128,7 +132,7 @@ fn alternative(name: &Name) -> Result<SanType, rcgen::Error> {
     })
 }
 
-/// What an authority with this key is.
+/// Returns the certificate parameters of the CA that has this key.
 fn params(key: &KeyPair, now: u64, ends: u64) -> CertificateParams {
     let mut params = valid(now, ends);
     let digits = params.key_identifier(key);
@@ -147,7 +151,7 @@ fn valid(now: u64, ends: u64) -> CertificateParams {
     params
 }
 
-/// Seconds for which an authority is one: ten years.
+/// The validity period of a CA in seconds: ten years.
 const AUTHORITY: u64 = 3_650 * 24 * 60 * 60;
-/// Seconds by which the clocks of others may be behind.
+/// The number of seconds by which certificates are backdated to tolerate clock skew.
 const EARLIER: u64 = 60 * 60;

@@ -1,14 +1,15 @@
-//! Files of certificates and keys, and how a shell is told of them.
+//! Writes certificate and key files, and quotes their paths for a shell.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-/// Puts a file in its place when it is whole. Only its owner can read one that is secret.
+/// Writes a file atomically by renaming a temporary file. A new `secret` file is readable only by
+/// its owner.
 pub(super) fn write(file: &Path, text: &str, secret: bool) -> io::Result<()> {
     let mut new = file.as_os_str().to_owned();
     new.push(".new");
-    // It may have been left there by a command that was killed.
+    // Remove any temporary file left by a previous run that was killed.
     match fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
@@ -24,8 +25,8 @@ pub(super) fn write(file: &Path, text: &str, secret: bool) -> io::Result<()> {
     written.and_then(|()| fs::rename(&new, file)).inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
-/// Whoever could read a file that is replaced can read the new one, as far as we may grant that: a
-/// server may run as another user.
+/// Copies the owner and permissions of the replaced file to the new file, if permitted. A server
+/// that runs as another user must still be able to read the file.
 fn keep_readers(old: &Path, new: &Path) {
     #[cfg(unix)]
     if let Ok(old) = fs::metadata(old) {
@@ -37,7 +38,7 @@ fn keep_readers(old: &Path, new: &Path) {
     let _ = (old, new);
 }
 
-/// A file's name as a shell takes it.
+/// Quotes a path for use in a shell command, if necessary.
 pub(in crate::command) fn quoted(file: &Path) -> String {
     let name = file.display().to_string();
     let plain = |c: char| c.is_alphanumeric() || "/.-_@+,=:\\".contains(c);

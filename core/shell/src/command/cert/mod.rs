@@ -1,4 +1,4 @@
-//! `pico cert`: a local authority and its certificates, to try TLS out and for private networks.
+//! `pico cert`: creates a local CA and certificates, for testing and private networks.
 
 mod authority;
 mod files;
@@ -81,7 +81,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         _ => names.map(|name| Subject::client(name)).next(),
     };
     let subject = subject.transpose().map_err(Refusal)?;
-    // Where nobody says it, it is not said either.
+    // Use an empty path for the default directory, so that printed paths have no `./` prefix.
     let dir = matches.get_one::<PathBuf>(DIR).filter(|dir| dir.as_os_str() != HERE);
     let dir = dir.cloned().unwrap_or_default();
     fs::create_dir_all(&dir).map_err(|error| about(&dir, &error))?;
@@ -117,7 +117,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What to type next.
+/// Returns example commands that use the new certificate.
 fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
     let [ca, cert, key] = [ca, cert, key].map(quoted);
     let names = if let Subject::Server(names) = subject { &names[..] } else { &[] };
@@ -155,7 +155,7 @@ fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
     }
 }
 
-/// The authority of this folder. If there is none it is made, and that is said.
+/// Loads the CA in `dir`. If there is none, creates a CA and appends its files to the output.
 fn authority(dir: &Path, said: &mut String) -> Result<Authority, Failure> {
     let (cert, key) = (dir.join(CA_CERT), dir.join(CA_KEY));
     if !cert.exists() && !key.exists() {
@@ -193,7 +193,7 @@ fn now() -> u64 {
     Clock::milliseconds_since_1970() / 1_000
 }
 
-/// A date, in UTC.
+/// Formats a Unix time as a UTC date.
 fn day(seconds: u64) -> String {
     let at = i64::try_from(seconds).ok().and_then(|at| jiff::Timestamp::from_second(at).ok());
     at.map(|at| at.strftime("%Y-%m-%d").to_string()).unwrap_or_default()

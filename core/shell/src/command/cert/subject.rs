@@ -1,28 +1,28 @@
-//! Whom a certificate is for, as people say it.
+//! Parsing of the certificate subjects and names given on the command line.
 
 use rustls::pki_types::ServerName;
 use std::fmt;
 use std::net::IpAddr;
 
-/// Whom a certificate is for.
+/// The subject of a certificate.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Subject {
-    /// A server that is reached under these names, of which there is one at least.
+    /// A server with one or more names.
     Server(Vec<Name>),
-    /// A client that is called so.
+    /// A client with this common name.
     Client(String),
 }
 
-/// A name under which a server is reached.
+/// A subject alternative name of a server certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Name {
-    /// One of DNS, in lower case; its first label may be `*`.
+    /// A lowercase DNS name whose first label may be `*`.
     Dns(String),
     Ip(IpAddr),
 }
 
 impl Subject {
-    /// A server of these names.
+    /// Parses a server's names and removes duplicates. The error lists every invalid name.
     pub(super) fn server<'a>(names: impl Iterator<Item = &'a String>) -> Result<Self, String> {
         let (mut known, mut wrong) = (Vec::new(), Vec::new());
         for name in names {
@@ -35,7 +35,7 @@ impl Subject {
         if wrong.is_empty() { Ok(Self::Server(known)) } else { Err(wrong.join("\n")) }
     }
 
-    /// A client of this name, which is a part of the names of its files, too.
+    /// Validates a client name, which also becomes part of the certificate's file name.
     pub(super) fn client(name: &str) -> Result<Self, String> {
         let known = |byte: u8| byte.is_ascii_alphanumeric() || b"-._@".contains(&byte);
         let begins = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
@@ -48,14 +48,14 @@ impl Subject {
         Ok(Self::Client(name.to_owned()))
     }
 
-    /// What its files are called, without what says what is in them.
+    /// Returns the name of the certificate and key files without the extension.
     pub(super) fn stem(&self) -> String {
         match self {
             Self::Client(name) => format!("{name}-client"),
             Self::Server(names) => {
                 let first = names.first().map(Name::to_string).unwrap_or_default();
                 match &*first.replace('*', "wildcard").replace(':', "_") {
-                    // Those of the authority are called so.
+                    // Avoid overwriting `ca.pem` and `ca.key`.
                     "ca" => "ca-server".to_owned(),
                     stem => stem.to_owned(),
                 }
@@ -97,7 +97,8 @@ impl Name {
         Err(format!("expected a host name, *.example.com or an IP address, not {text:?}{hint}"))
     }
 
-    /// Whether most clients do not take it, because its `*` stands for whole domains.
+    /// Returns whether this is a wildcard directly below a top-level domain, such as `*.com`, which
+    /// most clients reject.
     pub(super) fn is_too_wide(&self) -> bool {
         matches!(self, Self::Dns(name) if name.starts_with("*.") && name.matches('.').count() == 1)
     }

@@ -1,4 +1,4 @@
-//! `pico status`: what a node says of itself and its cluster, as tables.
+//! `pico status`: queries a node's status API and prints the result as a table or JSON.
 
 mod view;
 
@@ -14,12 +14,12 @@ use std::io::{self, IsTerminal as _};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// What is asked for, and how it is shown.
+/// A status query and its output options.
 struct Orders {
-    /// The path below `/status`.
+    /// The request path relative to `/status`.
     path: String,
     node: Option<String>,
-    /// Rows at most, if it is a list.
+    /// The maximum number of rows, if the result is a list.
     limit: Option<usize>,
     json: bool,
     watch: bool,
@@ -74,11 +74,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         return Ok(());
     }
     let clear = if terminal { "\x1b[H\x1b[2J" } else { "" };
-    // Nobody sends anything: it is a clock.
+    // This channel never receives a message. It is only used to wait for a timeout.
     let (_keep, clock) = channel::<()>();
     while log::say(&format!("{clear}{text}"))? {
         let _ = clock.recv_timeout(EVERY);
-        // The window may have another size by now.
+        // Measure the terminal again, because it may have been resized.
         let seen = orders.look(&mut session, width());
         text = seen.unwrap_or_else(|failure| format!("pico: {failure}\n"));
     }
@@ -109,13 +109,13 @@ fn orders(name: &str, matches: &ArgMatches) -> Result<Orders, Refusal> {
     Ok(Orders { path, node, limit, json, watch })
 }
 
-/// What names of nodes and endpoints are made of.
+/// Returns whether `byte` is valid in a node ID or endpoint name.
 fn plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)
 }
 
 impl Orders {
-    /// Asks once, and says what is to be shown.
+    /// Runs the query once and returns the text to print.
     fn look(&self, session: &mut Session, width: Option<usize>) -> Result<String, Failure> {
         let ask = &mut |limit: Option<usize>, after: Option<&str>| {
             let answer = session.get(&self.target(limit, after));
@@ -142,7 +142,7 @@ impl Orders {
         })
     }
 
-    /// The path of a question, and what stands behind it.
+    /// Builds the request path and query string for one page.
     fn target(&self, limit: Option<usize>, after: Option<&str>) -> String {
         let mut target = format!("/status/{}", self.path);
         let limit = limit.map(|limit| limit.to_string());
@@ -158,11 +158,11 @@ impl Orders {
     }
 }
 
-/// Rows that are shown, unless somebody says.
+/// The default number of rows to show.
 const ROWS: usize = 100;
-/// The most that a node gives at once.
+/// The maximum number of rows that the status API returns in one page.
 const PIECE: usize = 1_000;
-/// How often `--watch` asks.
+/// The refresh interval of `--watch`.
 const EVERY: Duration = Duration::from_secs(2);
 
 const HELP: &str = "\

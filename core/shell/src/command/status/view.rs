@@ -1,4 +1,4 @@
-//! Answers of the status API as tables.
+//! Formats status API responses as tables.
 
 use super::PIECE;
 use crate::admin::json::{
@@ -10,22 +10,22 @@ use serde::de::DeserializeOwned;
 use std::fmt::Write as _;
 use std::io;
 
-/// Asks, of a list for so many rows at most, and for those behind this one.
+/// A function that fetches one page of a list, given a row limit and the cursor to continue after.
 pub(super) type Ask<'a> = &'a mut dyn FnMut(Option<usize>, Option<&str>) -> io::Result<String>;
 
-/// Rows at most, if it is a list.
+/// The maximum number of rows, if the result is a list.
 type Limit = Option<usize>;
-/// Columns of the terminal, if it is one.
+/// The terminal width in columns, or `None` if the output is not a terminal.
 type Width = Option<usize>;
 
-/// A piece of a list, as far as it concerns whoever wants the whole.
+/// The pagination fields of one page of a list.
 struct Piece {
     total: usize,
     next: Option<String>,
     complete: bool,
 }
 
-/// `pico status nodes`.
+/// Formats the output of `pico status nodes`.
 pub(super) fn nodes(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
     let heads = &["NODE", "STATE", "ADDRESS", "VERSION", "ENDPOINTS>", "RTT>", "LINKS", "AGE>"];
     let table = Table::new(heads).sparing(&["VERSION", "RTT", "LINKS", "AGE", "ADDRESS"]);
@@ -51,7 +51,7 @@ pub(super) fn nodes(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<Stri
     })
 }
 
-/// `pico status endpoints`.
+/// Formats the output of `pico status endpoints`.
 pub(super) fn endpoints(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
     let table = Table::new(&["ENDPOINT", "UPSTREAMS>", "NODES"]);
     list(ask, limit, width, table, |table, found: Endpoints| {
@@ -65,7 +65,7 @@ pub(super) fn endpoints(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<
     })
 }
 
-/// `pico status endpoints ENDPOINT`.
+/// Formats the output of `pico status endpoints ENDPOINT`.
 pub(super) fn endpoint(ask: Ask<'_>, width: Width) -> io::Result<String> {
     let table = Table::new(&["NODE", "STATE", "UPSTREAMS>"]);
     list(ask, None, width, table, |table, found: Endpoint| {
@@ -77,7 +77,7 @@ pub(super) fn endpoint(ask: Ask<'_>, width: Width) -> io::Result<String> {
     })
 }
 
-/// `pico status revocations`.
+/// Formats the output of `pico status revocations`.
 pub(super) fn revocations(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
     let table = Table::new(&["TYPE", "NAME", "REVOKED", "UNTIL"]).sparing(&["REVOKED"]);
     list(ask, limit, width, table, |table, found: Revocations| {
@@ -89,7 +89,7 @@ pub(super) fn revocations(ask: Ask<'_>, limit: Limit, width: Width) -> io::Resul
     })
 }
 
-/// `pico status tunnels`.
+/// Formats the output of `pico status tunnels`.
 pub(super) fn tunnels(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
     let heads =
         &["ENDPOINT", "TUNNEL", "AGENT", "SOFTWARE", "FROM", "SUBJECT", "CALLS>", "RTT>", "AGE>"];
@@ -114,7 +114,7 @@ pub(super) fn tunnels(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<St
     })
 }
 
-/// A table of the pieces of a list, until there are so many rows, or no more.
+/// Fetches pages until the list ends or `limit` rows are reached, and formats them as one table.
 fn list<T: DeserializeOwned>(
     ask: Ask<'_>,
     limit: Limit,
@@ -146,12 +146,12 @@ fn list<T: DeserializeOwned>(
     Ok(text)
 }
 
-/// The name of a node, with a mark if it is the one that was asked.
+/// Appends `*` to the ID of the node that answered the query.
 fn marked(node: String, this: bool) -> String {
     if this { node + "*" } else { node }
 }
 
-/// `pico status gossip`.
+/// Formats the output of `pico status gossip`.
 pub(super) fn gossip(ask: Ask<'_>, width: Width) -> io::Result<String> {
     let found: Gossip = read(&ask(None, None)?)?;
     let state = match (found.draining, found.ready) {
@@ -211,7 +211,7 @@ fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
     serde_json::from_str(text).map_err(strange)
 }
 
-/// How many there are of each kind of which there are any.
+/// Formats labeled counts as in `2 up, 1 dialing`, omitting zeros.
 fn counts<'a>(all: impl IntoIterator<Item = (&'a str, usize)>) -> String {
     let some = all.into_iter().filter(|(_, count)| *count > 0);
     some.map(|(of, count)| format!("{count} {of}")).collect::<Vec<_>>().join(", ")

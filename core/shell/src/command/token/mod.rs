@@ -1,4 +1,4 @@
-//! `pico token`: makes tokens of the cluster's own, and says what is in one.
+//! `pico token`: creates tokens signed with a key file, and inspects tokens.
 
 mod show;
 

@@ -1,4 +1,4 @@
-//! What is in a token, in words.
+//! `pico token show`: prints a token's claims and optionally verifies the token.
 
 use super::{FILE, KEYS_FILE, RULES_FILE, now};
 use crate::auth::{self, Claims, date, token};
@@ -55,7 +55,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-/// Adds a line for each rule that is for the token's issuer, and returns whether one takes it.
+/// Appends the result of each rule for the token's issuer. Returns whether any rule accepts the
+/// token.
 fn by_rules(said: &mut String, found: &[auth::Explained]) -> bool {
     for (name, found) in found {
         let made = match found {
@@ -83,7 +84,7 @@ fn read(file: &Path) -> Result<String, Failure> {
     Ok(text)
 }
 
-/// A line for each claim, those that every token has first.
+/// Formats one line per claim, with the well-known claims first.
 fn told(claims: &Claims) -> String {
     let mut said = String::new();
     for (name, label) in KNOWN {
@@ -107,7 +108,7 @@ fn row(said: &mut String, label: &str, value: &str) {
     let _ = writeln!(said, "{:<10} {}", shown(label), shown(value));
 }
 
-/// A claim that is a time.
+/// Formats a time claim (`exp`, `iat` or `nbf`) in UTC. Returns `None` for other claims.
 fn time(claims: &Claims, name: &str) -> Option<String> {
     let is_time = ["exp", "iat", "nbf"].contains(&name);
     Clock::utc(date(claims, name).filter(|_| is_time)?)
@@ -124,10 +125,10 @@ fn in_words(value: &Value) -> String {
     }
 }
 
-/// Bytes that are read at most: more than any token has.
+/// Maximum number of bytes read from standard input. No valid token is this large.
 const MOST: u64 = 64 * 1024;
 
-/// What the claims that are usual are called, in the order in which they are told.
+/// The well-known claims and their labels, in display order.
 const KNOWN: [(&str, &str); 8] = [
     ("aud", "Audience"),
     ("endpoints", "Endpoints"),

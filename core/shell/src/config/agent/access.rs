@@ -1,4 +1,4 @@
-//! What an agent's owner lets through to its services (`spec/access.md`).
+//! Access rules that the agent enforces in front of its services (`spec/access.md`).
 
 use crate::config::tls::file;
 use crate::config::value::networks;
@@ -12,7 +12,7 @@ use pico_core::routing::EndpointId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// Who may ask a service for what. What is empty permits anything.
+/// The access restrictions for one service. An empty field imposes no restriction.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct OwnAccess {
     methods: Vec<Method>,
@@ -22,7 +22,7 @@ pub(crate) struct OwnAccess {
 }
 
 impl OwnAccess {
-    /// Adds to what a key says, or makes it empty.
+    /// Applies one value of an `access` key. A list is extended, and an empty value clears the key.
     pub(super) fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
         match (key, text) {
             ("methods", "") => self.methods.clear(),
@@ -36,8 +36,8 @@ impl OwnAccess {
         Ok(())
     }
 
-    /// What a listener says of itself stands in the place of what is said of all.
-    /// Returns which of its entries cannot be meant, and why.
+    /// Applies a listener's own `access` keys, each of which replaces the agent-wide value. On
+    /// failure, returns the invalid entry and the reason.
     pub(super) fn set_own<'a>(&mut self, entries: &'a [Entry]) -> Result<(), (&'a Entry, String)> {
         let mut before = BTreeSet::new();
         for entry in entries {
@@ -50,7 +50,8 @@ impl OwnAccess {
         Ok(())
     }
 
-    /// The rule for this endpoint, if anything was said. Files that were read are `known`.
+    /// Builds the access rule for `endpoint`, or returns `None` if there are no restrictions.
+    /// `known` caches the users files that have already been read.
     pub(super) fn rule(
         &self,
         endpoint: &EndpointId,

@@ -1,4 +1,4 @@
-//! The keys of `pico agent`.
+//! The configuration keys of `pico agent`.
 
 use super::{Agent, Spoken, host_header_of};
 use crate::config::address::split_tls;
@@ -11,7 +11,7 @@ use crate::config::{Format, Levels, Part};
 use pico_core::Limits;
 use pico_core::agent::{Server, TUNNELS_MAX};
 
-/// The keys, in the order of `--help`.
+/// All configuration keys of `pico agent`, grouped by topic.
 pub(crate) static KEYS: Keys<Agent> = Keys {
     groups: &[
         ("Server connection", SERVER),
@@ -54,7 +54,7 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
     missing: &[],
 };
 
-/// Where the agent connects, and as whom.
+/// Keys for connecting and authenticating to the server.
 const SERVER: &[Key<Agent>] = &[
     Key {
         name: "connect.url",
@@ -111,7 +111,7 @@ const SERVER: &[Key<Agent>] = &[
     },
 ];
 
-/// The services.
+/// Keys that control how requests are sent to services.
 const SERVICE: &[Key<Agent>] = &[
     Key {
         name: "service.protocol",
@@ -168,7 +168,7 @@ const SERVICE_CONNECTIONS: &[Key<Agent>] = &[
     },
 ];
 
-/// Who may ask the services for what, of those whom the node lets through.
+/// Access rules that the agent applies to requests that the node has already allowed.
 const ACCESS: &[Key<Agent>] = &[
     Key {
         name: "service.access.methods",
@@ -201,7 +201,7 @@ const ACCESS: &[Key<Agent>] = &[
     },
 ];
 
-/// Its tunnels.
+/// Keys for the agent's tunnels.
 const TUNNEL: &[Key<Agent>] = &[
     Key {
         name: "connect.heartbeat",
@@ -242,7 +242,7 @@ const TUNNEL: &[Key<Agent>] = &[
     },
 ];
 
-/// The process.
+/// Keys for graceful shutdown.
 const SHUTDOWN: &[Key<Agent>] = &[Key {
     name: "grace-period",
     value: "DURATION",
@@ -315,5 +315,5 @@ const WORKERS: &[Key<Agent>] = &[Key {
     },
 }];
 
-/// What of an agent can be logged.
+/// The log components that an agent has.
 const PARTS: [Part; 4] = [Part::Request, Part::Tunnel, Part::Service, Part::Process];

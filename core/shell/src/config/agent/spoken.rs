@@ -1,12 +1,12 @@
-//! Which version of HTTP is spoken with a service.
+//! Selection of the HTTP version that the agent uses with a service.
 
 use pico_core::agent::Protocol;
 use pico_core::host::Wire;
 
-/// What was configured of it.
+/// The configured HTTP version of a service (`service.protocol`).
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) enum Spoken {
-    /// HTTP/2 for calls by gRPC, HTTP/1 for all else.
+    /// HTTP/2 for gRPC calls and HTTP/1 for everything else.
     #[default]
     Auto,
     Http1,
@@ -14,8 +14,8 @@ pub(crate) enum Spoken {
 }
 
 impl Spoken {
-    /// From its name. The address says already whether there is TLS, so that `h2` and `h2c` are the
-    /// same.
+    /// Parses a protocol name. `h2` and `h2c` are equivalent, because the service address already
+    /// determines whether TLS is used.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         match text {
             "auto" => Ok(Self::Auto),
@@ -25,7 +25,8 @@ impl Spoken {
         }
     }
 
-    /// The same for a service with which HTTP/2 would be spoken by this wire.
+    /// Converts the setting to a [`Protocol`], using `wire` as the transport for HTTP/2
+    /// connections.
     pub(super) const fn by(self, wire: Wire) -> Protocol {
         match self {
             Self::Auto => Protocol::Auto(wire),

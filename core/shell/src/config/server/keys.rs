@@ -1,4 +1,4 @@
-//! The keys of `pico server`.
+//! The configuration keys of `pico server`.
 
 use super::{FIELDS_MAX, HEAD_MAX, Server, WORKERS_MAX, quotas};
 use crate::config::auth::port_auth;
@@ -13,7 +13,7 @@ use crate::config::{Format, Levels, Part};
 use pico_core::Limits;
 use pico_core::routing::PublicUrl;
 
-/// The keys, in the order of `--help`.
+/// All configuration keys of `pico server`, grouped by topic.
 pub(crate) static KEYS: Keys<Server> = Keys {
     groups: &[
         ("Proxy port", PROXY),
@@ -62,7 +62,7 @@ pub(crate) static KEYS: Keys<Server> = Keys {
     ],
 };
 
-/// The port for clients.
+/// Addresses of the proxy port, to which clients connect.
 const PROXY: &[Key<Server>] = &[
     Key {
         name: "proxy.bind-addr",
@@ -254,7 +254,7 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
     },
 ];
 
-/// What services learn of the certificates of clients.
+/// The key that forwards client certificates to services.
 const CLIENT_CERT: &[Key<Server>] = &[Key {
     name: "proxy.tls.forward-client-cert",
     value: "true|false",
@@ -263,7 +263,7 @@ const CLIENT_CERT: &[Key<Server>] = &[Key {
     set: |s, text| flag(text).map(|found| s.node.client_cert = found),
 }];
 
-/// The port for agents.
+/// Keys for the upstream port, to which agents connect.
 const UPSTREAM: &[Key<Server>] = &[
     Key {
         name: "upstream.bind-addr",
@@ -350,7 +350,7 @@ const REBALANCE: &[Key<Server>] = &[
     },
 ];
 
-/// The port for operators.
+/// Keys for the admin port.
 const ADMIN: &[Key<Server>] = &[Key {
     name: "admin.bind-addr",
     value: "HOST:PORT",
@@ -359,7 +359,7 @@ const ADMIN: &[Key<Server>] = &[Key {
     set: |s, text| address(text).map(|found| s.admin = found),
 }];
 
-/// The port for other nodes.
+/// Keys for the gossip port, to which other nodes connect.
 const GOSSIP: &[Key<Server>] = &[
     Key {
         name: "gossip.bind-addr",
@@ -378,7 +378,7 @@ const GOSSIP: &[Key<Server>] = &[
     },
 ];
 
-/// What nodes have in common, and how they find each other.
+/// Keys for cluster identity, discovery and encryption.
 const CLUSTER: &[Key<Server>] = &[
     Key {
         name: "cluster.node-id",
@@ -480,7 +480,7 @@ const CLUSTER: &[Key<Server>] = &[
     },
 ];
 
-/// The process.
+/// Keys for graceful shutdown and worker threads.
 const PROCESS: &[Key<Server>] = &[
     Key {
         name: "drain-delay",
@@ -531,10 +531,10 @@ const LOGGING: &[Key<Server>] = &[
     },
 ];
 
-/// What of a node can be logged.
+/// The log components that a node has.
 const PARTS: [Part; 4] = [Part::Request, Part::Upstream, Part::Cluster, Part::Process];
 
-/// A size within bounds.
+/// Parses a size between `min` and `max` bytes, inclusive.
 fn within(text: &str, min: usize, max: usize) -> Result<usize, String> {
     let bytes = size(text)?;
     if (min..=max).contains(&bytes) {

@@ -1,11 +1,12 @@
-//! The keys that say how much one address, token or endpoint may have (`spec/access.md`).
+//! Configuration keys for quotas and rate limits per address, token and endpoint
+//! (`spec/access.md`).
 
 use super::Server;
 use crate::config::key::Key;
 use crate::config::value::{count, or_off};
 use pico_core::quotas::Quota;
 
-/// The key of a quota, and what it bounds.
+/// Defines the configuration key for a `Quota` variant, with its help text.
 macro_rules! quota {
     ($quota:ident, $help:literal) => {
         Key {
@@ -18,7 +19,7 @@ macro_rules! quota {
     };
 }
 
-/// At the port for clients.
+/// Quotas and rate limits on the proxy port.
 pub(super) const OF_CLIENTS: &[Key<Server>] = &[
     quota!(ClientConnections, "Maximum number of connections per client IP address"),
     quota!(AddressRequests, "Rate limit per client IP address, in requests per second"),
@@ -26,7 +27,7 @@ pub(super) const OF_CLIENTS: &[Key<Server>] = &[
     quota!(EndpointRequests, "Rate limit per endpoint, in requests per second"),
 ];
 
-/// At the port for agents.
+/// Quotas on the upstream port.
 pub(super) const OF_AGENTS: &[Key<Server>] = &[
     quota!(AgentConnections, "Maximum number of connections (tunnels) per agent IP address"),
     quota!(TokenTunnels, "Maximum number of tunnels per token"),
