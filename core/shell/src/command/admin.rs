@@ -37,7 +37,7 @@ pub(super) fn arguments() -> impl Iterator<Item = Arg> {
 pub(super) struct Session {
     client: Handle,
     /// The resolved addresses of the host. The last address that worked comes first.
-    places: Vec<SocketAddr>,
+    addresses: Vec<SocketAddr>,
     host: String,
     /// The bearer token to send, if any.
     token: Option<String>,
@@ -45,7 +45,7 @@ pub(super) struct Session {
 
 /// The JSON body of an error response from the admin API.
 #[derive(Deserialize)]
-struct Refused {
+struct ErrorBody {
     error: String,
     code: String,
 }
@@ -54,7 +54,7 @@ impl Session {
     /// Resolves the admin URL given by the flags and starts the HTTP client.
     pub(super) fn open<P: Platform>(matches: &ArgMatches) -> Result<Self, Failure> {
         let text = |name: &str| matches.get_one::<String>(name);
-        let url = text(URL).map_or(USUAL, String::as_str);
+        let url = text(URL).map_or(DEFAULT_URL, String::as_str);
         let refuse = |why| Refusal(format!("--url: {why}"));
         let ((host, port), path, secure) = config::split_tls(url, &["http"]).map_err(refuse)?;
         if !path.is_empty() {
@@ -63,39 +63,39 @@ impl Session {
         let tls = tls::profile(matches, &host, secure, "--url")?;
         let token = text(TOKEN_FILE).map(|file| config::token_of("--token-file", file.as_ref()));
         let token = token.transpose().map_err(Refusal)?;
-        let places = names::find::<P>(&host, port)?;
+        let addresses = names::find::<P>(&host, port)?;
         let client = Handle::start::<P>("pico-client", tls)?;
-        Ok(Self { client, places, host: names::written(&host, port), token })
+        Ok(Self { client, addresses, host: names::written(&host, port), token })
     }
 
     /// Sends a GET request and returns the response body. Any status other than 200 is an error.
     pub(super) fn get(&mut self, target: &str) -> io::Result<String> {
-        self.ask(&Method::GET, target)
+        self.request(&Method::GET, target)
     }
 
     /// Sends a POST request and returns the response body. Any status other than 200 is an error.
     pub(super) fn post(&mut self, target: &str) -> io::Result<String> {
-        self.ask(&Method::POST, target)
+        self.request(&Method::POST, target)
     }
 
-    fn ask(&mut self, method: &Method, target: &str) -> io::Result<String> {
+    fn request(&mut self, method: &Method, target: &str) -> io::Result<String> {
         let mut failure = io::Error::other(format!("cannot resolve {}; check --url", self.host));
-        for at in 0..self.places.len() {
-            match self.ask_at(at, method, target) {
+        for at in 0..self.addresses.len() {
+            match self.request_at(at, method, target) {
                 Ok(body) => {
-                    self.places.swap(0, at);
+                    self.addresses.swap(0, at);
                     return Ok(body);
                 }
-                Err(Failed::Nobody(error)) => failure = error,
-                Err(Failed::Otherwise(error)) => return Err(error),
+                Err(Failed::Unreachable(error)) => failure = error,
+                Err(Failed::Other(error)) => return Err(error),
             }
         }
         Err(failure)
     }
 
-    fn ask_at(&mut self, at: usize, method: &Method, target: &str) -> Result<String, Failed> {
-        let Some(to) = self.places.get(at).copied() else {
-            return Err(self.broken("the host has no address; check --url"));
+    fn request_at(&mut self, at: usize, method: &Method, target: &str) -> Result<String, Failed> {
+        let Some(to) = self.addresses.get(at).copied() else {
+            return Err(self.failure("the host has no address; check --url"));
         };
         let mut fields = Fields::new();
         fields.push(b"Host", self.host.as_bytes());
@@ -107,54 +107,54 @@ impl Session {
         let exchange = self.client.send(to, head, None);
         let (mut status, mut body) = (0, Vec::new());
         loop {
-            let Some((of, event)) = self.client.hear(PATIENCE) else {
-                return Err(self.broken("timed out waiting for a response"));
+            let Some((of, event)) = self.client.hear(TIMEOUT) else {
+                return Err(self.failure("timed out waiting for a response"));
             };
             match event {
                 _ if of != exchange => {}
                 Event::Response(head) => status = head.status.as_u16(),
                 Event::Trailers(_) => {}
-                Event::Data(bytes) if body.len() + bytes.len() > ANSWER_MAX => {
-                    return Err(self.broken(
+                Event::Data(bytes) if body.len() + bytes.len() > RESPONSE_MAX => {
+                    return Err(self.failure(
                         "the response is too large; check that --url points to an admin port",
                     ));
                 }
                 Event::Data(bytes) => body.extend_from_slice(&bytes),
-                Event::End => return self.answered(status, body),
-                Event::Failed(reason) => return Err(self.broken(&reason.to_string())),
+                Event::End => return self.parse_response(status, body),
+                Event::Failed(reason) => return Err(self.failure(&reason.to_string())),
                 Event::Unreachable(fault) => {
                     let error = format!(
                         "cannot connect to the admin port at {}: {fault}; check --url and that \
                          the node is running",
                         self.host
                     );
-                    return Err(Failed::Nobody(io::Error::other(error)));
+                    return Err(Failed::Unreachable(io::Error::other(error)));
                 }
             }
         }
     }
 
-    fn answered(&self, status: u16, body: Vec<u8>) -> Result<String, Failed> {
+    fn parse_response(&self, status: u16, body: Vec<u8>) -> Result<String, Failed> {
         if status == 200 {
             return String::from_utf8(body)
-                .map_err(|_| self.broken("the response is not valid UTF-8"));
+                .map_err(|_| self.failure("the response is not valid UTF-8"));
         }
-        Err(match serde_json::from_slice::<Refused>(&body) {
-            Ok(Refused { error, code }) => {
+        Err(match serde_json::from_slice::<ErrorBody>(&body) {
+            Ok(ErrorBody { error, code }) => {
                 let unknown = code == Reason::NotFound.told().code;
                 let kind = if unknown { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
                 let lacks = self.token.is_none() && error == Reason::Unauthenticated.to_string();
                 let hint = if lacks { "; pass an admin token with --token-file" } else { "" };
-                Failed::Otherwise(io::Error::new(kind, format!("{error} ({code}){hint}")))
+                Failed::Other(io::Error::new(kind, format!("{error} ({code}){hint}")))
             }
-            Err(_) => self.broken(&format!(
+            Err(_) => self.failure(&format!(
                 "unexpected response with status {status}; check that --url points to an admin port"
             )),
         })
     }
 
-    fn broken(&self, why: &str) -> Failed {
-        Failed::Otherwise(io::Error::other(format!(
+    fn failure(&self, why: &str) -> Failed {
+        Failed::Other(io::Error::other(format!(
             "request to the admin port at {} failed: {why}",
             self.host
         )))
@@ -163,15 +163,15 @@ impl Session {
 
 enum Failed {
     /// The connection could not be established, so the next address is tried.
-    Nobody(io::Error),
-    Otherwise(io::Error),
+    Unreachable(io::Error),
+    Other(io::Error),
 }
 
 const URL: &str = "admin.url";
 const TOKEN_FILE: &str = "token-file";
-const USUAL: &str = "http://127.0.0.1:8003";
+const DEFAULT_URL: &str = "http://127.0.0.1:8003";
 /// Maximum time to wait for each part of a response. Longer than a node's own timeout for querying
 /// another node.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a response body in bytes. No page of a list is larger.
-const ANSWER_MAX: usize = 4 << 20;
+const RESPONSE_MAX: usize = 4 << 20;

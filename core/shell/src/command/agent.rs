@@ -35,7 +35,7 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
     agent.settings.log_requests &= logged || show != Show::Nothing;
     let (first, file) = (agent.settings.token.clone(), agent.token_file.clone());
     ShownToken { first, file }.explain();
-    let screen = Arc::new(Screen::open(show, &agent.settings, clients(&agent)));
+    let screen = Arc::new(Screen::open(show, &agent.settings, curl_target(&agent)));
     if let ProxyChoice::By(proxy, from) = &agent.proxy {
         screen.by_proxy(&proxy.to_string(), from);
         log::by_proxy(&proxy.to_string(), from);
@@ -50,10 +50,10 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
     });
     let plan = Plan::new(agent, notes)?;
     log::when_nobody_reads(plan.drain());
-    let pause = Pause::heed(plan.post.clone(), screen)?;
+    let pause = Pause::listen_for_signals(plan.post.clone(), screen)?;
     // Read the keyboard only after the signal handlers are installed. An earlier signal would exit
     // without restoring the terminal.
-    match plan.run_and_tell::<P>(true, || pause.heed_keys())? {
+    match plan.run_with_hook::<P>(true, || pause.listen_for_keys())? {
         Ended::Drained => Ok(()),
         Ended::Refused => {
             let why =
@@ -92,7 +92,7 @@ fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
 
 /// Returns the curl arguments that reach the endpoints, if the server appears to use the default
 /// ports. Assumes that the proxy port uses TLS if the upstream port does.
-fn clients(agent: &Agent) -> Option<String> {
+fn curl_target(agent: &Agent) -> Option<String> {
     let (defaults, server) = (Server::default(), &agent.settings.server);
     if server.port != defaults.upstream.port() || !server.prefix.is_empty() {
         return None;
@@ -116,6 +116,7 @@ pub struct Plan {
 
 /// The reason why an agent stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias = "ExitReason")]
 pub enum Ended {
     /// The agent shut down gracefully on request.
     Drained,
@@ -143,14 +144,14 @@ impl Plan {
     /// If `signals` is set, the first shutdown signal drains the agent and the second exits the
     /// process.
     pub fn run<P: Platform>(self, signals: bool) -> Result<Ended, Failure> {
-        self.run_and_tell::<P>(signals, || ())
+        self.run_with_hook::<P>(signals, || ())
     }
 
     /// Like [`Self::run`], but also invokes a callback once the signal handlers are installed.
-    fn run_and_tell<P: Platform>(
+    fn run_with_hook<P: Platform>(
         self,
         signals: bool,
-        heeded: impl FnOnce(),
+        on_signals_installed: impl FnOnce(),
     ) -> Result<Ended, Failure> {
         let drain = signals.then(|| self.drain());
         let file = self.agent.token_file.clone();
@@ -171,7 +172,7 @@ impl Plan {
         let refused = Cell::new(false);
         P::block_on(async {
             let signals = drain.is_some().then(P::signals).transpose()?;
-            heeded();
+            on_signals_installed();
             let (mut driver, refused) = (Driver::<P, _>::new(machine, wiring)?, &refused);
             let first = async move {
                 (&mut driver).await;
@@ -192,10 +193,10 @@ impl Plan {
         let profiles: Arc<[DialProfile]> = self.agent.profiles.clone().into();
         let worker = |(me, notes)| {
             let mut settings = self.agent.settings.clone();
-            settings.listeners = dealt(settings.listeners, me, workers);
-            settings.service_wires = dealt(settings.service_wires, me, workers);
-            settings.service_protocols = dealt(settings.service_protocols, me, workers);
-            settings.service_rules = dealt(settings.service_rules, me, workers);
+            settings.listeners = round_robin_share(settings.listeners, me, workers);
+            settings.service_wires = round_robin_share(settings.service_wires, me, workers);
+            settings.service_protocols = round_robin_share(settings.service_protocols, me, workers);
+            settings.service_rules = round_robin_share(settings.service_rules, me, workers);
             let limits = Arc::new(self.agent.limits.clone());
             let seed = self.seed.fork_at("agent", u64::from(me));
             let machine = Machine::new(self.clock.now(), settings, seed, limits)
@@ -209,6 +210,6 @@ impl Plan {
 }
 
 /// Returns one worker's round-robin share of a list.
-fn dealt<T>(all: Vec<T>, worker: u16, workers: u16) -> Vec<T> {
+fn round_robin_share<T>(all: Vec<T>, worker: u16, workers: u16) -> Vec<T> {
     all.into_iter().skip(worker.into()).step_by(workers.into()).collect()
 }

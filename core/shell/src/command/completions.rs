@@ -22,7 +22,7 @@ pub(super) fn command() -> Command {
 pub(super) fn run(matches: &ArgMatches, pico: &Command) -> io::Result<()> {
     if let Some(shell) = matches.get_one::<Shell>(SHELL) {
         let mut script = Vec::new();
-        generate(*shell, &mut offered(pico), "pico", &mut script);
+        generate(*shell, &mut for_completion(pico), "pico", &mut script);
         log::say(&String::from_utf8_lossy(&script))?;
     }
     Ok(())
@@ -33,13 +33,13 @@ pub(super) fn run(matches: &ArgMatches, pico: &Command) -> io::Result<()> {
 ///
 /// The real command accepts any value for these flags, so that the configuration loader can report
 /// all errors at once.
-fn offered(command: &Command) -> Command {
+fn for_completion(command: &Command) -> Command {
     let seen = |argument: &&Arg| !argument.is_hide_set();
     let arguments = command.get_arguments().filter(seen).cloned().map(|argument| {
         match argument.get_value_names() {
-            Some([shape]) if !words(shape).is_empty() => {
-                let words = PossibleValuesParser::new(words(shape));
-                argument.value_parser(words)
+            Some([shape]) if !keywords(shape).is_empty() => {
+                let keywords = PossibleValuesParser::new(keywords(shape));
+                argument.value_parser(keywords)
             }
             Some(_) | None => argument,
         }
@@ -50,12 +50,12 @@ fn offered(command: &Command) -> Command {
         .version(env!("CARGO_PKG_VERSION"))
         .allow_missing_positional(command.is_allow_missing_positional_set())
         .args(arguments)
-        .subcommands(command.get_subcommands().map(offered))
+        .subcommands(command.get_subcommands().map(for_completion))
 }
 
 /// Returns the keywords in a value placeholder, such as `off` in `NUMBER|off`. Keywords are the
 /// lowercase alternatives.
-fn words(shape: &str) -> Vec<String> {
+fn keywords(shape: &str) -> Vec<String> {
     match shape {
         "LEVEL" => Level::ALL.map(|level| level.name().to_owned()).into(),
         _ => shape

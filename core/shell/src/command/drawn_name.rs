@@ -8,7 +8,7 @@ use std::io;
 
 /// Generates an unguessable endpoint name. If the agent's token lists endpoints, returns the first
 /// one, with any `*` replaced by a random name.
-pub(super) fn draw(token: Option<&str>) -> io::Result<String> {
+pub(super) fn generate(token: Option<&str>) -> io::Result<String> {
     let words = words()?;
     let pattern = token.and_then(first_pattern);
     Ok(pattern.map_or_else(|| words.clone(), |pattern| pattern.as_str().replace('*', &words)))
@@ -53,20 +53,20 @@ mod tests {
     fn words_are_those_of_the_proposal_and_names_differ() {
         // The proquint proposal encodes 127.0.0.1 as lusab-babad.
         assert_eq!([0x7f00, 0x0001].map(word), ["lusab", "babad"]);
-        assert_ne!(draw(None).unwrap(), draw(None).unwrap());
+        assert_ne!(generate(None).unwrap(), generate(None).unwrap());
     }
 
     #[test]
     fn a_name_is_one_that_the_token_is_for() {
-        let drawn = |endpoints: &[&str]| {
+        let generated = |endpoints: &[&str]| {
             let token = token::sign(&Key::new([1; 32]), &json!({ "endpoints": endpoints }));
-            draw(Some(&token.unwrap())).unwrap()
+            generate(Some(&token.unwrap())).unwrap()
         };
-        assert_eq!(drawn(&["Shop", "other"]), "shop");
-        let (name, plain) = (drawn(&["team-*-dev"]), drawn(&["*"]));
+        assert_eq!(generated(&["Shop", "other"]), "shop");
+        let (name, plain) = (generated(&["team-*-dev"]), generated(&["*"]));
         assert_eq!(name.len(), plain.len() + "team--dev".len());
         assert!(name.starts_with("team-") && name.ends_with("-dev"), "{name}");
-        for other in [drawn(&[]), draw(Some("secret")).unwrap()] {
+        for other in [generated(&[]), generate(Some("secret")).unwrap()] {
             assert_eq!(other.len(), plain.len(), "{other}");
         }
     }

@@ -13,11 +13,11 @@ pub(super) fn merged_notes(workers: u16, notes: &Notes) -> Vec<Notes> {
     if workers == 1 {
         return vec![Arc::clone(notes)];
     }
-    let said = Said { serving: workers, running: workers, calls: None, cut: None };
-    let merger = Arc::new(NoteMerger { notes: Arc::clone(notes), said: Mutex::new(said) });
+    let progress = Progress { serving: workers, running: workers, calls: None, cut: None };
+    let merger = Arc::new(NoteMerger { notes: Arc::clone(notes), progress: Mutex::new(progress) });
     let worker = |_| -> Notes {
         let worker = WorkerNotes { merger: Arc::clone(&merger), drains: AtomicBool::new(false) };
-        Arc::new(move |note| worker.say(note))
+        Arc::new(move |note| worker.forward(note))
     };
     (0..workers).map(worker).collect()
 }
@@ -25,11 +25,11 @@ pub(super) fn merged_notes(workers: u16, notes: &Notes) -> Vec<Notes> {
 /// The shutdown state shared by all workers, and the sink for the merged events.
 struct NoteMerger {
     notes: Notes,
-    said: Mutex<Said>,
+    progress: Mutex<Progress>,
 }
 
 /// Worker counts, and the shutdown totals that have not been reported yet.
-struct Said {
+struct Progress {
     /// The number of workers that are neither draining nor exited.
     serving: u16,
     /// The number of workers that have not exited.
@@ -42,12 +42,12 @@ struct Said {
 
 impl NoteMerger {
     /// Applies `step` to the shared state, then emits any merged event that has become complete.
-    fn take(&self, step: impl FnOnce(&mut Said)) {
+    fn take(&self, step: impl FnOnce(&mut Progress)) {
         let (draining, drained) = {
-            let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
-            step(&mut said);
-            let calls = if said.serving == 0 { said.calls.take() } else { None };
-            let cut = if said.running == 0 { said.cut.take() } else { None };
+            let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+            step(&mut progress);
+            let calls = if progress.serving == 0 { progress.calls.take() } else { None };
+            let cut = if progress.running == 0 { progress.cut.take() } else { None };
             (calls.map(|calls| Note::Draining { calls }), cut.map(|cut| Note::Drained { cut }))
         };
         draining.into_iter().chain(drained).for_each(|note| (self.notes)(note));
@@ -61,15 +61,15 @@ struct WorkerNotes {
 }
 
 impl WorkerNotes {
-    fn say(&self, note: Note) {
+    fn forward(&self, note: Note) {
         if let Note::Draining { calls } = note {
             let first = !self.drains.swap(true, Ordering::Relaxed);
-            self.merger.take(|said| {
-                said.serving -= u16::from(first);
-                *said.calls.get_or_insert(0) += calls;
+            self.merger.take(|progress| {
+                progress.serving -= u16::from(first);
+                *progress.calls.get_or_insert(0) += calls;
             });
         } else if let Note::Drained { cut } = note {
-            self.merger.take(|said| *said.cut.get_or_insert(0) += cut);
+            self.merger.take(|progress| *progress.cut.get_or_insert(0) += cut);
         } else {
             (self.merger.notes)(note);
         }
@@ -79,9 +79,9 @@ impl WorkerNotes {
 impl Drop for WorkerNotes {
     fn drop(&mut self) {
         let served = !*self.drains.get_mut();
-        self.merger.take(|said| {
-            said.serving -= u16::from(served);
-            said.running -= 1;
+        self.merger.take(|progress| {
+            progress.serving -= u16::from(served);
+            progress.running -= 1;
         });
     }
 }
@@ -92,10 +92,10 @@ mod tests {
 
     #[test]
     fn the_end_is_told_once_whichever_worker_ends_first() {
-        let told: Arc<Mutex<Vec<Note>>> = Arc::default();
-        let heard = Arc::clone(&told);
-        let notes: Notes = Arc::new(move |note| heard.lock().unwrap().push(note));
-        let take = || std::mem::take(&mut *told.lock().unwrap());
+        let events: Arc<Mutex<Vec<Note>>> = Arc::default();
+        let sink = Arc::clone(&events);
+        let notes: Notes = Arc::new(move |note| sink.lock().unwrap().push(note));
+        let take = || std::mem::take(&mut *events.lock().unwrap());
         let mut all = merged_notes(3, &notes).into_iter();
         let [one, two, refused] = [(); 3].map(|()| all.next().unwrap());
         drop(refused);

@@ -55,12 +55,12 @@ pub fn main<P: Platform>() -> ExitCode {
     let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, std::sync::Arc::default());
     let result = match command(P::NAME).try_get_matches() {
         Ok(matches) => run::<P>(&matches),
-        Err(told) if !told.use_stderr() => {
+        Err(error) if !error.use_stderr() => {
             // Print the help or version. Ignore write errors: the reader may have closed the pipe.
-            let _ = told.print();
+            let _ = error.print();
             return ExitCode::SUCCESS;
         }
-        Err(told) => Err(Failure::Usage(usage(&told, &command(P::NAME)))),
+        Err(error) => Err(Failure::Usage(usage(&error, &command(P::NAME)))),
     };
     log::finish();
     match result {
@@ -118,17 +118,17 @@ fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refus
     let loaded = settings::Agent::load(matches, name == "start");
     let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
     let named = word("addr").map(|addr| {
-        let endpoint = word("endpoint").cloned().map_or_else(|| drawn_name::draw(token), Ok);
+        let endpoint = word("endpoint").cloned().map_or_else(|| drawn_name::generate(token), Ok);
         settings::listener(&endpoint.map_err(|why| Refusal(why.to_string()))?, addr)
     });
     let named = named.transpose();
-    let ((mut agent, told), named) = match (loaded, named) {
+    let ((mut agent, effective), named) = match (loaded, named) {
         (Ok(loaded), Ok(named)) => (loaded, named),
         (Err(Refusal(other)), Err(Refusal(one))) => return Err(Refusal(format!("{one}\n{other}"))),
         (Err(one), Ok(_)) | (Ok(_), Err(one)) => return Err(one),
     };
     if let Some((listener, tls)) = named {
-        agent.serve_alone(listener, tls)?;
+        agent.set_only_listener(listener, tls)?;
     }
     let show = match (matches.get_flag(QUIET), matches.get_flag(JSON)) {
         (true, _) => Show::Nothing,
@@ -136,7 +136,7 @@ fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refus
         (false, false) => Show::Auto,
     };
     // Do not also log the events that the screen shows, unless `log.level` was set explicitly.
-    let asked = told.iter().any(|told| told.key == "log.level" && told.from != "default");
+    let asked = effective.iter().any(|row| row.key == "log.level" && row.from != "default");
     if show != Show::Nothing && !asked {
         agent.logs.levels.silence(&[Part::Tunnel, Part::Service]);
     }
@@ -244,13 +244,13 @@ pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
 }
 
 /// Converts a clap error into a one-line usage error.
-fn usage(told: &clap::Error, pico: &Command) -> Refusal {
-    if told.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
-        || told.kind() == ErrorKind::MissingSubcommand
+fn usage(error: &clap::Error, pico: &Command) -> Refusal {
+    if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+        || error.kind() == ErrorKind::MissingSubcommand
     {
-        return Refusal(lacking(told));
+        return Refusal(missing_command(error));
     }
-    if let Some(ContextValue::String(argument)) = told.get(ContextKind::InvalidArg) {
+    if let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) {
         if argument.contains("gossip.tls.") {
             return Refusal(format!("{argument} {}", settings::UNAVAILABLE));
         }
@@ -260,11 +260,11 @@ fn usage(told: &clap::Error, pico: &Command) -> Refusal {
             return Refusal(why.into());
         }
         let meant = flags_ending_in(argument, pico);
-        if told.kind() == ErrorKind::UnknownArgument && !meant.is_empty() {
+        if error.kind() == ErrorKind::UnknownArgument && !meant.is_empty() {
             return Refusal(format!("unknown flag {argument}; did you mean {}?", one_of(&meant)));
         }
     }
-    let text = told.to_string();
+    let text = error.to_string();
     let lines = text.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
     let words: Vec<_> = lines
         .filter(|line| !line.is_empty() && !line.starts_with("For more information"))
@@ -293,11 +293,11 @@ fn one_of(names: &[String]) -> String {
 }
 
 /// Returns the error message for a missing command or subcommand.
-fn lacking(told: &clap::Error) -> String {
-    if let Some(ContextValue::String(command)) = told.get(ContextKind::InvalidSubcommand)
+fn missing_command(error: &clap::Error) -> String {
+    if let Some(ContextValue::String(command)) = error.get(ContextKind::InvalidSubcommand)
         // Skip the first word, which is the name of the executable.
         && let Some((_, below)) = command.split_once(' ')
-        && let Some(ContextValue::Strings(known)) = told.get(ContextKind::ValidSubcommand)
+        && let Some(ContextValue::Strings(known)) = error.get(ContextKind::ValidSubcommand)
     {
         let known: Vec<_> = known.iter().filter(|name| *name != "help").cloned().collect();
         return format!("expected {}; see pico {below} --help", one_of(&known));

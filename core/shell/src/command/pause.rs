@@ -21,23 +21,26 @@ impl Pause {
         not(unix),
         expect(clippy::unnecessary_wraps, reason = "only signal registration can fail")
     )]
-    pub(super) fn heed(post: Post<Letter>, screen: Arc<Screen>) -> io::Result<Arc<Self>> {
+    pub(super) fn listen_for_signals(
+        post: Post<Letter>,
+        screen: Arc<Screen>,
+    ) -> io::Result<Arc<Self>> {
         let pause = Arc::new(Self { paused: Mutex::new(false), post, screen });
         #[cfg(unix)]
         {
             use signal_hook::consts::{SIGUSR1, SIGUSR2};
             let mut signals = signal_hook::iterator::Signals::new([SIGUSR1, SIGUSR2])?;
             let pause = Arc::clone(&pause);
-            let heed = move || {
+            let handle = move || {
                 signals.forever().for_each(|signal| pause.change(|_| signal == SIGUSR1));
             };
-            std::thread::Builder::new().name("pico-pause".into()).spawn(heed)?;
+            std::thread::Builder::new().name("pico-pause".into()).spawn(handle)?;
         }
         Ok(pause)
     }
 
     /// Toggles the paused state whenever the user presses `p` on the status screen.
-    pub(super) fn heed_keys(self: Arc<Self>) {
+    pub(super) fn listen_for_keys(self: Arc<Self>) {
         let screen = Arc::clone(&self.screen);
         screen.heed_keys(move |key| {
             if key.eq_ignore_ascii_case(&'p') {

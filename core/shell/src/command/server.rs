@@ -70,15 +70,15 @@ pub(super) fn run<P: Platform>(mut server: Server) -> Result<(), Failure> {
         if fault(&error) != Fault::Exhausted {
             return error;
         }
-        let mend = "raise ulimit -n or lower --workers";
-        io::Error::other(format!("{workers} workers cannot start: {error}; {mend}"))
+        let hint = "raise ulimit -n or lower --workers";
+        io::Error::other(format!("{workers} workers cannot start: {error}; {hint}"))
     })?;
     end.get().map_or(Ok(()), |why| Err(io::Error::other(why.clone()).into()))
 }
 
 /// Wraps an event sink to detect fatal events: a duplicate node ID or a failed join. Returns the
 /// new sink and a cell that receives the error message.
-fn watch(notes: Notes, patience: Duration) -> (Notes, Arc<OnceLock<String>>) {
+fn watch(notes: Notes, join_timeout: Duration) -> (Notes, Arc<OnceLock<String>>) {
     let end = Arc::new(OnceLock::new());
     let seen = Arc::clone(&end);
     let watching: Notes = Arc::new(move |note| {
@@ -89,7 +89,7 @@ fn watch(notes: Notes, patience: Duration) -> (Notes, Arc<OnceLock<String>>) {
         } else if let Note::Deserted = note {
             let why = "cluster.abort-if-join-fails: no node in cluster.join was found within";
             seen.get_or_init(|| {
-                format!("{why} {patience:?}; check the addresses, firewall and cluster keys")
+                format!("{why} {join_timeout:?}; check the addresses, firewall and cluster keys")
             });
         }
         notes(note);
@@ -120,15 +120,17 @@ impl Plan {
     /// all.
     pub fn bind(mut server: Server, notes: Notes) -> Result<Self, Failure> {
         let mut wrong = Vec::new();
-        let mut told = |why| wrong.push(why);
-        let proxy = bind("proxy.bind-addr", server.proxy, listen::bind).map_err(&mut told);
-        let upstream = bind("upstream.bind-addr", server.upstream, listen::bind).map_err(&mut told);
-        let admin = bind("admin.bind-addr", server.admin, listen::bind).map_err(&mut told);
-        let gossip = bind("gossip.bind-addr", server.gossip, listen::bind_both).map_err(&mut told);
+        let mut report = |why| wrong.push(why);
+        let proxy = bind("proxy.bind-addr", server.proxy, listen::bind).map_err(&mut report);
+        let upstream =
+            bind("upstream.bind-addr", server.upstream, listen::bind).map_err(&mut report);
+        let admin = bind("admin.bind-addr", server.admin, listen::bind).map_err(&mut report);
+        let gossip =
+            bind("gossip.bind-addr", server.gossip, listen::bind_both).map_err(&mut report);
         // Bind the redirect port last, so that a conflict with another port is reported against
         // `proxy.redirect-addr`.
         let redirect = server.redirect.map(|at| bind("proxy.redirect-addr", at, listen::bind));
-        let redirect = redirect.transpose().map_err(told);
+        let redirect = redirect.transpose().map_err(report);
         let (Ok(proxy), Ok(upstream), Ok(admin), Ok(gossip), Ok(redirect)) =
             (proxy, upstream, admin, gossip, redirect)
         else {
@@ -181,6 +183,7 @@ impl Plan {
     }
 
     /// Returns the node's mailboxes, which can be used to request a graceful shutdown.
+    #[doc(alias = "mailbox")]
     pub fn post(&self) -> Post<Letter> {
         self.post.clone()
     }

@@ -41,8 +41,8 @@ pub(crate) fn profile(
     // Only some commands define `--http2`.
     tls.http2 = matches.try_get_one(HTTP2).ok().flatten().copied().unwrap_or_default();
     let refuse = |wrong: Vec<String>| {
-        let told = wrong.into_iter().map(|why| format!("--tls.{why}"));
-        Refusal(told.collect::<Vec<_>>().join("\n"))
+        let lines = wrong.into_iter().map(|why| format!("--tls.{why}"));
+        Refusal(lines.collect::<Vec<_>>().join("\n"))
     };
     let profile = |tls: ClientTls| {
         let name = tls.name(host).map_err(|why| vec![why])?;

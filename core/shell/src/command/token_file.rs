@@ -16,38 +16,38 @@ use std::time::Duration;
 /// each new token to the workers, and logs a warning if the current token is about to expire.
 pub(super) fn watch(
     file: Option<PathBuf>,
-    mut shown: String,
+    mut current: String,
     post: Post<Letter>,
 ) -> io::Result<Sender<()>> {
-    let (held, holds) = channel();
-    let look = move || {
-        let mut end = End::of(&shown);
+    let (stop, stopped) = channel();
+    let poll = move || {
+        let mut end = Expiry::of(&current);
         loop {
-            end.tell(file.as_deref());
+            end.warn_if_due(file.as_deref());
             // Stop if there is neither a file to reload nor an expiration to warn about.
             if file.is_none() && end.0.is_none() {
                 return;
             }
-            if holds.recv_timeout(EVERY) != Err(RecvTimeoutError::Timeout) {
+            if stopped.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
             // Ignore read errors: the file may be in the middle of an update.
             let found = file.as_ref().and_then(|file| token_in(file).ok());
-            if let Some(token) = found.filter(|found| *found != shown) {
+            if let Some(token) = found.filter(|found| *found != current) {
                 post.send_to_workers(Letter::Token(Token(token.clone().leak())));
-                end = End::of(&token);
-                shown = token;
+                end = Expiry::of(&token);
+                current = token;
             }
         }
     };
-    Builder::new().name("pico-token".into()).spawn(look)?;
-    Ok(held)
+    Builder::new().name("pico-token".into()).spawn(poll)?;
+    Ok(stop)
 }
 
 /// A token's expiration time and the time of the next warning, or `None` if no warning is pending.
-struct End(Option<(u64, u64)>);
+struct Expiry(Option<(u64, u64)>);
 
-impl End {
+impl Expiry {
     /// Schedules expiration warnings for `token`, if it has an expiration time.
     fn of(token: &str) -> Self {
         Self(auth::end(token, now()))
@@ -55,12 +55,12 @@ impl End {
 
     /// Logs an expiration warning if one is due. Warnings repeat daily, with a final one when the
     /// token expires.
-    fn tell(&mut self, file: Option<&Path>) {
+    fn warn_if_due(&mut self, file: Option<&Path>) {
         let now = now();
-        let Some((ends, _)) = self.0.filter(|(_, next)| *next <= now) else { return };
-        log::token_ends(file, &Clock::utc(ends).unwrap_or_default(), ends <= now);
+        let Some((expires, _)) = self.0.filter(|(_, next)| *next <= now) else { return };
+        log::token_ends(file, &Clock::utc(expires).unwrap_or_default(), expires <= now);
         log::flush();
-        self.0 = (now < ends).then_some((ends, ends.min(now + DAY)));
+        self.0 = (now < expires).then_some((expires, expires.min(now + DAY)));
     }
 }
 
@@ -70,5 +70,5 @@ fn now() -> u64 {
 
 /// The polling interval of the token file. It also bounds how long an agent whose token was
 /// rejected waits to pick up a new one.
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const DAY: u64 = 24 * 60 * 60;

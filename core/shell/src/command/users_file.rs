@@ -32,9 +32,9 @@ pub(super) fn watch(
     if watched.is_empty() {
         return Ok(None);
     }
-    let (held, holds) = channel();
+    let (stop, stopped) = channel();
     let look = move || {
-        while holds.recv_timeout(EVERY) == Err(RecvTimeoutError::Timeout) {
+        while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             for (file, users, reloaded) in &mut watched {
                 let (change, found) = (reloaded.look(), reloaded.get());
                 if let Some(Change::Unusable(why)) = &change {
@@ -53,8 +53,8 @@ pub(super) fn watch(
         }
     };
     Builder::new().name("pico-users".into()).spawn(look)?;
-    Ok(Some(held))
+    Ok(Some(stop))
 }
 
 /// The polling interval of the users files.
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

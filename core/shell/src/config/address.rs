@@ -21,14 +21,14 @@ pub(super) fn service(addr: &str) -> Result<(Service, bool), String> {
     Ok((Service { host, port }, tls))
 }
 
-type Place = (String, u16);
+type HostPort = (String, u16);
 
 /// Splits `[scheme://]host[:port][/path]` into host and port, path, and whether the scheme uses
 /// TLS. The scheme must be `https`, `wss` or one of `schemes`.
 pub(crate) fn split_tls<'a>(
     text: &'a str,
     schemes: &[&str],
-) -> Result<(Place, &'a str, bool), String> {
+) -> Result<(HostPort, &'a str, bool), String> {
     let is_name = |name: &&str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     if let Some(name) = text.strip_prefix('$').filter(is_name) {
         return Err(format!(
@@ -40,7 +40,7 @@ pub(crate) fn split_tls<'a>(
     let (rest, port, tls) = match parts.as_ref().map(|(scheme, rest)| (scheme.as_str(), *rest)) {
         // Errors quote only the scheme, because the rest of the URL may contain a password. Text
         // with an `@` is not a real scheme and may contain a password too.
-        Some((scheme, _)) if scheme.contains('@') => return Err(USER.into()),
+        Some((scheme, _)) if scheme.contains('@') => return Err(HAS_USERINFO.into()),
         Some(("https" | "wss", rest)) => (rest, Some(443), true),
         Some((scheme, rest)) if schemes.contains(&scheme) => (rest, Some(80), false),
         Some((scheme, _)) => {
@@ -53,16 +53,16 @@ pub(crate) fn split_tls<'a>(
             _ => (text, None, false),
         },
     };
-    let (place, path) = place_and_path(rest, port).map_err(|why| {
+    let (place, path) = split_path(rest, port).map_err(|why| {
         // Check whether the address lacks only a port, which a scheme would have implied.
-        let lacks = port.is_none() && place_and_path(rest, Some(443)).is_ok();
+        let lacks = port.is_none() && split_path(rest, Some(443)).is_ok();
         if lacks { format!("{why}; add a port, or write https://{rest}") } else { why }
     })?;
     Ok((place, path, tls))
 }
 
 /// Splits the part of a URL after the scheme into host, port and path.
-fn place_and_path(text: &str, port: Option<u16>) -> Result<(Place, &str), String> {
+fn split_path(text: &str, port: Option<u16>) -> Result<(HostPort, &str), String> {
     let (authority, path) = text.split_at(text.find('/').unwrap_or(text.len()));
     let path = if path == "/" { "" } else { path };
     Ok((place(authority, port)?, path))
@@ -70,9 +70,9 @@ fn place_and_path(text: &str, port: Option<u16>) -> Result<(Place, &str), String
 
 /// Parses `host:port`. An IPv6 address must be in brackets. The port is optional if there is a
 /// `default`.
-pub(super) fn place(text: &str, default: Option<u16>) -> Result<Place, String> {
+pub(super) fn place(text: &str, default: Option<u16>) -> Result<HostPort, String> {
     if text.contains('@') {
-        return Err(USER.into());
+        return Err(HAS_USERINFO.into());
     }
     let wrong = || format!("expected host:port, not {text:?}");
     let (host, port) = match text.strip_prefix('[') {
@@ -91,7 +91,7 @@ pub(super) fn place(text: &str, default: Option<u16>) -> Result<Place, String> {
 }
 
 /// The error for an address that contains `@`. It omits the address, which may contain a password.
-const USER: &str = "expected host:port, without a user name or password";
+const HAS_USERINFO: &str = "expected host:port, without a user name or password";
 
 #[cfg(test)]
 mod tests {

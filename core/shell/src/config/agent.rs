@@ -4,12 +4,12 @@ mod access;
 mod keys;
 mod spoken;
 
-use access::OwnAccess;
+use access::ServiceAccess;
 pub(crate) use keys::KEYS;
-use spoken::Spoken;
+use spoken::HttpVersion;
 
 use super::address::service;
-use super::layers::Item;
+use super::layers::ListenerItem;
 use super::near::unknown;
 use super::proxy::{ProxyChoice, ProxyUrl};
 use super::secret;
@@ -17,7 +17,7 @@ use super::server::{FIELDS_MAX, HEAD_MAX};
 use super::tls::{file, name};
 use super::value::flag;
 use super::yaml::{Entry, LISTENERS};
-use super::{Level, Logs, Mistakes, Refusal, Setting};
+use super::{ConfigErrors, Level, Logs, Refusal, Setting};
 use crate::log;
 use crate::names::written;
 use crate::process;
@@ -62,11 +62,11 @@ pub struct Agent {
     /// Default TLS settings for `https://` services. A listener can override them.
     service_tls: ClientTls,
     /// Default HTTP version for services. A listener can override it.
-    spoken: Spoken,
+    http_version: HttpVersion,
     /// Default `Host` header policy for services. A listener can override it.
     host_header: HostHeader,
     /// Default access rules for services. A listener can override them.
-    access: OwnAccess,
+    access: ServiceAccess,
     /// HTTP Basic authentication users, keyed by file so that each file is read only once.
     pub(crate) users: BTreeMap<PathBuf, Users>,
     /// Warnings about values in the configuration file that were accepted but are probably
@@ -85,61 +85,68 @@ impl Agent {
     /// Loads the agent configuration from the defaults, the file, the environment and the flags, in
     /// increasing precedence. Also returns the effective value of each key.
     ///
-    /// If `whole` is set, the file must define at least one listener.
-    pub(crate) fn load(matches: &ArgMatches, whole: bool) -> Result<(Self, Vec<Setting>), Refusal> {
-        let (mut agent, mut mistakes) = (Self::default(), Mistakes::default());
-        let layers = KEYS.load(&mut agent, matches, &mut mistakes);
-        if let (true, None, Some(file)) = (whole, &layers.listed, &layers.file) {
-            mistakes.add(format!("{file}: {LISTENERS}: expected at least one listener"));
+    /// If `runnable` is set, the file must define at least one listener.
+    pub(crate) fn load(
+        matches: &ArgMatches,
+        runnable: bool,
+    ) -> Result<(Self, Vec<Setting>), Refusal> {
+        let (mut agent, mut errors) = (Self::default(), ConfigErrors::default());
+        let layers = KEYS.load(&mut agent, matches, &mut errors);
+        if let (true, None, Some(file)) = (runnable, &layers.listed, &layers.file) {
+            errors.add(format!("{file}: {LISTENERS}: expected at least one listener"));
         }
         let (mut before, mut by_tls) = (BTreeMap::new(), false);
         for item in &layers.listeners {
-            let found = item_listener(item, &mut agent, &mut mistakes);
-            let Some((listener, tls, spoken)) = found else { continue };
+            let found = item_listener(item, &mut agent, &mut errors);
+            let Some((listener, tls, http_version)) = found else { continue };
             by_tls |= tls.is_some();
             let mut access = agent.access.clone();
-            if let Err((entry, why)) = access.set_own(&item.entries) {
-                mistakes.add(format!("{}: {}: {why}", item.place(entry.at), entry.name));
+            if let Err((entry, why)) = access.apply_listener(&item.entries) {
+                errors.add(format!("{}: {}: {why}", item.location(entry.at), entry.name));
             }
             let Service { host, port } = &listener.service;
             // Two services of one endpoint share its requests, but listing the same service twice
             // is an error.
             let both = (listener.endpoint.clone(), host.clone(), *port);
             if let Some(at) = before.insert(both, item.at) {
-                let place = item.place(item.at);
-                mistakes
+                let place = item.location(item.at);
+                errors
                     .add(format!("{place}: duplicate listener: same endpoint and addr as at {at}"));
             }
             match access.rule(&listener.endpoint, &mut agent.users) {
                 Ok(rule) => agent.settings.service_rules.push(rule),
-                Err(why) => mistakes.add(format!("{}: access.{why}", item.place(item.at))),
+                Err(why) => errors.add(format!("{}: access.{why}", item.location(item.at))),
             }
-            if let Err(wrong) = agent.serve(listener, tls, spoken) {
+            if let Err(wrong) = agent.serve(listener, tls, http_version) {
                 for why in wrong {
                     let key = format!("tls.{}", why.split([':', ' ']).next().unwrap_or_default());
                     let own = item.entries.iter().find(|entry| entry.name == key);
                     if own.is_none() && layers.is_given(&format!("service.{key}")) {
-                        mistakes.add(format!("service.tls.{why}"));
+                        errors.add(format!("service.tls.{why}"));
                     } else {
-                        let place = item.place(own.map_or(item.at, |entry| entry.at));
-                        mistakes.add(format!("{place}: tls.{why}"));
+                        let place = item.location(own.map_or(item.at, |entry| entry.at));
+                        errors.add(format!("{place}: tls.{why}"));
                     }
                 }
             }
         }
-        if whole && !by_tls && agent.service_tls != ClientTls::default() {
-            mistakes.add(format!("service.tls: at least one listener's addr {HTTPS}"));
+        if runnable && !by_tls && agent.service_tls != ClientTls::default() {
+            errors.add(format!("service.tls: at least one listener's addr {NEEDS_HTTPS}"));
         }
-        agent.check(&mut mistakes);
-        layers.locate(&mut mistakes);
-        mistakes.end()?;
+        agent.check(&mut errors);
+        layers.locate(&mut errors);
+        errors.finish()?;
         let mut settings = KEYS.settings(&layers);
         agent.proxy.show(&agent.proxy_url, &mut settings);
         Ok((agent, settings))
     }
 
     /// Replaces all listeners with `listener`. `tls` is true if its service uses TLS.
-    pub(crate) fn serve_alone(&mut self, listener: Listener, tls: bool) -> Result<(), Refusal> {
+    pub(crate) fn set_only_listener(
+        &mut self,
+        listener: Listener,
+        tls: bool,
+    ) -> Result<(), Refusal> {
         self.settings.listeners.clear();
         self.settings.service_wires.clear();
         self.settings.service_protocols.clear();
@@ -147,12 +154,16 @@ impl Agent {
         let rule = rule.map_err(|why| Refusal(format!("service.access.{why}")))?;
         self.settings.service_rules = vec![rule];
         if !tls && self.service_tls != ClientTls::default() {
-            return Err(Refusal(format!("service.tls: SERVICE {HTTPS}")));
+            return Err(Refusal(format!("service.tls: SERVICE {NEEDS_HTTPS}")));
         }
         let tls = tls.then(|| self.service_tls.clone());
-        let told = |why: String| format!("service.tls.{why}");
-        self.serve(Listener { host_header: self.host_header.clone(), ..listener }, tls, self.spoken)
-            .map_err(|wrong| Refusal(wrong.into_iter().map(told).collect::<Vec<_>>().join("\n")))
+        let with_key = |why: String| format!("service.tls.{why}");
+        self.serve(
+            Listener { host_header: self.host_header.clone(), ..listener },
+            tls,
+            self.http_version,
+        )
+        .map_err(|wrong| Refusal(wrong.into_iter().map(with_key).collect::<Vec<_>>().join("\n")))
     }
 
     /// Logs warnings about suspicious configuration values, disabled certificate verification and
@@ -190,22 +201,23 @@ impl Agent {
         &mut self,
         listener: Listener,
         tls: Option<ClientTls>,
-        spoken: Spoken,
+        http_version: HttpVersion,
     ) -> Result<(), Vec<String>> {
         let (mut wire, mut http2) = (Wire::Plain, Wire::Plain);
         if let Some(tls) = tls {
             // The HTTP version is negotiated with ALPN, so each version needs its own TLS profile.
-            wire = self.trust(&tls, &listener.service.host)?;
-            http2 = self.trust(&ClientTls { http2: true, ..tls }, &listener.service.host)?;
+            wire = self.add_tls_profile(&tls, &listener.service.host)?;
+            http2 =
+                self.add_tls_profile(&ClientTls { http2: true, ..tls }, &listener.service.host)?;
         }
         self.settings.listeners.push(listener);
         self.settings.service_wires.push(wire);
-        self.settings.service_protocols.push(spoken.by(http2));
+        self.settings.service_protocols.push(http_version.to_protocol(http2));
         Ok(())
     }
 
     /// Adds a TLS profile for connecting to `host` and returns the transport that refers to it.
-    fn trust(&mut self, tls: &ClientTls, host: &str) -> Result<Wire, Vec<String>> {
+    fn add_tls_profile(&mut self, tls: &ClientTls, host: &str) -> Result<Wire, Vec<String>> {
         let profile = self.profile(tls, host)?;
         Ok(self.add(DialProfile::Tls(profile)))
     }
@@ -228,16 +240,16 @@ impl Agent {
     }
 
     /// Selects the HTTP proxy and the TLS settings for the connection to the server.
-    fn check_server(&mut self, mistakes: &mut Mistakes) {
+    fn check_server(&mut self, errors: &mut ConfigErrors) {
         let Server { host, port, .. } = self.settings.server.clone();
         let variable = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
         self.proxy = self.proxy_url.choose((&host, port), self.secure, variable);
-        let mut told = |wrong: Vec<String>| {
+        let mut report = |wrong: Vec<String>| {
             for why in wrong {
-                mistakes.add(format!("connect.tls.{why}"));
+                errors.add(format!("connect.tls.{why}"));
             }
         };
-        let tls = self.secure.then(|| self.profile(&self.tls, &host).map_err(&mut told).ok());
+        let tls = self.secure.then(|| self.profile(&self.tls, &host).map_err(&mut report).ok());
         let tls = tls.flatten();
         if let Some(profile) = tls.clone() {
             self.settings.wire = self.add(DialProfile::Tls(profile));
@@ -250,7 +262,7 @@ impl Agent {
                 ConnectRequest::new(&written(&host, port), proxy.user.as_deref(), tls);
             if proxy.tls {
                 used |= self.tls == roots;
-                if let Ok(profile) = self.profile(&roots, &proxy.host).map_err(told) {
+                if let Ok(profile) = self.profile(&roots, &proxy.host).map_err(report) {
                     request = request.by_tls(profile);
                 }
             }
@@ -258,24 +270,24 @@ impl Agent {
             self.settings.proxy = Some(Proxy { host: proxy.host, port: proxy.port, wire });
         }
         if !used && self.tls != ClientTls::default() {
-            mistakes
+            errors
                 .add("connect.tls: connect.url must start with https:// to use TLS options".into());
         }
     }
 
     /// Reads the token file and validates constraints that involve several keys.
-    fn check(&mut self, mistakes: &mut Mistakes) {
+    fn check(&mut self, errors: &mut ConfigErrors) {
         if let Some(file) = &self.token_file {
             if self.settings.token.is_some() {
-                mistakes.add(
+                errors.add(
                     "connect.token-file: conflicts with connect.token; set only one of them".into(),
                 );
             }
-            self.settings.token = mistakes.take(token_in(file));
+            self.settings.token = errors.take(token_in(file));
             self.settings.fresh_tokens = true;
         }
-        self.check_server(mistakes);
-        mistakes.take(self.settings.check().map_err(|why| why.to_string()));
+        self.check_server(errors);
+        errors.take(self.settings.check().map_err(|why| why.to_string()));
     }
 }
 
@@ -304,10 +316,10 @@ impl Default for Agent {
             proxy_url: ProxyUrl::default(),
             proxy: ProxyChoice::default(),
             service_tls: ClientTls::default(),
-            spoken: Spoken::default(),
+            http_version: HttpVersion::default(),
             host_header: HostHeader::Keep,
             warnings: Vec::new(),
-            access: OwnAccess::default(),
+            access: ServiceAccess::default(),
             users: BTreeMap::new(),
         }
     }
@@ -338,17 +350,17 @@ fn endpoint_id(text: &str) -> Result<EndpointId, String> {
 }
 
 /// The end of the error message for TLS options on a service address that does not use TLS.
-const HTTPS: &str = "must start with https:// to use TLS options";
+const NEEDS_HTTPS: &str = "must start with https:// to use TLS options";
 
 /// Parses one item of the `listeners` list. Returns `None` if its endpoint or address is missing or
 /// invalid.
 fn item_listener(
-    item: &Item,
+    item: &ListenerItem,
     agent: &mut Agent,
-    mistakes: &mut Mistakes,
-) -> Option<(Listener, Option<ClientTls>, Spoken)> {
-    let (mut tls, mut spoken) = (agent.service_tls.clone(), agent.spoken);
-    let place = |at| item.place(at);
+    errors: &mut ConfigErrors,
+) -> Option<(Listener, Option<ClientTls>, HttpVersion)> {
+    let (mut tls, mut http_version) = (agent.service_tls.clone(), agent.http_version);
+    let place = |at| item.location(at);
     let (mut endpoint, mut addr, mut host_header) = (None, None, None);
     for entry in &item.entries {
         match entry.name.as_str() {
@@ -357,9 +369,9 @@ fn item_listener(
             "host-header" | "protocol" if entry.unset => {}
             "host-header" => host_header = Some(entry),
             "access.methods" | "access.paths" | "access.networks" | "access.users-file" => {}
-            "protocol" => match Spoken::parse(&entry.text) {
-                Ok(found) => spoken = found,
-                Err(why) => mistakes.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
+            "protocol" => match HttpVersion::parse(&entry.text) {
+                Ok(found) => http_version = found,
+                Err(why) => errors.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
             },
             "tls.root-cas" => drop(file(&mut tls.root_cas, &entry.text)),
             "tls.cert" => drop(file(&mut tls.cert, &entry.text)),
@@ -367,32 +379,32 @@ fn item_listener(
             "tls.server-name" => drop(name(&mut tls.server_name, &entry.text)),
             "tls.insecure-skip-verify" => match flag(&entry.text) {
                 Ok(found) => tls.insecure = found,
-                Err(why) => mistakes.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
+                Err(why) => errors.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
             },
             other => {
                 let known = KEYS.listener.iter().copied();
                 let why = unknown(other, known);
-                mistakes.add(format!("{}: {why}", place(entry.key)));
+                errors.add(format!("{}: {why}", place(entry.key)));
             }
         }
     }
-    let lacks =
+    let missing_key =
         |name| format!("{}: this listener is missing the required key {name}", place(item.at));
-    let endpoint = mistakes.take(endpoint.ok_or_else(|| lacks("endpoint")));
-    let addr = mistakes.take(addr.ok_or_else(|| lacks("addr")));
+    let endpoint = errors.take(endpoint.ok_or_else(|| missing_key("endpoint")));
+    let addr = errors.take(addr.ok_or_else(|| missing_key("addr")));
     let (endpoint, addr) = (endpoint?, addr?);
-    let told = |entry: &Entry, why| format!("{}: {}: {why}", place(entry.at), entry.name);
-    let id = mistakes.take(endpoint_id(&endpoint.text).map_err(|why| told(endpoint, why)));
-    let service = mistakes.take(service(&addr.text).map_err(|why| told(addr, why)));
+    let locate = |entry: &Entry, why| format!("{}: {}: {why}", place(entry.at), entry.name);
+    let id = errors.take(endpoint_id(&endpoint.text).map_err(|why| locate(endpoint, why)));
+    let service = errors.take(service(&addr.text).map_err(|why| locate(addr, why)));
     let host_header = host_header.map_or(agent.host_header.clone(), |entry| {
         host_header_of(&entry.text).unwrap_or_else(|why| {
             // Format 1 configuration files accepted any valid header value here, so only warn about
             // such values.
             if entry.text.is_empty() || !valid_value(entry.text.as_bytes()) {
-                mistakes.add(told(entry, why));
+                errors.add(locate(entry, why));
                 return HostHeader::Keep;
             }
-            agent.warnings.push(format!("{}; using the value as is", told(entry, why)));
+            agent.warnings.push(format!("{}; using the value as is", locate(entry, why)));
             HostHeader::Value(entry.text.clone())
         })
     });
@@ -400,10 +412,10 @@ fn item_listener(
     if let Some(entry) = item.entries.iter().find(|entry| entry.name.starts_with("tls."))
         && !secure
     {
-        mistakes.add(told(entry, format!("addr {HTTPS}")));
+        errors.add(locate(entry, format!("addr {NEEDS_HTTPS}")));
     }
     let listener = Listener { endpoint: id?, service, host_header };
-    Some((listener, secure.then_some(tls), spoken))
+    Some((listener, secure.then_some(tls), http_version))
 }
 
 /// Parses a `host-header` value: `keep`, `rewrite` or a fixed host.

@@ -1,6 +1,6 @@
 //! Token authentication keys, shared by the proxy, upstream and admin ports.
 
-use super::Mistakes;
+use super::ConfigErrors;
 use crate::auth::{AuthPort, Files};
 use pico_core::host::Port;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub(super) struct Auth {
 impl Auth {
     /// Loads the authentication files and returns the ports that require tokens. Files that cannot
     /// be loaded are reported as configuration errors.
-    pub(super) fn open(&self, mistakes: &mut Mistakes) -> Vec<Arc<AuthPort>> {
+    pub(super) fn open(&self, errors: &mut ConfigErrors) -> Vec<Arc<AuthPort>> {
         let ports = [
             ("proxy", Port::Proxy, &self.proxy),
             ("upstream", Port::Upstream, &self.upstream),
@@ -28,7 +28,7 @@ impl Auth {
                 Ok(found) => opened.extend(found),
                 Err(wrong) => {
                     for why in wrong {
-                        mistakes.add(format!("{name}.auth.{why}"));
+                        errors.add(format!("{name}.auth.{why}"));
                     }
                 }
             }

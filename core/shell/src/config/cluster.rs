@@ -3,7 +3,7 @@
 use super::key::{Key, Keys};
 use super::tls::file;
 use super::value::{address, count, duration};
-use super::{Mistakes, Refusal, Setting};
+use super::{ConfigErrors, Refusal, Setting};
 use clap::ArgMatches;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -28,9 +28,9 @@ impl Cluster {
     /// Loads the cluster configuration from the defaults, the file, the environment and the flags,
     /// in increasing precedence. Also returns the effective value of each key.
     pub(crate) fn load(matches: &ArgMatches) -> Result<(Self, Vec<Setting>), Refusal> {
-        let (mut cluster, mut mistakes) = (Self::default(), Mistakes::default());
-        let layers = KEYS.load(&mut cluster, matches, &mut mistakes);
-        mistakes.end()?;
+        let (mut cluster, mut errors) = (Self::default(), ConfigErrors::default());
+        let layers = KEYS.load(&mut cluster, matches, &mut errors);
+        errors.finish()?;
         Ok((cluster, KEYS.settings(&layers)))
     }
 }
@@ -54,7 +54,7 @@ pub(crate) static KEYS: Keys<Cluster> = Keys {
     common: &[],
     secret: &[],
     listener: &[],
-    missing: &[],
+    unsupported: &[],
 };
 
 const LOCAL_CLUSTER: &[Key<Cluster>] = &[

@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 
 /// Describes a YAML error without the parser's terminology. The caller adds the line and column.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most variants cannot occur for these files")]
-pub(crate) fn told(error: &Error) -> String {
+pub(crate) fn describe(error: &Error) -> String {
     match error {
         Error::DuplicateMappingKey { key: Some(key), .. } => {
             format!("duplicate key {key}; remove one of the two")
@@ -27,13 +27,13 @@ pub(crate) fn told(error: &Error) -> String {
         Error::Eof { .. } => {
             "unexpected end of file; check for an unclosed bracket or quote".into()
         }
-        _ => parsed(&error.to_string()),
+        _ => translate(&error.to_string()),
     }
 }
 
 /// Returns a hint if the value on `line` needs quotes. Without quotes, YAML reads the brackets of
 /// an IPv6 address as a list and the `*` of a wildcard host as an alias.
-pub(super) fn unquoted(line: &str) -> Option<String> {
+pub(super) fn quoting_hint(line: &str) -> Option<String> {
     let line = line.split(" #").next()?.trim();
     let (_, value) = line.split_once(": ").or_else(|| line.split_once("- "))?;
     let value = value.trim();
@@ -53,18 +53,18 @@ pub(super) fn unquoted(line: &str) -> Option<String> {
 }
 
 /// Translates a message from the YAML parser into a user-facing message.
-fn parsed(found: &str) -> String {
+fn translate(found: &str) -> String {
     let found = found.lines().next().unwrap_or_default();
     let found = found.split(" at line ").next().unwrap_or_default();
-    let own = WORDS.iter().find(|(theirs, _)| found.contains(theirs));
-    match own {
-        Some((_, own)) => (*own).to_owned(),
+    let message = TRANSLATIONS.iter().find(|(fragment, _)| found.contains(fragment));
+    match message {
+        Some((_, message)) => (*message).to_owned(),
         None => format!("invalid YAML: {found}"),
     }
 }
 
 /// Pairs of a fragment of a YAML parser message and the message to show instead.
-const WORDS: [(&str, &str); 10] = [
+const TRANSLATIONS: [(&str, &str); 10] = [
     ("unclosed bracket", "this bracket is never closed"),
     ("misplaced bracket", "this closing bracket has no opening bracket"),
     ("unclosed quote", "this quote is never closed"),

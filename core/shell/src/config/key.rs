@@ -32,7 +32,7 @@ pub(crate) struct Keys<S: 'static> {
     /// The keys allowed in an item of `listeners`. Empty if the command has no listeners.
     pub(super) listener: &'static [&'static str],
     /// Keys or key prefixes that this version recognizes but does not support.
-    pub(super) missing: &'static [&'static str],
+    pub(super) unsupported: &'static [&'static str],
 }
 
 impl<S> Key<S> {
@@ -41,7 +41,7 @@ impl<S> Key<S> {
     }
 
     /// Returns the value placeholder without the list marker, such as `HOST:PORT`.
-    pub(super) fn shape(&self) -> &'static str {
+    pub(super) fn placeholder(&self) -> &'static str {
         self.value.trim_end_matches("...")
     }
 
@@ -71,7 +71,7 @@ impl<S> Key<S> {
 
     /// Returns the command-line flag for this key.
     fn flag(&self) -> Arg {
-        let hint = match self.shape() {
+        let hint = match self.placeholder() {
             "FILE" => clap::ValueHint::FilePath,
             "URL" => clap::ValueHint::Url,
             _ => clap::ValueHint::Other,
@@ -82,7 +82,7 @@ impl<S> Key<S> {
             // The long help names the variable, and must never show its value.
             .hide_env(true)
             .hide_env_values(true)
-            .value_name(self.shape())
+            .value_name(self.placeholder())
             .value_hint(hint)
             .action(self.action())
             .help(self.with_default(self.help))
@@ -122,10 +122,10 @@ impl<S> Keys<S> {
             .value_name("FILE")
             .value_hint(clap::ValueHint::FilePath)
             .help("Read the configuration from this YAML file");
-        let missing = self.missing.iter().map(|name| {
+        let unsupported = self.unsupported.iter().map(|name| {
             Arg::new(*name).long(*name).num_args(0..).action(ArgAction::Append).hide(true)
         });
-        std::iter::once(file).chain(self.flags()).chain(missing).collect()
+        std::iter::once(file).chain(self.flags()).chain(unsupported).collect()
     }
 
     /// Returns a flag for each key, under its topic heading.
@@ -144,7 +144,7 @@ impl<S> Keys<S> {
     pub(crate) fn summary(&self) -> String {
         let rows = self.common.iter().filter_map(|(name, summary)| {
             let key = self.rows().find(|key| key.name == *name)?;
-            Some((format!("--{name} <{}>", key.shape()), key.with_default(summary)))
+            Some((format!("--{name} <{}>", key.placeholder()), key.with_default(summary)))
         });
         let rows: Vec<_> = rows.collect();
         if rows.is_empty() {
@@ -185,7 +185,7 @@ mod tests {
 
     /// Returns sample values for a value placeholder, at least one of which differs from any
     /// default.
-    fn others(value: &str) -> Vec<&str> {
+    fn sample_values(value: &str) -> Vec<&str> {
         match value {
             "HOST:PORT" => vec!["127.0.0.1:9"],
             "HOST:PORT..." => vec!["node-9:9"],
@@ -208,7 +208,7 @@ mod tests {
 
     /// Checks that setting a key to its documented default gives the default settings, both
     /// initially and after the key was set to another value.
-    fn hold<S: Default + Debug>(keys: &Keys<S>) {
+    fn check_defaults<S: Default + Debug>(keys: &Keys<S>) {
         let untouched = format!("{:?}", S::default());
         for key in keys.rows() {
             if key.default.is_empty() || key.default.starts_with('(') {
@@ -220,7 +220,7 @@ mod tests {
         }
         for key in keys.rows().filter(|key| !key.default.starts_with('(')) {
             let mut changed = false;
-            for other in others(key.value) {
+            for other in sample_values(key.value) {
                 let mut settings = S::default();
                 assert_eq!((key.set)(&mut settings, other), Ok(()), "{} {other}", key.name);
                 changed |= format!("{settings:?}") != untouched;
@@ -236,9 +236,9 @@ mod tests {
 
     #[test]
     fn what_is_said_to_be_the_default_is() {
-        hold(&SERVER_KEYS);
-        hold(&AGENT_KEYS);
-        hold(&CLUSTER_KEYS);
-        hold(&CLIENT_TLS_KEYS);
+        check_defaults(&SERVER_KEYS);
+        check_defaults(&AGENT_KEYS);
+        check_defaults(&CLUSTER_KEYS);
+        check_defaults(&CLIENT_TLS_KEYS);
     }
 }

@@ -69,20 +69,20 @@ impl Kind {
     /// Loads the configuration and returns the effective value of each key. Warnings go to standard
     /// error.
     ///
-    /// If `whole` is set, also checks that the configuration is ready to run: an agent has a
+    /// If `runnable` is set, also checks that the configuration is ready to run: an agent has a
     /// listener, and a server's certificates have not expired.
     pub(crate) fn settings(
         self,
         matches: &ArgMatches,
-        whole: bool,
+        runnable: bool,
     ) -> Result<Vec<Setting>, Refusal> {
         Ok(match self {
             Self::Server => {
-                let (server, settings) = Server::load(matches, whole)?;
-                in_force(server, settings)
+                let (server, settings) = Server::load(matches, runnable)?;
+                effective_settings(server, settings)
             }
             Self::Agent => {
-                let (agent, settings) = Agent::load(matches, whole)?;
+                let (agent, settings) = Agent::load(matches, runnable)?;
                 for warning in agent.warnings {
                     log::complain(&format!("warning: {warning}"));
                 }
@@ -96,17 +96,17 @@ impl Kind {
 
 /// Updates a node's settings with the values that depend on this machine: the worker count, and the
 /// connection limit if the file descriptor limit lowers it.
-fn in_force(mut server: Server, mut settings: Vec<Setting>) -> Vec<Setting> {
-    let asked = server.node.limits.connections;
+fn effective_settings(mut server: Server, mut settings: Vec<Setting>) -> Vec<Setting> {
+    let configured = server.node.limits.connections;
     if let Some(descriptors) = process::raise_descriptors() {
         server.fit(descriptors);
     }
-    let most = server.node.limits.connections;
+    let limit = server.node.limits.connections;
     for Setting { key, value, from } in &mut settings {
         if key == "workers" {
             *value = server.workers.to_string();
-        } else if key == "proxy.limit.connections" && most < asked {
-            (*value, *from) = (most.to_string(), "ulimit -n".into());
+        } else if key == "proxy.limit.connections" && limit < configured {
+            (*value, *from) = (limit.to_string(), "ulimit -n".into());
         }
     }
     settings

@@ -2,10 +2,10 @@
 //! value.
 
 use super::key::{CONFIG, Key, Keys, variable};
-use super::near::{begins, unknown};
-use super::text::bare;
+use super::near::{has_prefix, unknown};
+use super::text::trim_value;
 use super::yaml::{self, Entry};
-use super::{Mistakes, Refusal, UNAVAILABLE};
+use super::{ConfigErrors, Refusal, UNAVAILABLE};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use std::collections::BTreeMap;
@@ -31,17 +31,17 @@ pub(super) struct Layers {
     /// The location of the `listeners` key in the file, if present.
     pub(super) listed: Option<String>,
     /// The items of `listeners` in the file.
-    pub(super) listeners: Vec<Item>,
-    given: BTreeMap<&'static str, Given>,
+    pub(super) listeners: Vec<ListenerItem>,
+    given: BTreeMap<&'static str, Assignment>,
 }
 
 /// The values of one key from the highest-precedence source that set it.
 #[derive(Default)]
-struct Given {
+struct Assignment {
     texts: Vec<String>,
     from: String,
     /// The file location of each value. Empty if the values came from a flag or variable.
-    places: Vec<String>,
+    locations: Vec<String>,
 }
 
 impl Layers {
@@ -52,36 +52,40 @@ impl Layers {
 
     /// Prefixes each error that starts with a key name with the file location of that key. An error
     /// about a missing TLS key gets the location of another TLS key of the same port.
-    pub(super) fn locate(&self, mistakes: &mut Mistakes) {
-        for mistake in &mut mistakes.0 {
-            let key = mistake.split([':', ' ']).next().unwrap_or_default();
+    pub(super) fn locate(&self, errors: &mut ConfigErrors) {
+        for error in &mut errors.0 {
+            let key = error.split([':', ' ']).next().unwrap_or_default();
             let near = key.split_once(".tls").and_then(|(port, _)| {
                 let near = format!("{port}.tls");
-                self.given.iter().find(|(key, _)| begins(key, &near, '.')).map(|(_, given)| given)
+                self.given
+                    .iter()
+                    .find(|(key, _)| has_prefix(key, &near, '.'))
+                    .map(|(_, given)| given)
             });
             let Some(given) = self.given.get(key).or(near) else { continue };
-            let texts = given.texts.iter().zip(&given.places);
-            let place = texts.filter(|(text, _)| mistake.contains(*text)).map(|(_, place)| place);
-            if let Some(place) = place.chain(&given.places).next() {
-                *mistake = format!("{place}: {mistake}");
+            let texts = given.texts.iter().zip(&given.locations);
+            let location =
+                texts.filter(|(text, _)| error.contains(*text)).map(|(_, location)| location);
+            if let Some(location) = location.chain(&given.locations).next() {
+                *error = format!("{location}: {error}");
             }
         }
     }
 }
 
 /// One item of the `listeners` list in the configuration file.
-pub(super) struct Item {
+pub(super) struct ListenerItem {
     /// The path of the configuration file.
     pub(super) file: String,
     /// The position at which the item starts.
-    pub(super) at: yaml::At,
+    pub(super) at: yaml::Position,
     /// The item's keys and values.
     pub(super) entries: Vec<Entry>,
 }
 
-impl Item {
+impl ListenerItem {
     /// Formats a position in the item's file as `file:line:column`.
-    pub(super) fn place(&self, at: yaml::At) -> String {
+    pub(super) fn location(&self, at: yaml::Position) -> String {
         format!("{}:{at}", self.file)
     }
 }
@@ -90,9 +94,9 @@ impl<S: Default> Keys<S> {
     /// Reads the settings from flags and environment variables, for commands without a
     /// configuration file.
     pub(crate) fn read(&self, matches: &ArgMatches) -> Result<S, Refusal> {
-        let (mut settings, mut mistakes) = (S::default(), Mistakes::default());
-        self.load_flags(&mut settings, matches, &mut Layers::default(), &mut mistakes);
-        mistakes.end()?;
+        let (mut settings, mut errors) = (S::default(), ConfigErrors::default());
+        self.load_flags(&mut settings, matches, &mut Layers::default(), &mut errors);
+        errors.finish()?;
         Ok(settings)
     }
 }
@@ -103,16 +107,16 @@ impl<S> Keys<S> {
         &self,
         settings: &mut S,
         matches: &ArgMatches,
-        mistakes: &mut Mistakes,
+        errors: &mut ConfigErrors,
     ) -> Layers {
         let mut layers = Layers::default();
-        let named = matches.get_one::<String>(CONFIG).map(|path| bare(path));
+        let named = matches.get_one::<String>(CONFIG).map(|path| trim_value(path));
         let variable_only = matches.value_source(CONFIG) == Some(ValueSource::EnvVariable);
         if let Some(path) = named.filter(|path| !(variable_only && path.is_empty())) {
-            self.load_file(settings, path, &mut layers, mistakes);
+            self.load_file(settings, path, &mut layers, errors);
         }
-        self.refuse_missing(matches, mistakes);
-        self.load_flags(settings, matches, &mut layers, mistakes);
+        self.reject_unsupported(matches, errors);
+        self.load_flags(settings, matches, &mut layers, errors);
         layers
     }
 
@@ -121,11 +125,11 @@ impl<S> Keys<S> {
         settings: &mut S,
         matches: &ArgMatches,
         layers: &mut Layers,
-        mistakes: &mut Mistakes,
+        errors: &mut ConfigErrors,
     ) {
         for key in self.rows() {
             let Some(texts) = matches.get_many::<String>(key.name) else { continue };
-            let texts = texts.map(|text| bare(text));
+            let texts = texts.map(|text| trim_value(text));
             let from = match matches.value_source(key.name) {
                 // An empty environment variable counts as unset.
                 Some(ValueSource::EnvVariable) if texts.clone().all(str::is_empty) => continue,
@@ -135,12 +139,12 @@ impl<S> Keys<S> {
             if key.is_list() {
                 // A list from a flag or variable replaces the list from the file.
                 let emptied = (key.set)(settings, "");
-                mistakes.take(emptied.map_err(|why| format!("{from}: {why}")));
+                errors.take(emptied.map_err(|why| format!("{from}: {why}")));
             }
-            let mut given = Given { from, ..Given::default() };
+            let mut given = Assignment { from, ..Assignment::default() };
             for text in texts {
                 let set = (key.set)(settings, text);
-                mistakes.take(set.map_err(|why| format!("{}: {why}", given.from)));
+                errors.take(set.map_err(|why| format!("{}: {why}", given.from)));
                 given.texts.push(text.to_owned());
             }
             layers.given.insert(key.name, given);
@@ -152,21 +156,21 @@ impl<S> Keys<S> {
         settings: &mut S,
         path: &str,
         layers: &mut Layers,
-        mistakes: &mut Mistakes,
+        errors: &mut ConfigErrors,
     ) {
-        let Some(document) = mistakes.take(yaml::read(Path::new(path))) else { return };
+        let Some(document) = errors.take(yaml::read(Path::new(path))) else { return };
         layers.file = Some(path.to_owned());
         // Collect YAML errors and value errors together, to report them in file order.
         let mut wrong = document.wrong;
-        let place = |at| format!("{path}:{at}");
+        let location = |at| format!("{path}:{at}");
         for entry in &document.entries {
             let name = entry.name.as_str();
             let Some(key) = self.rows().find(|key| key.name == name) else {
-                wrong.push((entry.key, self.stranger(name)));
+                wrong.push((entry.key, self.unknown_key(name)));
                 continue;
             };
             let known = layers.given.contains_key(key.name);
-            if let Some(why) = odd(key, entry, known) {
+            if let Some(why) = structure_error(key, entry, known) {
                 wrong.push((entry.at, format!("{name}: {why}")));
                 continue;
             }
@@ -178,44 +182,44 @@ impl<S> Keys<S> {
             }
             let given = layers.given.entry(key.name).or_default();
             given.texts.push(entry.text.clone());
-            given.places.push(place(entry.at));
+            given.locations.push(location(entry.at));
             if given.from.is_empty() {
-                given.from = place(entry.at);
+                given.from = location(entry.at);
             }
         }
         wrong.sort_by_key(|(at, _)| *at);
         for (at, why) in wrong {
-            mistakes.add(format!("{}: {why}", place(at)));
+            errors.add(format!("{}: {why}", location(at)));
         }
         layers.listed = document.listed.map(|at| format!("{path}:{at}"));
-        if let Some(place) = layers.listed.as_ref().filter(|_| self.listener.is_empty()) {
-            return mistakes.add(format!(
-                "{place}: listeners is only valid for pico agent; remove it from this file"
+        if let Some(location) = layers.listed.as_ref().filter(|_| self.listener.is_empty()) {
+            return errors.add(format!(
+                "{location}: listeners is only valid for pico agent; remove it from this file"
             ));
         }
         for (at, entries) in document.listeners {
-            layers.listeners.push(Item { file: path.to_owned(), at, entries });
+            layers.listeners.push(ListenerItem { file: path.to_owned(), at, entries });
         }
     }
 
     /// Returns the error message for an unknown or unsupported key.
-    fn stranger(&self, name: &str) -> String {
-        if self.missing.iter().any(|missing| begins(name, missing, '.')) {
+    fn unknown_key(&self, name: &str) -> String {
+        if self.unsupported.iter().any(|unsupported| has_prefix(name, unsupported, '.')) {
             return format!("{name} {UNAVAILABLE}");
         }
         let listeners = [yaml::LISTENERS].into_iter().filter(|_| !self.listener.is_empty());
         unknown(name, self.rows().map(|key| key.name).chain(listeners))
     }
 
-    fn refuse_missing(&self, matches: &ArgMatches, mistakes: &mut Mistakes) {
-        for missing in self.missing {
-            if matches.value_source(missing).is_some() {
-                mistakes.add(format!("--{missing} {UNAVAILABLE}"));
+    fn reject_unsupported(&self, matches: &ArgMatches, errors: &mut ConfigErrors) {
+        for unsupported in self.unsupported {
+            if matches.value_source(unsupported).is_some() {
+                errors.add(format!("--{unsupported} {UNAVAILABLE}"));
             }
-            let variable = variable(missing);
+            let variable = variable(unsupported);
             let set = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-            for name in set.into_iter().filter(|name| begins(name, &variable, '_')) {
-                mistakes.add(format!("{name} {UNAVAILABLE}"));
+            for name in set.into_iter().filter(|name| has_prefix(name, &variable, '_')) {
+                errors.add(format!("{name} {UNAVAILABLE}"));
             }
         }
     }
@@ -238,7 +242,7 @@ impl<S> Keys<S> {
             all.extend(item.entries.iter().map(|entry| Setting {
                 key: format!("listeners[{number}].{}", entry.name),
                 value: entry.text.clone(),
-                from: item.place(entry.at),
+                from: item.location(entry.at),
             }));
         }
         all
@@ -246,7 +250,7 @@ impl<S> Keys<S> {
 }
 
 /// Returns an error if a file entry is a duplicate, or a list for a key that takes a single value.
-fn odd<S>(key: &Key<S>, entry: &Entry, known: bool) -> Option<&'static str> {
+fn structure_error<S>(key: &Key<S>, entry: &Entry, known: bool) -> Option<&'static str> {
     match (key.is_list(), entry.listed, known) {
         (true, true, _) | (_, false, false) => None,
         (false, true, _) => Some("expected one value, not a list"),

@@ -38,15 +38,15 @@ pub(crate) fn list<T: DeserializeOwned>(
             return Vec::new();
         }
         let missing = matches!(error, Error::SerdeMissingField { .. });
-        let begins = extent(&text, line).filter(|_| missing).map_or(line, |(first, _)| first);
-        flaws.add(begins, told(&error));
+        let begins = rule_lines(&text, line).filter(|_| missing).map_or(line, |(first, _)| first);
+        flaws.add(begins, describe(&error));
         // Remove the invalid key or rule and parse again, to find further errors.
         let key = if let Error::SerdeUnknownField { field, .. } = &error {
             without_key(&text, line, field)
         } else {
             None
         };
-        match key.or_else(|| without(&text, line)).filter(|_| !flaws.are_many()) {
+        match key.or_else(|| without_rule(&text, line)).filter(|_| !flaws.are_many()) {
             Some(rest) => text = rest,
             None => return Vec::new(),
         }
@@ -83,8 +83,8 @@ fn without_key(text: &str, line: u64, key: &str) -> Option<String> {
 
 /// Returns `text` with the rule that contains `line` blanked out. Returns `None` if the rule shares
 /// a line with another rule.
-fn without(text: &str, line: u64) -> Option<String> {
-    let (first, end) = extent(text, line)?;
+fn without_rule(text: &str, line: u64) -> Option<String> {
+    let (first, end) = rule_lines(text, line)?;
     let mut own = text.lines().zip(1..).filter(|(_, at)| [first, end].contains(at));
     if !own.all(|(text, _)| text.trim_start().starts_with('-')) {
         return None;
@@ -94,7 +94,7 @@ fn without(text: &str, line: u64) -> Option<String> {
 }
 
 /// Returns the first line of the rule that contains `line`, and the first line after that rule.
-fn extent(text: &str, line: u64) -> Option<(u64, u64)> {
+fn rule_lines(text: &str, line: u64) -> Option<(u64, u64)> {
     let rules: Vec<Spanned<IgnoredAny>> = read(text, DuplicateKeyPolicy::PassThrough).ok()?;
     let begins = |rule: &Spanned<IgnoredAny>| rule.referenced.line();
     let next = rules.iter().position(|rule| begins(rule) > line).unwrap_or(rules.len());
@@ -103,7 +103,7 @@ fn extent(text: &str, line: u64) -> Option<(u64, u64)> {
 }
 
 /// Describes why a rule could not be deserialized.
-fn told(error: &Error) -> String {
+fn describe(error: &Error) -> String {
     if let Error::SerdeUnknownField { field, expected, .. } = error {
         unknown(field, expected.iter().copied())
     } else if let Error::SerdeUnknownVariant { variant, expected, .. } = error {
@@ -121,7 +121,7 @@ fn told(error: &Error) -> String {
     } else if let Error::Message { msg, .. } = error {
         msg.clone()
     } else {
-        let why = flaw::told(error);
+        let why = flaw::describe(error);
         let dashless = why.contains("did not find expected '-'");
         if dashless { "expected a dash at the start of the next rule".into() } else { why }
     }
@@ -173,8 +173,10 @@ pub(crate) fn read_each<T>(
     flaws: &mut Flaws,
     mut read: impl FnMut(&str) -> Result<T, String>,
 ) -> Vec<T> {
-    let told = |why| format!("{key}: {why}");
-    items(given).filter_map(|(line, text)| flaws.take(line, read(&text).map_err(told))).collect()
+    let with_key = |why| format!("{key}: {why}");
+    items(given)
+        .filter_map(|(line, text)| flaws.take(line, read(&text).map_err(with_key)))
+        .collect()
 }
 
 /// Iterates over the values with their line numbers.

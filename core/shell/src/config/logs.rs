@@ -36,6 +36,7 @@ pub enum Level {
 
 /// A log component: a category of events that can have its own log level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias("Component", "LogTarget"))]
 pub enum Part {
     /// One event per request.
     Request,
@@ -105,7 +106,7 @@ impl Levels {
         for word in words {
             let (name, level) = word.split_once('=').ok_or_else(wrong)?;
             let Some(part) = parts.iter().copied().find(|part| part.name() == name) else {
-                return Err(stranger(name, parts));
+                return Err(unknown_component(name, parts));
             };
             if let Some(cell) = levels.parts.get_mut(part as usize) {
                 *cell = Some(Level::parse(level).ok_or_else(wrong)?);
@@ -173,13 +174,13 @@ impl Format {
 }
 
 /// Returns the error message for an unknown log component, suggesting the closest valid name.
-fn stranger(name: &str, parts: &[Part]) -> String {
+fn unknown_component(name: &str, parts: &[Part]) -> String {
     let names: Vec<&str> = parts.iter().copied().map(Part::name).collect();
-    let meant = match nearest(name, names.iter().copied()) {
+    let suggestion = match nearest(name, names.iter().copied()) {
         Some(near) => format!("; did you mean {near}?"),
         None => String::new(),
     };
-    format!("expected one of the components {}, not {name:?}{meant}", names.join(", "))
+    format!("expected one of the components {}, not {name:?}{suggestion}", names.join(", "))
 }
 
 const LEVELS: &str = "off, error, warn, info or debug";
@@ -203,9 +204,9 @@ mod tests {
 
     #[test]
     fn a_part_that_the_process_lacks_is_told_with_the_nearest_that_it_has() {
-        let told = |text| Levels::parse(text, &[Part::Request, Part::Tunnel]).unwrap_err();
+        let error = |text| Levels::parse(text, &[Part::Request, Part::Tunnel]).unwrap_err();
         let expected = "expected one of the components request, tunnel, not ";
-        assert_eq!(told("info,tunel=off"), format!("{expected}\"tunel\"; did you mean tunnel?"));
-        assert_eq!(told("info,cluster=off"), format!("{expected}\"cluster\""));
+        assert_eq!(error("info,tunel=off"), format!("{expected}\"tunel\"; did you mean tunnel?"));
+        assert_eq!(error("info,cluster=off"), format!("{expected}\"cluster\""));
     }
 }

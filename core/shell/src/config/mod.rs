@@ -53,32 +53,33 @@ pub(crate) use tls::CLIENT_TLS_KEYS;
 /// A usage or configuration error. The message has one line per problem.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
+#[doc(alias("UsageError", "ConfigError"))]
 pub struct Refusal(pub String);
 
 /// Collects configuration errors so that they can all be reported at once.
 #[derive(Default, Debug)]
-struct Mistakes(Vec<String>);
+struct ConfigErrors(Vec<String>);
 
-impl Mistakes {
+impl ConfigErrors {
     /// Records an error, unless the same error was already recorded.
-    fn add(&mut self, mistake: String) {
-        if !self.0.contains(&mistake) {
-            self.0.push(mistake);
+    fn add(&mut self, error: String) {
+        if !self.0.contains(&error) {
+            self.0.push(error);
         }
     }
 
     /// Returns the value of `result`, or records its error and returns `None`.
     fn take<T>(&mut self, result: Result<T, String>) -> Option<T> {
-        result.map_err(|mistake| self.add(mistake)).ok()
+        result.map_err(|error| self.add(error)).ok()
     }
 
     /// Returns whether any recorded error mentions `key`, which may be a key name or a prefix.
-    fn speak_of(&self, key: &str) -> bool {
-        self.0.iter().any(|mistake| mistake.contains(key))
+    fn mentions(&self, key: &str) -> bool {
+        self.0.iter().any(|error| error.contains(key))
     }
 
     /// Returns all recorded errors, or `Ok` if there are none.
-    fn end(self) -> Result<(), Refusal> {
+    fn finish(self) -> Result<(), Refusal> {
         if self.0.is_empty() { Ok(()) } else { Err(Refusal(self.0.join("\n"))) }
     }
 }

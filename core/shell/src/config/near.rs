@@ -3,7 +3,7 @@
 /// Returns the error message for an unknown key, suggesting a nested or similar key if there is
 /// one.
 pub(super) fn unknown<'a>(name: &str, known: impl Iterator<Item = &'a str> + Clone) -> String {
-    let below: Vec<&str> = known.clone().filter(|key| begins(key, name, '.')).collect();
+    let below: Vec<&str> = known.clone().filter(|key| has_prefix(key, name, '.')).collect();
     if let Some(first) = below.first() {
         return format!("{name}: expected nested keys, such as {first}");
     }
@@ -17,12 +17,12 @@ pub(super) fn unknown<'a>(name: &str, known: impl Iterator<Item = &'a str> + Clo
 /// distance is at most a third of the longer name's length.
 pub(super) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let near = known.map(|key| (strsim::damerau_levenshtein(name, key), key)).min();
-    near.filter(|(far, key)| *far <= name.len().max(key.len()) / 3).map(|(_, key)| key)
+    near.filter(|(distance, key)| *distance <= name.len().max(key.len()) / 3).map(|(_, key)| key)
 }
 
 /// Returns whether `name` equals `start`, or starts with `start` followed by a separator.
-pub(super) fn begins(name: &str, start: &str, joint: char) -> bool {
-    name.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with(joint))
+pub(super) fn has_prefix(name: &str, start: &str, separator: char) -> bool {
+    name.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with(separator))
 }
 
 #[cfg(test)]
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn a_key_that_others_are_below_says_so() {
-        let told = unknown("proxy", ["proxy.bind-addr"].into_iter());
-        assert_eq!(told, "proxy: expected nested keys, such as proxy.bind-addr");
+        let message = unknown("proxy", ["proxy.bind-addr"].into_iter());
+        assert_eq!(message, "proxy: expected nested keys, such as proxy.bind-addr");
     }
 }

@@ -11,17 +11,17 @@ pub(super) fn is_local(host: &str) -> bool {
             let address = address.to_canonical();
             address.is_loopback() || address.is_unspecified()
         }
-        Err(_) => is_below(host, "localhost"),
+        Err(_) => is_in_domain(host, "localhost"),
     }
 }
 
 /// Returns whether any entry in a `NO_PROXY` list matches the host and port.
 pub(super) fn names(list: &str, host: &str, port: u16) -> bool {
     let entries = list.split(|c: char| c == ',' || c.is_whitespace());
-    entries.filter(|entry| !entry.is_empty()).any(|entry| is_named(entry, host, port))
+    entries.filter(|entry| !entry.is_empty()).any(|entry| entry_matches(entry, host, port))
 }
 
-fn is_named(entry: &str, host: &str, port: u16) -> bool {
+fn entry_matches(entry: &str, host: &str, port: u16) -> bool {
     if entry == "*" {
         return true;
     }
@@ -33,7 +33,9 @@ fn is_named(entry: &str, host: &str, port: u16) -> bool {
     let here = at.is_none_or(|at| at == port);
     here && match (address, name.parse::<IpAddr>()) {
         (Ok(address), Ok(named)) => address.to_canonical() == named.to_canonical(),
-        (Err(_), Err(_)) => is_below(host, name.trim_start_matches('*').trim_start_matches('.')),
+        (Err(_), Err(_)) => {
+            is_in_domain(host, name.trim_start_matches('*').trim_start_matches('.'))
+        }
         (Ok(_), Err(_)) | (Err(_), Ok(_)) => false,
     }
 }
@@ -47,16 +49,16 @@ fn split(entry: &str) -> (&str, Option<u16>) {
         }
         Some(_) | None => (entry, None),
     };
-    if port.is_none() { (bare(entry), None) } else { (bare(name), port) }
+    if port.is_none() { (strip_brackets(entry), None) } else { (strip_brackets(name), port) }
 }
 
 /// Strips the brackets from an IPv6 address.
-fn bare(name: &str) -> &str {
+fn strip_brackets(name: &str) -> &str {
     name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name)
 }
 
 /// Returns whether `host` is the domain `name` or one of its subdomains.
-fn is_below(host: &str, name: &str) -> bool {
+fn is_in_domain(host: &str, name: &str) -> bool {
     let [host, name] = [host, name].map(|name| name.trim_end_matches('.').to_ascii_lowercase());
     let front = host.strip_suffix(&name).filter(|_| !name.is_empty());
     front.is_some_and(|front| front.is_empty() || front.ends_with('.'))

@@ -22,7 +22,7 @@ pub(crate) struct Proxy {
 pub(super) enum ProxyUrl {
     /// The key is not set, so the environment variables select the proxy.
     #[default]
-    Unsaid,
+    Unset,
     Off,
     Given(Proxy),
 }
@@ -63,7 +63,7 @@ impl Proxy {
     /// never quote the input, because any part of it may be a password.
     fn parse(text: &str) -> Result<Self, String> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
-        if let Some(other) = OTHERS.iter().find(|other| scheme.eq_ignore_ascii_case(other)) {
+        if let Some(other) = SOCKS_SCHEMES.iter().find(|other| scheme.eq_ignore_ascii_case(other)) {
             return Err(format!("{other}:// proxies are not supported: {EXPECTED}"));
         }
         let (user, place) = match rest.rsplit_once('@') {
@@ -117,19 +117,19 @@ impl ProxyUrl {
             Self::Given(proxy) => return ProxyChoice::By(proxy.clone(), KEY),
             // Use the environment variables only for TLS servers. Many proxies allow CONNECT only
             // to port 443, which plain HTTP does not use.
-            Self::Unsaid if tls => {}
-            Self::Off | Self::Unsaid => return ProxyChoice::Direct,
+            Self::Unset if tls => {}
+            Self::Off | Self::Unset => return ProxyChoice::Direct,
         }
-        let excepted = |list: &str| no_proxy::names(list, host, port);
+        let bypassed = |list: &str| no_proxy::names(list, host, port);
         let mut lists = NO_PROXY.into_iter().filter_map(&variable);
-        if no_proxy::is_local(host) || lists.any(|list| excepted(&list)) {
+        if no_proxy::is_local(host) || lists.any(|list| bypassed(&list)) {
             return ProxyChoice::Direct;
         }
-        let said = |name: &&'static str| {
+        let lookup = |name: &&'static str| {
             let text = variable(name)?.trim().to_owned();
             (!text.is_empty()).then_some((*name, text))
         };
-        match VARIABLES.iter().find_map(said) {
+        match VARIABLES.iter().find_map(lookup) {
             None => ProxyChoice::Direct,
             Some((name, text)) => match Proxy::parse(&text) {
                 Ok(proxy) => ProxyChoice::By(proxy, name),
@@ -144,7 +144,7 @@ pub(super) const KEY: &str = "connect.proxy-url";
 const VARIABLES: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"];
 const NO_PROXY: [&str; 2] = ["no_proxy", "NO_PROXY"];
 /// SOCKS URL schemes, which other tools support but Pico does not.
-const OTHERS: [&str; 4] = ["socks4", "socks4a", "socks5", "socks5h"];
+const SOCKS_SCHEMES: [&str; 4] = ["socks4", "socks4a", "socks5", "socks5h"];
 const EXPECTED: &str = "expected http://host:port, or http://user:password@host:port";
 
 #[cfg(test)]
@@ -205,7 +205,7 @@ mod tests {
 
     /// Describes the proxy that is selected for `server` when the variables in `set` are defined.
     fn chosen(url: &str, server: (&str, u16), tls: bool, set: &[(&str, &str)]) -> String {
-        let url = if url == "-" { ProxyUrl::Unsaid } else { ProxyUrl::parse(url).unwrap() };
+        let url = if url == "-" { ProxyUrl::Unset } else { ProxyUrl::parse(url).unwrap() };
         let variable = |name: &str| {
             set.iter().find(|(other, _)| *other == name).map(|(_, text)| (*text).to_owned())
         };

@@ -29,7 +29,7 @@ fn section<S: Default>(page: &mut String, title: &str, keys: &Keys<S>) {
 
 fn table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
     for key in rows {
-        let value = key.shape().replace('|', "\\|");
+        let value = key.placeholder().replace('|', "\\|");
         let default = match key.default {
             "" => String::new(),
             words if words.starts_with('(') => words.trim_matches(['(', ')']).to_owned(),
@@ -53,18 +53,18 @@ fn table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
 /// Returns the valid range of a numeric key, if it has one. The range is extracted from the error
 /// message that the key's parser returns for zero.
 fn range<S: Default>(key: &Key<S>) -> Option<String> {
-    let refusal = |zero| (key.set)(&mut S::default(), zero).err();
-    let told = match key.shape().trim_end_matches("|off") {
+    let error_for = |zero| (key.set)(&mut S::default(), zero).err();
+    let message = match key.placeholder().trim_end_matches("|off") {
         "DURATION" => {
-            let or_off = if refusal("off").is_none() { " or `off`" } else { "" };
-            return refusal("0s").map(|_| format!("above 0{or_off}"));
+            let or_off = if error_for("off").is_none() { " or `off`" } else { "" };
+            return error_for("0s").map(|_| format!("above 0{or_off}"));
         }
-        "NUMBER" | "SIZE" => refusal("0")?,
-        "PERCENT" => refusal("0%")?,
+        "NUMBER" | "SIZE" => error_for("0")?,
+        "PERCENT" => error_for("0%")?,
         _ => return None,
     };
-    let from = told.find(|c: char| c.is_ascii_digit())?;
-    told[from..].split(',').next().map(str::to_owned)
+    let from = message.find(|c: char| c.is_ascii_digit())?;
+    message[from..].split(',').next().map(str::to_owned)
 }
 
 const INTRODUCTION: &str = "\

@@ -8,7 +8,7 @@ pub(crate) use keys::KEYS;
 use super::auth::Auth;
 use super::cluster_keys::{keys_of, ring};
 use super::tls::Tls;
-use super::{Level, Logs, Mistakes, Part, Refusal, Setting};
+use super::{ConfigErrors, Level, Logs, Part, Refusal, Setting};
 use crate::auth::{AuthPort, Saved};
 use crate::endpoints::EndpointsFile;
 use crate::tls::TlsPort;
@@ -82,48 +82,51 @@ impl Server {
     /// Loads the server configuration from the defaults, the file, the environment and the flags,
     /// in increasing precedence. Also returns the effective value of each key.
     ///
-    /// If `valid` is set, expired certificates are errors. Otherwise they are accepted, and the
-    /// node serves them.
-    pub(crate) fn load(matches: &ArgMatches, valid: bool) -> Result<(Self, Vec<Setting>), Refusal> {
-        let (mut server, mut mistakes) = (Self::default(), Mistakes::default());
-        let layers = KEYS.load(&mut server, matches, &mut mistakes);
-        server.check(&mut mistakes);
-        if valid {
-            server.tls.refuse_expired(&mut mistakes);
+    /// If `reject_expired` is set, expired certificates are errors. Otherwise the node serves them.
+    pub(crate) fn load(
+        matches: &ArgMatches,
+        reject_expired: bool,
+    ) -> Result<(Self, Vec<Setting>), Refusal> {
+        let (mut server, mut errors) = (Self::default(), ConfigErrors::default());
+        let layers = KEYS.load(&mut server, matches, &mut errors);
+        server.check(&mut errors);
+        if reject_expired {
+            server.tls.refuse_expired(&mut errors);
         }
-        layers.locate(&mut mistakes);
-        mistakes.end()?;
+        layers.locate(&mut errors);
+        errors.finish()?;
         Ok((server, KEYS.settings(&layers)))
     }
 
     /// Lowers the per-worker connection limit to fit the file descriptor limit, reserving some
     /// descriptors for agents and operators.
     pub(crate) fn fit(&mut self, descriptors: u64) {
-        let share = descriptors.saturating_sub(OTHER_FILES) / u64::from(self.workers.max(1));
-        let most = usize::try_from(share.saturating_sub(OTHER_FILES)).unwrap_or(usize::MAX).max(16);
+        let share = descriptors.saturating_sub(RESERVED_FDS) / u64::from(self.workers.max(1));
+        let most =
+            usize::try_from(share.saturating_sub(RESERVED_FDS)).unwrap_or(usize::MAX).max(16);
         self.limits.connections = self.limits.connections.min(most);
         self.node.limits = Arc::new(self.limits.clone());
     }
 
     /// Loads the files that the configuration refers to, and validates constraints that involve
     /// several keys.
-    fn check(&mut self, mistakes: &mut Mistakes) {
+    fn check(&mut self, errors: &mut ConfigErrors) {
         let limits = &self.limits;
         let first = limits.streams.saturating_mul(limits.window_bytes).saturating_mul(2);
         if first > limits.tunnel_bytes {
-            mistakes.add(format!(
+            errors.add(format!(
                 "upstream.limit.tunnel-window must be at least {first} bytes (128KiB times \
                  upstream.limit.streams); raise it, or lower upstream.limit.streams"
             ));
         }
         if let Some(file) = &self.keys_file {
-            self.keys.extend(mistakes.take(keys_of("cluster.keys-file", file)).unwrap_or_default());
+            self.keys.extend(errors.take(keys_of("cluster.keys-file", file)).unwrap_or_default());
         }
-        self.ring = mistakes.take(ring(mem::take(&mut self.keys))).unwrap_or_default();
-        let near = self.gossip.ip().to_canonical().is_loopback();
+        self.ring = errors.take(ring(mem::take(&mut self.keys))).unwrap_or_default();
+        let loopback = self.gossip.ip().to_canonical().is_loopback();
         // If an invalid cluster key was already reported, do not also report a missing key.
-        if !near && self.ring.is_empty() && !self.insecure && !mistakes.speak_of("cluster.keys") {
-            mistakes.add(format!(
+        if !loopback && self.ring.is_empty() && !self.insecure && !errors.mentions("cluster.keys") {
+            errors.add(format!(
                 "gossip.bind-addr: {} is not a loopback address, and traffic between nodes is \
                  unencrypted without cluster.keys; set a key (see pico keygen), bind to \
                  loopback, or set cluster.insecure to true on a private network",
@@ -131,11 +134,11 @@ impl Server {
             ));
         }
         self.tls.proxy.http2 = self.node.http2;
-        self.tls_ports = self.tls.open(mistakes);
-        self.auth_ports = self.auth.open(mistakes);
+        self.tls_ports = self.tls.open(errors);
+        self.auth_ports = self.auth.open(errors);
         if let Some(saved) = self.revocations_file.take().map(Saved::new) {
             let kept = saved.read().map_err(|why| format!("cluster.revocations-file: {why}"));
-            self.revocations = mistakes.take(kept).map(|kept| (saved, kept));
+            self.revocations = errors.take(kept).map(|kept| (saved, kept));
         }
         self.node.tokens = self.auth_ports.iter().map(|port| port.port()).collect();
         self.node.quotas.workers = self.workers;
@@ -143,7 +146,7 @@ impl Server {
             let port = if quota == Quota::TokenRequests { Port::Proxy } else { Port::Upstream };
             if self.node.quotas.get(quota).is_some() && !self.node.tokens.contains(&port) {
                 let name = if port == Port::Proxy { "proxy" } else { "upstream" };
-                mistakes.add(format!(
+                errors.add(format!(
                     "{}: a per-token limit requires token authentication; set \
                      {name}.auth.keys-file or {name}.auth.rules-file",
                     quota.key()
@@ -151,12 +154,12 @@ impl Server {
             }
         }
         if let Some(file) = self.endpoints_file.take() {
-            let asks = self.node.tokens.contains(&Port::Proxy);
-            match EndpointsFile::open(file, asks) {
+            let requires_tokens = self.node.tokens.contains(&Port::Proxy);
+            match EndpointsFile::open(file, requires_tokens) {
                 Ok(found) => self.endpoints = Some(found),
                 Err(wrong) => {
                     for why in wrong {
-                        mistakes.add(format!("proxy.endpoints-file: {why}"));
+                        errors.add(format!("proxy.endpoints-file: {why}"));
                     }
                 }
             }
@@ -165,18 +168,18 @@ impl Server {
         }
         if self.node.client_cert && self.tls.proxy.client_ca.is_none() {
             let why = "client certificates are not enabled; set proxy.tls.client-ca";
-            mistakes.add(format!("proxy.tls.forward-client-cert: {why}"));
+            errors.add(format!("proxy.tls.forward-client-cert: {why}"));
         }
         let https = self.tls_ports.iter().any(|port| port.port() == Port::Proxy);
-        if self.redirect.is_some() && !https && !mistakes.speak_of("proxy.tls.") {
-            mistakes.add(
+        if self.redirect.is_some() && !https && !errors.mentions("proxy.tls.") {
+            errors.add(
                 "proxy.redirect-addr: proxy.tls.cert is missing; redirecting to HTTPS requires a \
                  certificate on the proxy port"
                     .into(),
             );
         }
         if self.node.drain_delay > self.node.grace_period {
-            mistakes.add(
+            errors.add(
                 "drain-delay must not be longer than grace-period; lower drain-delay or raise \
                  grace-period"
                     .into(),
@@ -204,7 +207,7 @@ impl Default for Server {
             join_timeout: Pace::default().catch_up,
             insecure: false,
             named: false,
-            workers: u16::try_from(cores.min(WORKERS_USUAL)).unwrap_or(1),
+            workers: u16::try_from(cores.min(WORKERS_DEFAULT_MAX)).unwrap_or(1),
             cluster: "pico".into(),
             ring: Ring::default(),
             keys: Vec::new(),
@@ -226,10 +229,10 @@ impl Default for Server {
 
 /// File descriptors to reserve: once per process for files that are not connections, and once per
 /// worker for connections accepted beyond its limit.
-const OTHER_FILES: u64 = 64;
+const RESERVED_FDS: u64 = 64;
 pub(super) const WORKERS_MAX: usize = 1024;
 /// Maximum number of workers by default. Each new connection wakes every idle worker.
-const WORKERS_USUAL: usize = 16;
+const WORKERS_DEFAULT_MAX: usize = 16;
 /// The largest allowed value of `proxy.limit.head`.
 pub(super) const HEAD_MAX: usize = 1 << 20;
 pub(super) const FIELDS_MAX: usize = 10_000;

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 /// Reads and decodes a text file, up to a limit in bytes.
-pub(super) fn read(file: &Path, most: u64) -> Result<String, String> {
+pub(super) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
     let mut bytes = Vec::new();
     let opened = File::open(file).map_err(|error| error.to_string())?;
-    opened.take(most).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    opened.take(max_bytes).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
     decode(&bytes)
 }
 
@@ -24,7 +24,7 @@ pub(super) fn read_once(file: &Path) -> Result<String, String> {
 
 /// Strips a leading byte order mark and trailing line breaks, which remain when a value is copied
 /// from a file into an environment variable.
-pub(super) fn bare(value: &str) -> &str {
+pub(super) fn trim_value(value: &str) -> &str {
     value.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches(['\r', '\n'])
 }
 

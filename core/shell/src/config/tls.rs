@@ -1,7 +1,7 @@
 //! TLS configuration keys, shared by all ports and by all outbound connections.
 
 use super::key::{Key, Keys};
-use super::{Mistakes, tls};
+use super::{ConfigErrors, tls};
 use crate::clock::Clock;
 use crate::tls::{ClientAuth, ClientTls, Files, TlsPort};
 use pico_core::host::Port;
@@ -26,26 +26,26 @@ impl Tls {
     }
 
     /// Reports every expired certificate as an error, even if the TLS files have other errors.
-    pub(super) fn refuse_expired(&self, mistakes: &mut Mistakes) {
+    pub(super) fn refuse_expired(&self, errors: &mut ConfigErrors) {
         let now = Clock::milliseconds_since_1970() / 1_000;
         for (name, _, files) in self.ports() {
             for file in files.expired(now) {
                 let why = "the certificate has expired; renew it";
-                mistakes.add(format!("{name}.tls.cert: {}: {why}", file.display()));
+                errors.add(format!("{name}.tls.cert: {}: {why}", file.display()));
             }
         }
     }
 
     /// Loads the TLS files and returns the ports that use TLS. Files that cannot be loaded are
     /// reported as configuration errors.
-    pub(super) fn open(&self, mistakes: &mut Mistakes) -> Vec<Arc<TlsPort>> {
+    pub(super) fn open(&self, errors: &mut ConfigErrors) -> Vec<Arc<TlsPort>> {
         let mut found = Vec::new();
         for (name, port, files) in self.ports() {
             match TlsPort::open(name, port, files) {
                 Ok(port) => found.extend(port),
                 Err(wrong) => {
                     for why in wrong {
-                        mistakes.add(format!("{name}.tls.{why}"));
+                        errors.add(format!("{name}.tls.{why}"));
                     }
                 }
             }
@@ -153,7 +153,7 @@ pub(crate) static CLIENT_TLS_KEYS: Keys<ClientTls> = Keys {
     common: &[],
     secret: &[],
     listener: &[],
-    missing: &[],
+    unsupported: &[],
 };
 
 /// Appends comma-separated paths to `files`. An empty value clears the list.

@@ -17,9 +17,9 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let mut total = Duration::ZERO;
     let mut rest = text.trim_end();
     while !rest.is_empty() {
-        let digits = rest.find(|c: char| !number_has(c)).ok_or_else(wrong)?;
+        let digits = rest.find(|c: char| !is_number_char(c)).ok_or_else(wrong)?;
         let (number, after) = rest.split_at(digits);
-        let letters = after.find(number_has).unwrap_or(after.len());
+        let letters = after.find(is_number_char).unwrap_or(after.len());
         let (unit, after) = after.split_at(letters);
         let unit_ms = match unit.trim() {
             "ms" | "msec" => 1,
@@ -31,20 +31,20 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
             "y" | "year" | "years" => 365 * 86_400_000,
             _ => return Err(wrong()),
         };
-        let span = times(number, unit_ms).map(Duration::from_millis).ok_or_else(wrong)?;
-        total = total.checked_add(span).filter(|sum| *sum <= AGES).ok_or_else(wrong)?;
+        let span = scale(number, unit_ms).map(Duration::from_millis).ok_or_else(wrong)?;
+        total = total.checked_add(span).filter(|sum| *sum <= FOREVER).ok_or_else(wrong)?;
         rest = after;
     }
     if text.is_empty() { Err(wrong()) } else { Ok(total) }
 }
 
 /// Returns whether `c` can be part of a decimal number.
-fn number_has(c: char) -> bool {
+fn is_number_char(c: char) -> bool {
     c.is_ascii_digit() || c == '.'
 }
 
 /// Multiplies `unit` by `number`, which may have up to three decimal places.
-fn times(number: &str, unit: u64) -> Option<u64> {
+fn scale(number: &str, unit: u64) -> Option<u64> {
     let (whole, part) = number.split_once('.').unwrap_or((number, "0"));
     let thousandths = format!("{part:0<3}").parse::<u64>().ok().filter(|_| part.len() <= 3)?;
     let whole = whole.parse::<u64>().ok()?.checked_mul(1_000)?.checked_add(thousandths)?;
@@ -62,7 +62,7 @@ pub(crate) fn positive(text: &str) -> Result<Duration, String> {
 
 /// Parses a timeout: a duration greater than zero, or `off`.
 pub(super) fn timeout(text: &str) -> Result<Duration, String> {
-    if text.eq_ignore_ascii_case("off") { Ok(AGES) } else { positive(text).map_err(or_off) }
+    if text.eq_ignore_ascii_case("off") { Ok(FOREVER) } else { positive(text).map_err(or_off) }
 }
 
 /// Adds `off` to the values that an "expected ..." error message lists.
@@ -77,7 +77,7 @@ pub(super) fn or_off(expected: String) -> String {
 /// units, which matches or approximates their meaning in nginx, systemd and Kubernetes.
 pub(crate) fn size(text: &str) -> Result<usize, String> {
     let wrong = || format!("expected a size like 64KiB or 1MiB, not {text:?}");
-    let digits = text.find(|c: char| !number_has(c)).unwrap_or(text.len());
+    let digits = text.find(|c: char| !is_number_char(c)).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let unit: u64 = match unit.trim_start().to_ascii_lowercase().as_str() {
         "" | "b" => 1,
@@ -89,7 +89,7 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
         "g" | "gi" | "gib" => 1 << 30,
         _ => return Err(wrong()),
     };
-    let bytes = times(number, unit).and_then(|bytes| usize::try_from(bytes).ok());
+    let bytes = scale(number, unit).and_then(|bytes| usize::try_from(bytes).ok());
     bytes.filter(|bytes| *bytes <= GIB_64).ok_or_else(wrong)
 }
 
@@ -167,7 +167,7 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
 
 /// Parses a comma-separated list of seed nodes. Each is a `host:port`, or a DNS SRV name without a
 /// port, which is returned with port 0.
-pub(super) fn places(text: &str) -> Result<Vec<(String, u16)>, String> {
+pub(super) fn seed_nodes(text: &str) -> Result<Vec<(String, u16)>, String> {
     let wrong = |text: &str| format!("expected HOST:PORT, such as node-1:8004, not {text:?}");
     let place = |text: &str| {
         if text.contains('@') {
@@ -225,7 +225,7 @@ pub(super) fn name(text: &str) -> Result<String, String> {
 }
 
 /// The duration that represents "never": 100 years, which is far from overflowing any clock.
-pub(super) const AGES: Duration = Duration::from_hours(24 * 365 * 100);
+pub(super) const FOREVER: Duration = Duration::from_hours(24 * 365 * 100);
 /// Maximum length of a node or cluster name in bytes (`spec/gossip.md`).
 const NAME_MAX: usize = 64;
 const GIB_64: usize = 64 << 30;
@@ -249,9 +249,9 @@ mod tests {
             assert!(duration(wrong).is_err(), "{wrong:?}");
         }
         assert!(timeout("0s").is_err());
-        assert_eq!(timeout("off"), Ok(AGES));
-        let told = "expected off, or a duration with a unit, such as 5s or 5ms";
-        assert_eq!(timeout("5"), Err(told.into()));
+        assert_eq!(timeout("off"), Ok(FOREVER));
+        let message = "expected off, or a duration with a unit, such as 5s or 5ms";
+        assert_eq!(timeout("5"), Err(message.into()));
     }
 
     #[test]
@@ -274,16 +274,16 @@ mod tests {
         for wrong in ["", "%", "20", "0%", "0.05%", ".5%", "5.%", "-1%", "1001%", "99999%", "a%"] {
             assert!(permille(wrong, 1).is_err(), "{wrong:?}");
         }
-        let told = "expected 10% to 1000%, such as 20%, not \"9.9%\"";
-        assert_eq!(permille("9.9%", 100), Err(told.into()));
-        let told = "expected 0.1% to 1000%, such as 20% or 0.5%, not \"0%\"";
-        assert_eq!(permille("0%", 1), Err(told.into()));
+        let message = "expected 10% to 1000%, such as 20%, not \"9.9%\"";
+        assert_eq!(permille("9.9%", 100), Err(message.into()));
+        let message = "expected 0.1% to 1000%, such as 20% or 0.5%, not \"0%\"";
+        assert_eq!(permille("0%", 1), Err(message.into()));
     }
 
     #[test]
     fn a_place_is_a_host_with_a_port_or_a_service_without_one() {
         let text = "node-1:8004, [::1]:8004,10.0.0.1:1,_pico-gossip._tcp.example.com";
-        let found = places(text).unwrap();
+        let found = seed_nodes(text).unwrap();
         let meant = [
             ("node-1", 8004),
             ("::1", 8004),
@@ -294,7 +294,7 @@ mod tests {
         for wrong in
             ["node-1", "a:1 b:2", ":8004", "node-1:0", "http://x:1", "_x._tcp.example.com:8004", ""]
         {
-            assert!(places(wrong).is_err(), "{wrong:?}");
+            assert!(seed_nodes(wrong).is_err(), "{wrong:?}");
         }
     }
 
@@ -310,8 +310,8 @@ mod tests {
         {
             assert!(networks(wrong).unwrap_err().starts_with("expected a network"), "{wrong:?}");
         }
-        let told = "10.1.0.0/8 has host bits set; did you mean 10.0.0.0/8?";
-        assert_eq!(networks("10.1.0.0/8"), Err(told.into()));
+        let message = "10.1.0.0/8 has host bits set; did you mean 10.0.0.0/8?";
+        assert_eq!(networks("10.1.0.0/8"), Err(message.into()));
     }
 
     #[test]

@@ -14,11 +14,11 @@ pub(super) struct Document {
     /// The keys and values, in file order.
     pub(super) entries: Vec<Entry>,
     /// The position of the `listeners` key, if present.
-    pub(super) listed: Option<At>,
+    pub(super) listed: Option<Position>,
     /// The start position and the entries of each item in `listeners`.
-    pub(super) listeners: Vec<(At, Vec<Entry>)>,
+    pub(super) listeners: Vec<(Position, Vec<Entry>)>,
     /// The errors found in the file, with their positions.
-    pub(super) wrong: Vec<Wrong>,
+    pub(super) wrong: Vec<LocatedError>,
 }
 
 /// One key and value from a configuration file. A list produces one entry per item.
@@ -29,9 +29,9 @@ pub(super) struct Entry {
     /// The value as written, with environment variables expanded.
     pub(super) text: String,
     /// The position of the key.
-    pub(super) key: At,
+    pub(super) key: Position,
     /// The position of the value.
-    pub(super) at: At,
+    pub(super) at: Position,
     /// Whether the value is an item of a list.
     pub(super) listed: bool,
     /// Whether the value consists only of environment variables that expanded to nothing.
@@ -40,15 +40,15 @@ pub(super) struct Entry {
 
 /// A position in a file: line and column, both starting at 1.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct At(u64, u64);
+pub(super) struct Position(u64, u64);
 
-impl From<Location> for At {
+impl From<Location> for Position {
     fn from(location: Location) -> Self {
         Self(location.line().max(1), location.column().max(1))
     }
 }
 
-impl fmt::Display for At {
+impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.0, self.1)
     }
@@ -58,20 +58,24 @@ impl fmt::Display for At {
 pub(super) fn read(path: &Path) -> Result<Document, String> {
     let shown = path.display();
     let source = text::read_once(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
-    parse(&source, &|name| Some(text::bare(&std::env::var(name).ok()?).into()))
+    parse(&source, &|name| Some(text::trim_value(&std::env::var(name).ok()?).into()))
         .map_err(|(at, why)| format!("{shown}:{at}: {why}"))
 }
 
-type Wrong = (At, String);
+type LocatedError = (Position, String);
 
-fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, Wrong> {
+fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, LocatedError> {
     // Let duplicate keys through the parser, so that they are reported along with all other errors.
     let options = options(DuplicateKeyPolicy::PassThrough);
     let root: Spanned<Node> =
         serde_saphyr::from_str_with_options(source, options).map_err(|error| {
-            let at = error.location().map_or(At(1, 1), At::from);
+            let at = error.location().map_or(Position(1, 1), Position::from);
             let line = source.lines().nth(usize::try_from(at.0 - 1).unwrap_or(usize::MAX));
-            (at, flaw::unquoted(line.unwrap_or_default()).unwrap_or_else(|| flaw::told(&error)))
+            (
+                at,
+                flaw::quoting_hint(line.unwrap_or_default())
+                    .unwrap_or_else(|| flaw::describe(&error)),
+            )
         })?;
     let mut reader = Reader { source, env, document: Document::default(), item: false };
     match &root.value {
@@ -81,7 +85,7 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
             reader.map("", pairs, &mut entries);
             reader.document.entries = entries;
         }
-        Node::List(_) => return Err((root.referenced.into(), RULES.into())),
+        Node::List(_) => return Err((root.referenced.into(), NOT_A_MAPPING.into())),
         Node::Text(_) | Node::Plain => {
             return Err((root.referenced.into(), "expected keys and values".into()));
         }
@@ -129,7 +133,9 @@ impl Reader<'_> {
                 continue;
             }
             if restricts(&name) && node.value.is_empty() {
-                self.document.wrong.push((key.referenced.into(), format!("{name}: {ANY}")));
+                self.document
+                    .wrong
+                    .push((key.referenced.into(), format!("{name}: {EMPTY_RESTRICTION}")));
                 continue;
             }
             match &node.value {
@@ -157,11 +163,11 @@ impl Reader<'_> {
         let (key, at) = (key.referenced.into(), node.referenced.into());
         match self.text(node, protects(name)) {
             Ok(text) if text.is_empty() && restricts(name) => {
-                self.document.wrong.push((at, format!("{name}: {ANY}")));
+                self.document.wrong.push((at, format!("{name}: {EMPTY_RESTRICTION}")));
             }
             Ok(text) => {
                 let unset =
-                    text.is_empty() && matches!(&node.value, Node::Text(said) if !said.is_empty());
+                    text.is_empty() && matches!(&node.value, Node::Text(raw) if !raw.is_empty());
                 entries.push(Entry { name: name.to_owned(), text, key, at, listed, unset });
             }
             Err(why) => self.document.wrong.push((at, format!("{name}: {why}"))),
@@ -204,7 +210,7 @@ impl Reader<'_> {
     /// set, an empty variable without a default is an error.
     fn text(&self, node: &Spanned<Node>, needed: bool) -> Result<String, String> {
         let text = match &node.value {
-            Node::Text(text) => text::bare(text),
+            Node::Text(text) => text::trim_value(text),
             Node::Plain => self.written(node),
             Node::Map(_) | Node::List(_) | Node::Null => return Err("expected a value".into()),
         };
@@ -277,9 +283,9 @@ fn protects(name: &str) -> bool {
 }
 
 /// The error for a configuration file that is a list, and so is probably a rules file.
-const RULES: &str = "expected keys and values, not a list. If this is a rules file, check the \
-     configuration file that refers to it: pico config check pico.yaml";
-const ANY: &str = "expected at least one value; remove the key to allow everything";
+const NOT_A_MAPPING: &str = "expected keys and values, not a list. If this is a rules file, \
+     check the configuration file that refers to it: pico config check pico.yaml";
+const EMPTY_RESTRICTION: &str = "expected at least one value; remove the key to allow everything";
 
 /// The key whose value is the list of an agent's listeners.
 pub(super) const LISTENERS: &str = "listeners";
@@ -428,7 +434,7 @@ mod tests {
         let source = "b: 1\na: ${NONE}\nlisteners: [3]\nc: [{x: 1}]\nd: {e: 1, e: 2}\nb: 2\naccess: \
              {paths: []}\n";
         let document = parse(source, &env).unwrap();
-        let told = document.wrong.iter().map(|(at, why)| format!("{at}: {why}"));
+        let message = document.wrong.iter().map(|(at, why)| format!("{at}: {why}"));
         let expected = [
             "2:4: a: the environment variable NONE is not set; set it, or write ${NONE:default}",
             "3:13: expected a listener with the keys endpoint and addr",
@@ -437,7 +443,7 @@ mod tests {
             "6:1: duplicate key b; remove one of the two",
             "7:10: access.paths: expected at least one value; remove the key to allow everything",
         ];
-        assert_eq!(told.collect::<Vec<_>>(), expected);
+        assert_eq!(message.collect::<Vec<_>>(), expected);
     }
 
     #[test]
@@ -452,7 +458,7 @@ mod tests {
 
     #[test]
     fn what_is_not_yaml_is_refused_with_its_line() {
-        for (source, told) in [
+        for (source, message) in [
             ("a: 1\nb: [", "2:4: this bracket is never closed"),
             ("a: 1\n}", "2:1: this closing bracket has no opening bracket"),
             ("a", "1:1: expected keys and values"),
@@ -476,7 +482,7 @@ mod tests {
             (": a", "1:1: missing key before this colon"),
         ] {
             let (at, why) = parse(source, &env).err().unwrap();
-            assert_eq!(format!("{at}: {why}"), told, "{source:?}");
+            assert_eq!(format!("{at}: {why}"), message, "{source:?}");
         }
         for source in ["a: b: c", "a: \"\\q\"", "%YAML 3\na: b", &"[".repeat(3000)] {
             let (_, why) = parse(source, &env).err().unwrap();

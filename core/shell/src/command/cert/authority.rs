@@ -18,7 +18,7 @@ use webpki::anchor_from_trusted_cert;
 pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     /// The expiration time of the CA certificate, in seconds since the Unix epoch.
-    pub(super) ends: u64,
+    pub(super) expires: u64,
 }
 
 /// A certificate and its private key, in PEM format.
@@ -26,40 +26,40 @@ pub(super) struct Issued {
     pub(super) cert: String,
     pub(super) key: String,
     /// The expiration time of the certificate, in seconds since the Unix epoch.
-    pub(super) ends: u64,
+    pub(super) expires: u64,
 }
 
 impl Authority {
     /// Generates a CA and returns it with its self-signed certificate and key.
     pub(super) fn new(now: u64) -> Result<(Self, Issued), rcgen::Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let ends = now + AUTHORITY;
-        let params = params(&key, now, ends);
+        let expires = now + CA_LIFETIME;
+        let params = params(&key, now, expires);
         let issued =
-            Issued { cert: params.self_signed(&key)?.pem(), key: key.serialize_pem(), ends };
-        Ok((Self { issuer: Issuer::new(params, key), ends }, issued))
+            Issued { cert: params.self_signed(&key)?.pem(), key: key.serialize_pem(), expires };
+        Ok((Self { issuer: Issuer::new(params, key), expires }, issued))
     }
 
     /// Loads an existing CA from its PEM certificate and key. The error identifies the unusable
     /// file.
-    pub(super) fn read(cert: &str, key: &str, now: u64) -> Result<Self, Wrong> {
+    pub(super) fn read(cert: &str, key: &str, now: u64) -> Result<Self, InvalidFile> {
         // Discard the libraries' error messages, which may quote part of the private key.
         let own = CertificateDer::from_pem_slice(cert.as_bytes());
         let own = own.map_err(|_| {
-            Wrong::Cert(
+            InvalidFile::Cert(
                 "no PEM certificate found; restore the file, or create a new CA with another --dir",
             )
         })?;
         let key = KeyPair::from_pem(key).map_err(|_| {
-            Wrong::Key(
+            InvalidFile::Key(
                 "no PEM private key found; restore the file, or create a new CA with another --dir",
             )
         })?;
-        let ends = end(&own).ok_or(Wrong::Cert(
+        let expires = end(&own).ok_or(InvalidFile::Cert(
             "the CA certificate is malformed; restore the file, or create a new CA with another \
              --dir",
         ))?;
-        let params = params(&key, now, ends);
+        let params = params(&key, now, expires);
         let same = params.self_signed(&key).ok().is_some_and(|same| {
             let [own, same] = [&own, same.der()].map(anchor_from_trusted_cert);
             own.is_ok_and(|own| {
@@ -70,17 +70,17 @@ impl Authority {
             })
         });
         if !same {
-            return Err(Wrong::Cert(
+            return Err(InvalidFile::Cert(
                 "the CA certificate does not match ca.key or was not created by pico cert; \
                  create a new CA with another --dir",
             ));
         }
-        if ends <= now {
-            return Err(Wrong::Cert(
+        if expires <= now {
+            return Err(InvalidFile::Cert(
                 "the CA certificate has expired; create a new CA with another --dir",
             ));
         }
-        Ok(Self { issuer: Issuer::new(params, key), ends })
+        Ok(Self { issuer: Issuer::new(params, key), expires })
     }
 
     /// Issues a certificate that is valid for `lifetime`, or until the CA expires if that is
@@ -92,22 +92,22 @@ impl Authority {
         lifetime: Duration,
     ) -> Result<Issued, rcgen::Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let ends = self.ends.min(now + lifetime.as_secs());
-        let (called, names, usage) = match subject {
+        let expires = self.expires.min(now + lifetime.as_secs());
+        let (common_name, names, usage) = match subject {
             Subject::Server(names) => (
                 names.first().map(Name::to_string).unwrap_or_default(),
-                names.iter().map(alternative).collect::<Result<_, _>>()?,
+                names.iter().map(subject_alt_name).collect::<Result<_, _>>()?,
                 ExtendedKeyUsagePurpose::ServerAuth,
             ),
             Subject::Client(name) => {
                 (name.clone(), Vec::new(), ExtendedKeyUsagePurpose::ClientAuth)
             }
         };
-        let mut params = valid(now, ends);
+        let mut params = valid(now, expires);
         // A common name is limited to 64 characters (RFC 5280, appendix A). Omitting it is
         // harmless, because clients ignore a server's common name.
-        if called.len() <= 64 {
-            params.distinguished_name.push(DnType::CommonName, called);
+        if common_name.len() <= 64 {
+            params.distinguished_name.push(DnType::CommonName, common_name);
         }
         params.subject_alt_names = names;
         params.is_ca = IsCa::ExplicitNoCa;
@@ -115,17 +115,17 @@ impl Authority {
         params.extended_key_usages = vec![usage];
         params.use_authority_key_identifier_extension = true;
         let cert = params.signed_by(&key, &self.issuer)?.pem();
-        Ok(Issued { cert, key: key.serialize_pem(), ends })
+        Ok(Issued { cert, key: key.serialize_pem(), expires })
     }
 }
 
 /// Identifies which file of a CA is unusable, and why.
-pub(super) enum Wrong {
+pub(super) enum InvalidFile {
     Cert(&'static str),
     Key(&'static str),
 }
 
-fn alternative(name: &Name) -> Result<SanType, rcgen::Error> {
+fn subject_alt_name(name: &Name) -> Result<SanType, rcgen::Error> {
     Ok(match name {
         Name::Dns(name) => SanType::DnsName(name.as_str().try_into()?),
         Name::Ip(ip) => SanType::IpAddress(*ip),
@@ -133,8 +133,8 @@ fn alternative(name: &Name) -> Result<SanType, rcgen::Error> {
 }
 
 /// Returns the certificate parameters of the CA that has this key.
-fn params(key: &KeyPair, now: u64, ends: u64) -> CertificateParams {
-    let mut params = valid(now, ends);
+fn params(key: &KeyPair, now: u64, expires: u64) -> CertificateParams {
+    let mut params = valid(now, expires);
     let digits = params.key_identifier(key);
     let digits = data_encoding::HEXLOWER.encode(digits.get(..4).unwrap_or_default());
     params.distinguished_name.push(DnType::CommonName, format!("Pico CA {digits}"));
@@ -143,15 +143,15 @@ fn params(key: &KeyPair, now: u64, ends: u64) -> CertificateParams {
     params
 }
 
-fn valid(now: u64, ends: u64) -> CertificateParams {
+fn valid(now: u64, expires: u64) -> CertificateParams {
     let at = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
-    (params.not_before, params.not_after) = (at(now.saturating_sub(EARLIER)), at(ends));
+    (params.not_before, params.not_after) = (at(now.saturating_sub(BACKDATE)), at(expires));
     params
 }
 
 /// The validity period of a CA in seconds: ten years.
-const AUTHORITY: u64 = 3_650 * 24 * 60 * 60;
+const CA_LIFETIME: u64 = 3_650 * 24 * 60 * 60;
 /// The number of seconds by which certificates are backdated to tolerate clock skew.
-const EARLIER: u64 = 60 * 60;
+const BACKDATE: u64 = 60 * 60;

@@ -21,13 +21,13 @@ pub(super) fn write(file: &Path, text: &str, secret: bool) -> io::Result<()> {
     #[cfg(not(unix))]
     let _ = secret;
     let written = options.open(&new).and_then(|mut new| new.write_all(text.as_bytes()));
-    keep_readers(file, new.as_ref());
+    copy_permissions(file, new.as_ref());
     written.and_then(|()| fs::rename(&new, file)).inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
 /// Copies the owner and permissions of the replaced file to the new file, if permitted. A server
 /// that runs as another user must still be able to read the file.
-fn keep_readers(old: &Path, new: &Path) {
+fn copy_permissions(old: &Path, new: &Path) {
     #[cfg(unix)]
     if let Ok(old) = fs::metadata(old) {
         use std::os::unix::fs::{MetadataExt as _, chown};

@@ -9,7 +9,7 @@ use crate::clock::Clock;
 use crate::config::Refusal;
 use crate::log;
 use crate::names::written;
-use authority::{Authority, Issued, Wrong};
+use authority::{Authority, InvalidFile, Issued};
 use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
 pub(super) use files::quoted;
 use files::write;
@@ -25,7 +25,7 @@ pub(super) fn command() -> Command {
         .long(DIR)
         .value_name("DIR")
         .value_hint(ValueHint::DirPath)
-        .default_value(HERE)
+        .default_value(CURRENT_DIR)
         .value_parser(value_parser!(PathBuf))
         .help("Directory for the CA, certificate and key files");
     let days = Arg::new(DAYS)
@@ -82,10 +82,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     };
     let subject = subject.transpose().map_err(Refusal)?;
     // Use an empty path for the default directory, so that printed paths have no `./` prefix.
-    let dir = matches.get_one::<PathBuf>(DIR).filter(|dir| dir.as_os_str() != HERE);
+    let dir = matches.get_one::<PathBuf>(DIR).filter(|dir| dir.as_os_str() != CURRENT_DIR);
     let dir = dir.cloned().unwrap_or_default();
     fs::create_dir_all(&dir).map_err(|error| about(&dir, &error))?;
-    let mut said = String::new();
+    let mut output = String::new();
     let Some(subject) = subject else {
         if let Some(file) = [CA_CERT, CA_KEY].map(|name| dir.join(name)).iter().find(|f| f.exists())
         {
@@ -93,10 +93,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
                        use another --dir for a new CA";
             return Err(Refusal(format!("{} {why}", file.display())).into());
         }
-        authority(&dir, &mut said)?;
+        authority(&dir, &mut output)?;
         let there = if dir.as_os_str().is_empty() { "" } else { " --dir " };
-        let _ = writeln!(said, "\nNext:\n  pico cert server localhost{there}{}", quoted(&dir));
-        log::say(&said)?;
+        let _ = writeln!(output, "\nNext:\n  pico cert server localhost{there}{}", quoted(&dir));
+        log::say(&output)?;
         return Ok(());
     };
     let [cert, key] = ["pem", "key"].map(|kind| dir.join(format!("{}.{kind}", subject.stem())));
@@ -105,15 +105,19 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         let why = "already exists; use --force to overwrite it";
         return Err(Refusal(format!("{} {why}", file.display())).into());
     }
-    let authority = authority(&dir, &mut said)?;
+    let authority = authority(&dir, &mut output)?;
     let days = matches.get_one::<u64>(DAYS).copied().unwrap_or(365);
     let issued = authority.issue(&subject, now(), Duration::from_secs(days * 24 * 60 * 60));
     let issued = issued.map_err(io::Error::other)?;
-    tell(&mut said, &cert, &format!("certificate for {subject}, expires {}", day(issued.ends)));
-    tell(&mut said, &key, "private key");
+    list_file(
+        &mut output,
+        &cert,
+        &format!("certificate for {subject}, expires {}", day(issued.expires)),
+    );
+    list_file(&mut output, &key, "private key");
     save(&issued, &cert, &key)?;
-    said.push_str(&next(&subject, &dir.join(CA_CERT), &cert, &key));
-    log::say(&said)?;
+    output.push_str(&next(&subject, &dir.join(CA_CERT), &cert, &key));
+    log::say(&output)?;
     Ok(())
 }
 
@@ -156,21 +160,25 @@ fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
 }
 
 /// Loads the CA in `dir`. If there is none, creates a CA and appends its files to the output.
-fn authority(dir: &Path, said: &mut String) -> Result<Authority, Failure> {
+fn authority(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
     let (cert, key) = (dir.join(CA_CERT), dir.join(CA_KEY));
     if !cert.exists() && !key.exists() {
         let (authority, issued) = Authority::new(now()).map_err(io::Error::other)?;
-        let until = day(issued.ends);
-        tell(said, &cert, &format!("new CA certificate, expires {until}; give it to all peers"));
-        tell(said, &key, "CA private key; keep it secret, as it can sign for any name");
+        let until = day(issued.expires);
+        list_file(
+            output,
+            &cert,
+            &format!("new CA certificate, expires {until}; give it to all peers"),
+        );
+        list_file(output, &key, "CA private key; keep it secret, as it can sign for any name");
         save(&issued, &cert, &key)?;
         return Ok(authority);
     }
     let read = |file: &Path| fs::read_to_string(file).map_err(|error| about(file, &error));
     Authority::read(&read(&cert)?, &read(&key)?, now()).map_err(|wrong| {
         let (file, why) = match wrong {
-            Wrong::Cert(why) => (&cert, why),
-            Wrong::Key(why) => (&key, why),
+            InvalidFile::Cert(why) => (&cert, why),
+            InvalidFile::Key(why) => (&key, why),
         };
         Refusal(format!("{}: {why}", file.display())).into()
     })
@@ -185,8 +193,8 @@ fn about(file: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", file.display()))
 }
 
-fn tell(said: &mut String, file: &Path, what: &str) {
-    let _ = writeln!(said, "{:<24} {what}", file.display().to_string());
+fn list_file(output: &mut String, file: &Path, what: &str) {
+    let _ = writeln!(output, "{:<24} {what}", file.display().to_string());
 }
 
 fn now() -> u64 {
@@ -204,7 +212,7 @@ const CLIENT: &str = "client";
 const CA: &str = "ca";
 const NAME: &str = "name";
 const DIR: &str = "dir";
-const HERE: &str = ".";
+const CURRENT_DIR: &str = ".";
 const DAYS: &str = "days";
 const FORCE: &str = "force";
 const CA_CERT: &str = "ca.pem";

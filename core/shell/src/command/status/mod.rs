@@ -15,7 +15,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 /// A status query and its output options.
-struct Orders {
+struct Query {
     /// The request path relative to `/status`.
     path: String,
     node: Option<String>,
@@ -65,11 +65,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         )
         .into());
     };
-    let orders = orders(name, matches)?;
+    let query = query(name, matches)?;
     let mut session = Session::open::<P>(matches)?;
     let terminal = io::stdout().is_terminal();
-    let mut text = orders.look(&mut session, width())?;
-    if !orders.watch {
+    let mut text = query.fetch(&mut session, width())?;
+    if !query.watch {
         log::say(&text)?;
         return Ok(());
     }
@@ -77,46 +77,46 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     // This channel never receives a message. It is only used to wait for a timeout.
     let (_keep, clock) = channel::<()>();
     while log::say(&format!("{clear}{text}"))? {
-        let _ = clock.recv_timeout(EVERY);
+        let _ = clock.recv_timeout(WATCH_INTERVAL);
         // Measure the terminal again, because it may have been resized.
-        let seen = orders.look(&mut session, width());
+        let seen = query.fetch(&mut session, width());
         text = seen.unwrap_or_else(|failure| format!("pico: {failure}\n"));
     }
     Ok(())
 }
 
-fn orders(name: &str, matches: &ArgMatches) -> Result<Orders, Refusal> {
+fn query(name: &str, matches: &ArgMatches) -> Result<Query, Refusal> {
     let text = |name: &str| matches.try_get_one::<String>(name).ok().flatten().cloned();
-    let limit = text("limit").map_or(Ok(ROWS), |text| {
+    let limit = text("limit").map_or(Ok(DEFAULT_ROWS), |text| {
         let number = text.parse().ok().filter(|number| *number > 0);
         let why = || Refusal(format!("--limit: expected a number of at least 1, not {text:?}"));
         number.ok_or_else(why)
     })?;
     let node = text("node");
     if let Some(node) = &node
-        && (node.is_empty() || !node.bytes().all(plain))
+        && (node.is_empty() || !node.bytes().all(is_name_byte))
     {
         return Err(Refusal(format!("--node: expected a node ID, not {node:?}")));
     }
     let (mut path, mut limit) = (name.to_owned(), Some(limit).filter(|_| name != "gossip"));
     if let Some(endpoint) = text("endpoint") {
-        if endpoint.is_empty() || !endpoint.bytes().all(plain) {
+        if endpoint.is_empty() || !endpoint.bytes().all(is_name_byte) {
             return Err(Refusal(format!("expected an endpoint ID, not {endpoint:?}")));
         }
         (path, limit) = (format!("endpoints/{endpoint}"), None);
     }
     let (json, watch) = (matches.get_flag("json"), matches.get_flag("watch"));
-    Ok(Orders { path, node, limit, json, watch })
+    Ok(Query { path, node, limit, json, watch })
 }
 
 /// Returns whether `byte` is valid in a node ID or endpoint name.
-fn plain(byte: u8) -> bool {
+fn is_name_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)
 }
 
-impl Orders {
+impl Query {
     /// Runs the query once and returns the text to print.
-    fn look(&self, session: &mut Session, width: Option<usize>) -> Result<String, Failure> {
+    fn fetch(&self, session: &mut Session, width: Option<usize>) -> Result<String, Failure> {
         let ask = &mut |limit: Option<usize>, after: Option<&str>| {
             let answer = session.get(&self.target(limit, after));
             answer.map_err(|error| match self.path.strip_prefix("endpoints/") {
@@ -130,7 +130,7 @@ impl Orders {
             })
         };
         if self.json {
-            return Ok(ask(self.limit.map(|limit| limit.min(PIECE)), None)?);
+            return Ok(ask(self.limit.map(|limit| limit.min(PAGE_MAX)), None)?);
         }
         Ok(match &*self.path {
             "nodes" => view::nodes(ask, self.limit, width)?,
@@ -150,8 +150,8 @@ impl Orders {
             [("limit", limit.as_deref()), ("after", after), ("node", self.node.as_deref())];
         for (name, value) in parameters {
             if let Some(value) = value {
-                let joint = if target.contains('?') { '&' } else { '?' };
-                let _ = write!(target, "{joint}{name}={value}");
+                let separator = if target.contains('?') { '&' } else { '?' };
+                let _ = write!(target, "{separator}{name}={value}");
             }
         }
         target
@@ -159,11 +159,11 @@ impl Orders {
 }
 
 /// The default number of rows to show.
-const ROWS: usize = 100;
+const DEFAULT_ROWS: usize = 100;
 /// The maximum number of rows that the status API returns in one page.
-const PIECE: usize = 1_000;
+const PAGE_MAX: usize = 1_000;
 /// The refresh interval of `--watch`.
-const EVERY: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 const HELP: &str = "\
 Queries the admin port of one node, which listens only on loopback by default. --json prints one

@@ -1,6 +1,6 @@
 //! Formats status API responses as tables.
 
-use super::PIECE;
+use super::PAGE_MAX;
 use crate::admin::json::{
     Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
 };
@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use std::io;
 
 /// A function that fetches one page of a list, given a row limit and the cursor to continue after.
-pub(super) type Ask<'a> = &'a mut dyn FnMut(Option<usize>, Option<&str>) -> io::Result<String>;
+pub(super) type Fetch<'a> = &'a mut dyn FnMut(Option<usize>, Option<&str>) -> io::Result<String>;
 
 /// The maximum number of rows, if the result is a list.
 type Limit = Option<usize>;
@@ -19,17 +19,17 @@ type Limit = Option<usize>;
 type Width = Option<usize>;
 
 /// The pagination fields of one page of a list.
-struct Piece {
+struct Page {
     total: usize,
     next: Option<String>,
     complete: bool,
 }
 
 /// Formats the output of `pico status nodes`.
-pub(super) fn nodes(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
+pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
     let heads = &["NODE", "STATE", "ADDRESS", "VERSION", "ENDPOINTS>", "RTT>", "LINKS", "AGE>"];
     let table = Table::new(heads).sparing(&["VERSION", "RTT", "LINKS", "AGE", "ADDRESS"]);
-    list(ask, limit, width, table, |table, found: Nodes| {
+    list(fetch, limit, width, table, |table, found: Nodes| {
         for node in found.nodes {
             let Links { up, dialing, avoided } = node.links;
             table.row([
@@ -47,54 +47,54 @@ pub(super) fn nodes(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<Stri
                 node.age_seconds.map(span).unwrap_or_default(),
             ]);
         }
-        Piece { total: found.total, next: found.next, complete: found.complete }
+        Page { total: found.total, next: found.next, complete: found.complete }
     })
 }
 
 /// Formats the output of `pico status endpoints`.
-pub(super) fn endpoints(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
+pub(super) fn endpoints(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
     let table = Table::new(&["ENDPOINT", "UPSTREAMS>", "NODES"]);
-    list(ask, limit, width, table, |table, found: Endpoints| {
+    list(fetch, limit, width, table, |table, found: Endpoints| {
         for row in found.endpoints {
             let more = row.nodes_total.saturating_sub(row.nodes.len());
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             let nodes = row.nodes.join(", ") + &more;
             table.row([row.endpoint, row.upstreams.to_string(), nodes]);
         }
-        Piece { total: found.total, next: found.next, complete: true }
+        Page { total: found.total, next: found.next, complete: true }
     })
 }
 
 /// Formats the output of `pico status endpoints ENDPOINT`.
-pub(super) fn endpoint(ask: Ask<'_>, width: Width) -> io::Result<String> {
+pub(super) fn endpoint(fetch: Fetch<'_>, width: Width) -> io::Result<String> {
     let table = Table::new(&["NODE", "STATE", "UPSTREAMS>"]);
-    list(ask, None, width, table, |table, found: Endpoint| {
+    list(fetch, None, width, table, |table, found: Endpoint| {
         for place in found.places {
             let node = marked(place.node, place.this);
             table.row([node, place.state, place.upstreams.to_string()]);
         }
-        Piece { total: found.nodes_total, next: None, complete: true }
+        Page { total: found.nodes_total, next: None, complete: true }
     })
 }
 
 /// Formats the output of `pico status revocations`.
-pub(super) fn revocations(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
+pub(super) fn revocations(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
     let table = Table::new(&["TYPE", "NAME", "REVOKED", "UNTIL"]).sparing(&["REVOKED"]);
-    list(ask, limit, width, table, |table, found: Revocations| {
+    list(fetch, limit, width, table, |table, found: Revocations| {
         for one in found.revocations {
             let date = |seconds| Clock::utc(u64::from(seconds)).unwrap_or_default();
             table.row([one.of, one.name, date(one.at), date(one.until)]);
         }
-        Piece { total: found.total, next: found.next, complete: true }
+        Page { total: found.total, next: found.next, complete: true }
     })
 }
 
 /// Formats the output of `pico status tunnels`.
-pub(super) fn tunnels(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<String> {
+pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
     let heads =
         &["ENDPOINT", "TUNNEL", "AGENT", "SOFTWARE", "FROM", "SUBJECT", "CALLS>", "RTT>", "AGE>"];
     let spare = &["SOFTWARE", "TUNNEL", "RTT", "SUBJECT", "FROM", "AGENT"];
-    list(ask, limit, width, Table::new(heads).sparing(spare), |table, found: Tunnels| {
+    list(fetch, limit, width, Table::new(heads).sparing(spare), |table, found: Tunnels| {
         for tunnel in found.tunnels {
             let paused = if tunnel.paused == Some(true) { " (paused)" } else { "" };
             let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
@@ -110,24 +110,24 @@ pub(super) fn tunnels(ask: Ask<'_>, limit: Limit, width: Width) -> io::Result<St
                 span(tunnel.age_seconds),
             ]);
         }
-        Piece { total: found.total, next: found.next, complete: found.complete }
+        Page { total: found.total, next: found.next, complete: found.complete }
     })
 }
 
 /// Fetches pages until the list ends or `limit` rows are reached, and formats them as one table.
 fn list<T: DeserializeOwned>(
-    ask: Ask<'_>,
+    fetch: Fetch<'_>,
     limit: Limit,
     width: Width,
     mut table: Table,
-    fill: fn(&mut Table, T) -> Piece,
+    fill: fn(&mut Table, T) -> Page,
 ) -> io::Result<String> {
     let (mut left, mut after, mut complete) = (limit, None::<String>, true);
-    let Piece { total, next, .. } = loop {
-        let wanted = left.map(|left| left.min(PIECE));
-        let found = fill(&mut table, read(&ask(wanted, after.as_deref())?)?);
+    let Page { total, next, .. } = loop {
+        let wanted = left.map(|left| left.min(PAGE_MAX));
+        let found = fill(&mut table, read(&fetch(wanted, after.as_deref())?)?);
         complete &= found.complete;
-        left = left.map(|left| left.saturating_sub(PIECE));
+        left = left.map(|left| left.saturating_sub(PAGE_MAX));
         if left == Some(0) || found.next.is_none() {
             break found;
         }
@@ -152,8 +152,8 @@ fn marked(node: String, this: bool) -> String {
 }
 
 /// Formats the output of `pico status gossip`.
-pub(super) fn gossip(ask: Ask<'_>, width: Width) -> io::Result<String> {
-    let found: Gossip = read(&ask(None, None)?)?;
+pub(super) fn gossip(fetch: Fetch<'_>, width: Width) -> io::Result<String> {
+    let found: Gossip = read(&fetch(None, None)?)?;
     let state = match (found.draining, found.ready) {
         (true, _) => "draining",
         (false, true) => "ready",

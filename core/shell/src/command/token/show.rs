@@ -25,17 +25,17 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let why = "expected one JSON Web Token (JWT): three parts separated by dots";
         Refusal(format!("{}: {why}", file.display()))
     })?;
-    let mut said = told(&claims);
+    let mut output = format_claims(&claims);
     if let Some(rules) = matches.get_one::<PathBuf>(RULES_FILE) {
         let found = auth::explain::<P>(rules, text, now());
         let found = found.map_err(|why| Refusal(format!("--rules-file: {why}")))?;
-        let taken = by_rules(&mut said, &found);
-        log::say(&said)?;
+        let taken = by_rules(&mut output, &found);
+        log::say(&output)?;
         let why = "the token is not valid: no rule accepts it";
         return if taken { Ok(()) } else { Err(io::Error::other(why).into()) };
     }
     let Some(keys) = keys else {
-        log::say(&said)?;
+        log::say(&output)?;
         return Ok(());
     };
     let signer = token::signer(&keys, text);
@@ -44,11 +44,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(_) => token::flaw(&claims, now()),
     };
     if let (Some(number), None) = (signer, &flaw) {
-        let over = date(&claims, "exp").is_some_and(|ends| ends <= now());
+        let over = date(&claims, "exp").is_some_and(|expires| expires <= now());
         let yes = if over { "expired, but within the allowed clock skew" } else { "yes" };
-        row(&mut said, "Valid", &format!("{yes}, signed with key {} in the file", number + 1));
+        row(&mut output, "Valid", &format!("{yes}, signed with key {} in the file", number + 1));
     }
-    log::say(&said)?;
+    log::say(&output)?;
     match flaw {
         None => Ok(()),
         Some(why) => Err(io::Error::other(format!("the token is not valid: {why}")).into()),
@@ -57,7 +57,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// Appends the result of each rule for the token's issuer. Returns whether any rule accepts the
 /// token.
-fn by_rules(said: &mut String, found: &[auth::Explained]) -> bool {
+fn by_rules(output: &mut String, found: &[auth::Explained]) -> bool {
     for (name, found) in found {
         let made = match found {
             Ok(grant) if grant.endpoints.is_empty() => "yes, but for no endpoints".into(),
@@ -67,10 +67,10 @@ fn by_rules(said: &mut String, found: &[auth::Explained]) -> bool {
             }
             Err(why) => format!("no: {why}"),
         };
-        row(said, "Rule", &format!("{name}: {made}"));
+        row(output, "Rule", &format!("{name}: {made}"));
     }
     if found.is_empty() {
-        row(said, "Rule", "no rule matches the token's issuer (iss)");
+        row(output, "Rule", "no rule matches the token's issuer (iss)");
     }
     found.iter().any(|(_, found)| found.is_ok())
 }
@@ -80,32 +80,32 @@ fn read(file: &Path) -> Result<String, Failure> {
         return Ok(secret_line("FILE", file).map_err(Refusal)?);
     }
     let mut text = String::new();
-    io::stdin().lock().take(MOST).read_to_string(&mut text)?;
+    io::stdin().lock().take(STDIN_MAX).read_to_string(&mut text)?;
     Ok(text)
 }
 
 /// Formats one line per claim, with the well-known claims first.
-fn told(claims: &Claims) -> String {
-    let mut said = String::new();
+fn format_claims(claims: &Claims) -> String {
+    let mut output = String::new();
     for (name, label) in KNOWN {
         if let Some(value) = claims.get(name) {
-            let mut text = time(claims, name).unwrap_or_else(|| in_words(value));
-            if name == "exp" && date(claims, name).is_some_and(|ends| ends <= now()) {
+            let mut text = time(claims, name).unwrap_or_else(|| format_value(value));
+            if name == "exp" && date(claims, name).is_some_and(|expires| expires <= now()) {
                 text += " (expired)";
             }
-            row(&mut said, label, &text);
+            row(&mut output, label, &text);
         }
     }
     for (name, value) in claims {
         if !KNOWN.iter().any(|(known, _)| known == name) {
-            row(&mut said, name, &in_words(value));
+            row(&mut output, name, &format_value(value));
         }
     }
-    said
+    output
 }
 
-fn row(said: &mut String, label: &str, value: &str) {
-    let _ = writeln!(said, "{:<10} {}", shown(label), shown(value));
+fn row(output: &mut String, label: &str, value: &str) {
+    let _ = writeln!(output, "{:<10} {}", shown(label), shown(value));
 }
 
 /// Formats a time claim (`exp`, `iat` or `nbf`) in UTC. Returns `None` for other claims.
@@ -114,19 +114,19 @@ fn time(claims: &Claims, name: &str) -> Option<String> {
     Clock::utc(date(claims, name).filter(|_| is_time)?)
 }
 
-fn in_words(value: &Value) -> String {
+fn format_value(value: &Value) -> String {
     match value {
         Value::String(text) => {
             let port = token::PORTS.into_iter().find(|port| token::audience(port) == *text);
             port.map_or_else(|| text.clone(), |port| format!("the {port} port"))
         }
-        Value::Array(all) => all.iter().map(in_words).collect::<Vec<_>>().join(", "),
+        Value::Array(all) => all.iter().map(format_value).collect::<Vec<_>>().join(", "),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
     }
 }
 
 /// Maximum number of bytes read from standard input. No valid token is this large.
-const MOST: u64 = 64 * 1024;
+const STDIN_MAX: u64 = 64 * 1024;
 
 /// The well-known claims and their labels, in display order.
 const KNOWN: [(&str, &str); 8] = [

@@ -14,14 +14,14 @@ use std::path::PathBuf;
 
 /// The access restrictions for one service. An empty field imposes no restriction.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(crate) struct OwnAccess {
+pub(crate) struct ServiceAccess {
     methods: Vec<Method>,
     paths: Vec<PathPattern>,
     networks: Vec<IpNet>,
     users_file: Option<PathBuf>,
 }
 
-impl OwnAccess {
+impl ServiceAccess {
     /// Applies one value of an `access` key. A list is extended, and an empty value clears the key.
     pub(super) fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
         match (key, text) {
@@ -38,7 +38,10 @@ impl OwnAccess {
 
     /// Applies a listener's own `access` keys, each of which replaces the agent-wide value. On
     /// failure, returns the invalid entry and the reason.
-    pub(super) fn set_own<'a>(&mut self, entries: &'a [Entry]) -> Result<(), (&'a Entry, String)> {
+    pub(super) fn apply_listener<'a>(
+        &mut self,
+        entries: &'a [Entry],
+    ) -> Result<(), (&'a Entry, String)> {
         let mut before = BTreeSet::new();
         for entry in entries {
             let Some(key) = entry.name.strip_prefix("access.") else { continue };

@@ -1,6 +1,6 @@
 //! The configuration keys of `pico agent`.
 
-use super::{Agent, Spoken, host_header_of};
+use super::{Agent, HttpVersion, host_header_of};
 use crate::config::address::split_tls;
 use crate::config::key::{Key, Keys};
 use crate::config::proxy::{self, ProxyUrl};
@@ -51,7 +51,7 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
         "tls.server-name",
         "tls.insecure-skip-verify",
     ],
-    missing: &[],
+    unsupported: &[],
 };
 
 /// Keys for connecting and authenticating to the server.
@@ -119,7 +119,7 @@ const SERVICE: &[Key<Agent>] = &[
         default: "auto",
         help: "HTTP version to use with services. h2 and h2c both mean HTTP/2. auto uses HTTP/2 \
                for gRPC and HTTP/1 for everything else",
-        set: |a, text| Spoken::parse(text).map(|found| a.spoken = found),
+        set: |a, text| HttpVersion::parse(text).map(|found| a.http_version = found),
     },
     Key {
         name: "service.host-header",

@@ -5,7 +5,7 @@ use pico_core::host::Wire;
 
 /// The configured HTTP version of a service (`service.protocol`).
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) enum Spoken {
+pub(crate) enum HttpVersion {
     /// HTTP/2 for gRPC calls and HTTP/1 for everything else.
     #[default]
     Auto,
@@ -13,7 +13,7 @@ pub(crate) enum Spoken {
     Http2,
 }
 
-impl Spoken {
+impl HttpVersion {
     /// Parses a protocol name. `h2` and `h2c` are equivalent, because the service address already
     /// determines whether TLS is used.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
@@ -27,7 +27,7 @@ impl Spoken {
 
     /// Converts the setting to a [`Protocol`], using `wire` as the transport for HTTP/2
     /// connections.
-    pub(super) const fn by(self, wire: Wire) -> Protocol {
+    pub(super) const fn to_protocol(self, wire: Wire) -> Protocol {
         match self {
             Self::Auto => Protocol::Auto(wire),
             Self::Http1 => Protocol::Http1,

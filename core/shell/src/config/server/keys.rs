@@ -6,8 +6,8 @@ use crate::config::cluster_keys::keys;
 use crate::config::key::{Key, Keys};
 use crate::config::tls::{self, port_tls};
 use crate::config::value::{
-    AGES, address, count, duration, flag, name, networks, or_off, permille, places, positive,
-    reachable, size, timeout,
+    FOREVER, address, count, duration, flag, name, networks, or_off, permille, positive, reachable,
+    seed_nodes, size, timeout,
 };
 use crate::config::{Format, Levels, Part};
 use pico_core::Limits;
@@ -23,12 +23,12 @@ pub(crate) static KEYS: Keys<Server> = Keys {
         ("Proxy TLS", port_tls!("proxy.tls", tls.proxy)),
         ("Proxy TLS", CLIENT_CERT),
         ("Proxy authentication", port_auth!("proxy.auth", auth.proxy)),
-        ("Proxy quotas and rate limits", quotas::OF_CLIENTS),
+        ("Proxy quotas and rate limits", quotas::PROXY),
         ("Upstream port", UPSTREAM),
         ("Rebalancing", REBALANCE),
         ("Upstream TLS", port_tls!("upstream.tls", tls.upstream)),
         ("Upstream authentication", port_auth!("upstream.auth", auth.upstream)),
-        ("Upstream quotas", quotas::OF_AGENTS),
+        ("Upstream quotas", quotas::UPSTREAM),
         ("Admin port", ADMIN),
         ("Admin TLS", port_tls!("admin.tls", tls.admin)),
         ("Admin authentication", port_auth!("admin.auth", auth.admin)),
@@ -54,7 +54,7 @@ pub(crate) static KEYS: Keys<Server> = Keys {
     ],
     secret: &["cluster.keys"],
     listener: &[],
-    missing: &[
+    unsupported: &[
         "gossip.tls",
         "proxy.advertise-addr",
         "upstream.advertise-addr",
@@ -167,7 +167,7 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
                 Ok(())
             }
             "keep" => {
-                s.limits.half_close_timeout = AGES;
+                s.limits.half_close_timeout = FOREVER;
                 Ok(())
             }
             _ => Err(format!("expected abort or keep, not {text:?}")),
@@ -189,7 +189,7 @@ const PROXY_LIMITS: &[Key<Server>] = &[
         value: "SIZE",
         default: "64KiB",
         help: "Maximum size of the start line and headers of a request or response",
-        set: |s, text| within(text, 1024, HEAD_MAX).map(|found| s.limits.head_bytes = found),
+        set: |s, text| size_within(text, 1024, HEAD_MAX).map(|found| s.limits.head_bytes = found),
     },
     Key {
         name: "proxy.limit.headers",
@@ -300,7 +300,7 @@ const UPSTREAM: &[Key<Server>] = &[
         default: "16MiB",
         help: "Maximum flow-control window (bytes in flight) per request",
         set: |s, text| {
-            within(text, 1 << 16, 1 << 30).map(|found| s.limits.window_bytes_max = found)
+            size_within(text, 1 << 16, 1 << 30).map(|found| s.limits.window_bytes_max = found)
         },
     },
     Key {
@@ -309,7 +309,9 @@ const UPSTREAM: &[Key<Server>] = &[
         default: "256MiB",
         help: "Maximum bytes in flight for all requests on a tunnel. Must be at least 128KiB \
                times upstream.limit.streams",
-        set: |s, text| within(text, 1 << 17, 1 << 36).map(|found| s.limits.tunnel_bytes = found),
+        set: |s, text| {
+            size_within(text, 1 << 17, 1 << 36).map(|found| s.limits.tunnel_bytes = found)
+        },
     },
 ];
 
@@ -409,7 +411,7 @@ const CLUSTER: &[Key<Server>] = &[
                 s.join.clear();
                 return Ok(());
             }
-            places(text).map(|found| s.join.extend(found))
+            seed_nodes(text).map(|found| s.join.extend(found))
         },
     },
     Key {
@@ -535,7 +537,7 @@ const LOGGING: &[Key<Server>] = &[
 const PARTS: [Part; 4] = [Part::Request, Part::Upstream, Part::Cluster, Part::Process];
 
 /// Parses a size between `min` and `max` bytes, inclusive.
-fn within(text: &str, min: usize, max: usize) -> Result<usize, String> {
+fn size_within(text: &str, min: usize, max: usize) -> Result<usize, String> {
     let bytes = size(text)?;
     if (min..=max).contains(&bytes) {
         Ok(bytes)

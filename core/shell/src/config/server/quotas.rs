@@ -20,7 +20,7 @@ macro_rules! quota {
 }
 
 /// Quotas and rate limits on the proxy port.
-pub(super) const OF_CLIENTS: &[Key<Server>] = &[
+pub(super) const PROXY: &[Key<Server>] = &[
     quota!(ClientConnections, "Maximum number of connections per client IP address"),
     quota!(AddressRequests, "Rate limit per client IP address, in requests per second"),
     quota!(TokenRequests, "Rate limit per token, in requests per second"),
@@ -28,7 +28,7 @@ pub(super) const OF_CLIENTS: &[Key<Server>] = &[
 ];
 
 /// Quotas on the upstream port.
-pub(super) const OF_AGENTS: &[Key<Server>] = &[
+pub(super) const UPSTREAM: &[Key<Server>] = &[
     quota!(AgentConnections, "Maximum number of connections (tunnels) per agent IP address"),
     quota!(TokenTunnels, "Maximum number of tunnels per token"),
     quota!(TokenEndpoints, "Maximum number of endpoints per token"),
