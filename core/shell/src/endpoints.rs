@@ -1,4 +1,5 @@
-//! What an operator says of endpoints (`spec/access.md`), as a file has it.
+//! Parses and reloads the endpoints file, which holds access rules and custom domains
+//! (`spec/access.md`).
 
 use crate::config::{Flaws, Items, decode, list, networks, read_each};
 use crate::log;
@@ -17,11 +18,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The file with the rules for endpoints.
+/// The reloadable file of endpoint rules.
 pub(crate) struct EndpointsFile(Reloaded<Arc<EndpointRules>>);
 
 impl EndpointsFile {
-    /// The file, at a port that asks for tokens or does not; or all that is wrong with it.
+    /// Loads the file, or returns all errors in it. `requires_tokens` is whether the proxy port
+    /// verifies tokens.
     pub(crate) fn open(file: PathBuf, asks_for_tokens: bool) -> Result<Arc<Self>, Vec<String>> {
         let all = file.clone();
         let files = move || {
@@ -38,12 +40,13 @@ impl EndpointsFile {
         Ok(Arc::new(Self(Reloaded::open_with(files, make)?)))
     }
 
-    /// What it says now.
+    /// Returns the current rules.
     pub(crate) fn rules(&self) -> Arc<EndpointRules> {
         self.0.get()
     }
 
-    /// Looks whether it has changed, and tells so many workers. Returns whether it cannot be used.
+    /// Reloads the file if it changed and sends the new rules to all workers. Returns whether the
+    /// file is invalid.
     pub(crate) fn look(&self, post: &Post<Letter>, workers: u16) -> bool {
         match self.0.look() {
             Some(Change::Taken) => {
@@ -59,15 +62,15 @@ impl EndpointsFile {
     }
 }
 
-/// Says nothing of the passwords.
+/// Omits the passwords.
 impl fmt::Debug for EndpointsFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("EndpointsFile")
     }
 }
 
-/// A rule as it is written. What is there must say something: a list that has become empty, or a key
-/// without a value, would open what it was to close.
+/// A rule as deserialized from YAML, before validation. Empty lists and keys without a value are
+/// errors, because treating them as absent would silently remove a restriction.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 struct Written {
@@ -98,7 +101,7 @@ fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Opti
     T::deserialize(from).map(Some)
 }
 
-/// The rules of a file, which has this text; or all that is wrong, and where.
+/// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
 fn parse(file: &Path, text: &str, asks_for_tokens: bool) -> Result<EndpointRules, Vec<String>> {
     let (mut rules, mut hosts) = (Vec::<EndpointRule>::new(), Hosts::default());
     let mut flaws = Flaws::default();
@@ -109,7 +112,7 @@ fn parse(file: &Path, text: &str, asks_for_tokens: bool) -> Result<EndpointRules
             continue;
         };
         if only_hosts {
-            // It says where its endpoint is found, and not who may ask it for what.
+            // A rule with only `hosts` defines custom domains and does not affect access control.
             continue;
         }
         if let Some(above) = rules.iter().find(|above| above.endpoint.covers(&rule.endpoint)) {
@@ -134,7 +137,8 @@ impl Written {
         self.hosts.is_some() && !says_more
     }
 
-    /// The rule, which begins in this line, unless it is for no endpoints. It counts if nothing is wrong.
+    /// Validates the rule that starts at `line`. Returns `None` if its endpoint or access mode is
+    /// invalid. The result is usable only if no errors were added to `flaws`.
     fn read(
         mut self,
         line: u64,
@@ -164,7 +168,7 @@ impl Written {
         Some(rule)
     }
 
-    /// Who may ask.
+    /// Returns the authentication that the rule requires of clients.
     fn access(&self, file: &Path, asks_for_tokens: bool) -> Result<Access, String> {
         let wanted = self.access.as_ref().map(|access| access.value);
         match (wanted, &self.users_file) {
@@ -187,13 +191,13 @@ impl Written {
     }
 }
 
-/// A rule that permits anything at these endpoints.
+/// Returns a rule that allows all requests to the matching endpoints.
 pub(crate) fn unrestricted(endpoint: EndpointPattern) -> EndpointRule {
     let (methods, paths, networks) = (Vec::new(), Vec::new(), Vec::new());
     EndpointRule { endpoint, access: Access::Public, methods, paths, networks }
 }
 
-/// Adds a method. With GET goes HEAD.
+/// Adds a method to an allowlist. Allowing GET also allows HEAD.
 pub(crate) fn add_method(methods: &mut Vec<Method>, text: &str) -> Result<(), String> {
     let method = Method::from_bytes(text.to_ascii_uppercase().as_bytes());
     let method = method.map_err(|_| format!("expected a method such as GET, not {text:?}"))?;
@@ -206,18 +210,18 @@ pub(crate) fn add_method(methods: &mut Vec<Method>, text: &str) -> Result<(), St
     Ok(())
 }
 
-/// A path, or the beginning of paths.
+/// Parses an exact path or a path prefix that ends in `*`.
 pub(crate) fn path(text: &str) -> Result<PathPattern, String> {
     let path = PathPattern::parse(text);
     path.ok_or_else(|| format!("expected a path such as /hooks/new or /hooks/*, not {text:?}"))
 }
 
-/// The names and passwords that a file holds.
+/// Reads a users file for HTTP Basic authentication.
 pub(crate) fn users_in(file: &Path) -> Result<Users, String> {
     text_of(file).and_then(|text| read_users(file, &text))
 }
 
-/// What each value of a key comes to, which may be missing, but not empty.
+/// Parses each item of an optional list. The list may be absent, but not empty.
 fn each<T>(
     key: &str,
     given: Option<Spanned<Items>>,
@@ -232,7 +236,8 @@ fn each<T>(
     read_each(key, given, flaws, read)
 }
 
-/// Names and passwords, one a line; or all that is wrong. No message has any of them.
+/// Parses one `name:password` pair per line, or returns all errors. Error messages never include a
+/// name or password.
 fn read_users(file: &Path, text: &str) -> Result<Users, String> {
     let (mut users, mut flaws) = (Users::default(), Flaws::default());
     let lines = (1..).zip(text.lines());
@@ -271,20 +276,20 @@ fn text_of(file: &Path) -> Result<String, String> {
     text.map_err(|why| format!("{}: {why}", file.display()))
 }
 
-/// A file that is named in another one.
+/// Resolves the path `named` relative to the directory of `file`.
 fn beside(file: &Path, named: &Path) -> PathBuf {
     file.parent().unwrap_or(Path::new("")).join(named)
 }
 
-/// How hashes of `htpasswd` and its like begin.
+/// Prefixes of the password hashes that `htpasswd` and similar tools write.
 const HASHED: [&str; 14] = [
     "$apr1$", "$1$", "$2a$", "$2b$", "$2x$", "$2y$", "$5$", "$6$", "$7$", "$y$", "$argon2", "{SHA",
     "{SSHA", "{CRYPT}",
 ];
-/// Each request is compared with all of them.
+/// Maximum number of users in a file. Each request's credentials are compared with every user's.
 const USERS_MAX: usize = 1000;
 
-/// How a rule may begin, and what a list without any means.
+/// Text for error messages: an example first line of a rule, and the meaning of an empty list.
 const FORM: (&str, &str) = ("endpoint: my-endpoint", "has no rules");
 
 #[cfg(test)]

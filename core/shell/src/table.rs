@@ -1,9 +1,9 @@
-//! Plain tables.
+//! Plain text tables for terminal output.
 
 use console::{Alignment, Term, measure_text_width, pad_str};
 use std::io::{self, IsTerminal as _};
 
-/// A table: a heading for each column, and rows of as many cells.
+/// A table with a heading for each column and one cell per column in each row.
 pub(crate) struct Table {
     heads: &'static [&'static str],
     spare: &'static [&'static str],
@@ -11,29 +11,28 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// One without rows. A heading that ends in `>` is that of a column of numbers, which is
-    /// flushed right.
+    /// Creates an empty table. A heading that ends in `>` marks a right-aligned numeric column.
     pub(crate) const fn new(heads: &'static [&'static str]) -> Self {
         Self { heads, spare: &[], rows: Vec::new() }
     }
 
-    /// The same, which leaves out these columns, one after the other, where there is no room.
+    /// Sets the columns to omit, in order, when the terminal is too narrow.
     pub(crate) fn sparing(self, spare: &'static [&'static str]) -> Self {
         Self { spare, ..self }
     }
 
-    /// Adds a row.
+    /// Adds a row, replacing any control characters in its cells.
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows.push(cells.into_iter().map(|cell| shown(&cell)).collect());
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub(crate) fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// The table as text. With a `width`, no line is longer: columns are left out, and the widest cells
-    /// are cut.
+    /// Renders the table. To fit within `width`, optional columns are omitted and then the widest
+    /// cells are truncated.
     pub(crate) fn text(&self, width: Option<usize>) -> String {
         let mut columns: Vec<Column> =
             self.heads.iter().enumerate().map(|of| self.column(of)).collect();
@@ -68,18 +67,18 @@ impl Table {
     }
 }
 
-/// A column that is shown.
+/// The layout of a visible column.
 struct Column {
-    /// Which one of all.
+    /// The column's index among all columns, including omitted ones.
     at: usize,
     title: &'static str,
-    /// Whether no row says anything in it.
+    /// Whether all cells in the column are empty.
     is_empty: bool,
     width: usize,
     side: Alignment,
 }
 
-/// How wide a line is, of whose columns none is wider than `most`.
+/// Returns the width of a line if each column is limited to `most` characters.
 fn width_of(columns: &[Column], most: usize) -> usize {
     let all: usize = columns.iter().map(|column| column.width.min(most) + GAP.len()).sum();
     all.saturating_sub(GAP.len())
@@ -93,13 +92,14 @@ fn line(cells: &[String], columns: &[Column]) -> String {
     cells.collect::<Vec<_>>().join(GAP).trim_end().to_owned() + "\n"
 }
 
-/// Columns of the terminal to which a command prints, if it is one.
+/// Returns the terminal's width, or `None` if standard output is not a terminal.
 pub(crate) fn width() -> Option<usize> {
     let columns = || usize::from(Term::stdout().size().1).max(NARROWEST);
     io::stdout().is_terminal().then(columns)
 }
 
-/// Text of another process, without the characters that control a terminal.
+/// Replaces control characters in text from another process, so that the text cannot control the
+/// terminal.
 pub(crate) fn shown(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
@@ -108,7 +108,7 @@ fn title(head: &str) -> &str {
     head.trim_end_matches('>')
 }
 
-/// Lines of a name and its value, none of which is longer than `width`.
+/// Formats name-value pairs, one per line, wrapping the values at `width`.
 pub(crate) fn entries(lines: &[(&str, String)], width: Option<usize>) -> String {
     let line = |(name, value): &(&str, String)| {
         let line = format!("{name:<0$}{1}", NAMES, shown(value));
@@ -117,7 +117,7 @@ pub(crate) fn entries(lines: &[(&str, String)], width: Option<usize>) -> String 
     lines.iter().map(line).collect()
 }
 
-/// A line that goes on below itself, behind an `indent`, where it would be longer than `most`.
+/// Wraps a line at `most` columns and indents the continuation lines by `indent`.
 pub(crate) fn wrapped(line: &str, indent: usize, most: usize) -> String {
     let (mut text, mut end) = (String::new(), 0);
     for (number, word) in line.split(' ').enumerate() {
@@ -137,11 +137,11 @@ pub(crate) fn wrapped(line: &str, indent: usize, most: usize) -> String {
 }
 
 const GAP: &str = "  ";
-/// A column has so much room before another one is left out for it.
+/// Optional columns are omitted before any column is truncated to less than this width.
 const LEGIBLE: usize = 20;
-/// Nothing is made to fit less.
+/// Minimum layout width, even on a narrower terminal.
 const NARROWEST: usize = 40;
-/// Columns of the names of [`entries`].
+/// Width of the name column in [`entries`].
 const NAMES: usize = 13;
 
 #[cfg(test)]
@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(first(80).unwrap(), "NAME  TUNNEL            FROM             FOR");
         assert_eq!(first(43).unwrap(), "NAME  FROM             FOR");
         assert_eq!(first(20).unwrap(), "NAME  FOR");
-        // What says nothing goes before all else.
+        // An empty optional column is omitted first.
         let mut table = Table::new(heads).sparing(&["TUNNEL", "FROM"]);
         table.row(["shop", "7f3a9c2e51d04b68", "", "12s"].map(str::to_owned));
         assert_eq!(

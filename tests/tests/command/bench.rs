@@ -1,5 +1,5 @@
-//! `pico bench` as a user meets it.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! End-to-end tests for `pico bench`.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use pico_sim::e2e::{Agent, Pair, Runtime, Server, Service, dead_address};
 use serde_json::Value;
@@ -87,7 +87,7 @@ fn what_is_cut_off_is_told_apart_from_nonsense(on: &'static Runtime) {
         let result: Value = serde_json::from_slice(&output.stdout).unwrap();
         let errors = result["errors"].as_object().unwrap();
         assert!(errors.len() == 1 && errors.contains_key(code), "{result}");
-        // Nothing was measured, so there is nothing to tell.
+        // No response was complete, so all latency values are null.
         for times in ["latency_us", "latency_as_sent_us"] {
             for name in ["p50", "p99.9", "max", "mean"] {
                 assert_eq!(result[times][name], Value::Null, "{result}");
@@ -157,14 +157,14 @@ fn run(on: &Runtime, url: &str, arguments: &[&str]) -> Output {
     on.command().args(["bench", "http", url]).args(arguments).output().unwrap()
 }
 
-/// A server that says the same to everybody who asks, and leaves.
+/// Starts a server that sends the same response on every connection and then closes it.
 fn always(answer: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             thread::spawn(move || {
-                // Whoever does not want it any more has heard enough.
+                // Ignore I/O errors: the client may close the connection early.
                 let _ = stream.read(&mut [0; 4096]);
                 let _ = stream.write_all(answer.as_bytes());
                 let _ = stream.shutdown(Shutdown::Write);

@@ -1,6 +1,6 @@
-//! What an agent shows of itself: on a terminal, as JSON, and not at all.
+//! Tests for the agent's output modes: live screen, plain lines, JSON and quiet.
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use pico_sim::e2e::{PATIENCE, Runtime, Server, Service, dead_address};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
@@ -97,7 +97,7 @@ fn as_json_each_thing_that_happens_is_an_object(on: &'static Runtime) {
     let url = format!("http://{}", server.upstream);
     let arguments = ["agent", "http", "shop", &service.target(), "--connect.url", &url, "--json"];
     let mut agent = on.run(&arguments);
-    agent.wait_for("word that it is online", |line| line.contains("\"online\"").then_some(()));
+    agent.wait_for("the online status", |line| line.contains("\"online\"").then_some(()));
     let mut client = server.client();
     assert_eq!(client.call("GET", "/", "shop", "").text(), "one");
     agent.wait_for("the request", |line| line.contains("\"request\"").then_some(()));
@@ -119,8 +119,8 @@ fn as_json_each_thing_that_happens_is_an_object(on: &'static Runtime) {
 fn a_quiet_agent_prints_nothing_but_its_log(on: &'static Runtime) {
     let url = format!("http://{}", dead_address());
     let mut agent = on.run(&["agent", "http", "shop", "1", "--connect.url", &url, "--quiet"]);
-    // Standard error is no terminal here, so the log is JSON.
-    agent.wait_for("its log", |line| {
+    // Standard error is not a terminal here, so the log format is JSON.
+    agent.wait_for("the offline log line", |line| {
         let event: Value = serde_json::from_str(line).ok()?;
         (event["target"] == "tunnel" && event["message"] == "offline").then_some(())
     });
@@ -134,7 +134,7 @@ fn a_quiet_agent_logs_requests_if_it_is_told_to(on: &'static Runtime) {
     let (target, url) = (service.target(), format!("http://{}", server.upstream));
     let quiet = ["--connect.url", &url, "--quiet", "--log.level", "info"];
     let mut agent = on.run(&[&["agent", "http", "shop", &target], &quiet[..]].concat());
-    agent.wait_for("word that it is online", |line| line.contains("online").then_some(()));
+    agent.wait_for("the online status", |line| line.contains("online").then_some(()));
     assert_eq!(server.client().call("GET", "/a", "shop", "").status, 404);
     agent.wait_for("the request", |line| line.contains(r#""path":"/a""#).then_some(()));
 }
@@ -167,7 +167,7 @@ fn an_agent_of_several_workers_says_once_that_it_stops_and_of_whom_a_request_is(
     for json in [false, true] {
         let mut agent = on.run(&[&arguments[..], if json { &["--json"] } else { &[] }].concat());
         for _ in 0..2 {
-            agent.wait_for_next("word that one is online", |line| {
+            agent.wait_for_next("an online status", |line| {
                 (line.contains("online") && !line.contains("retry")).then_some(())
             });
         }
@@ -186,7 +186,7 @@ fn an_agent_of_several_workers_says_once_that_it_stops_and_of_whom_a_request_is(
     }
 }
 
-/// An agent, or another command, on a terminal of its own.
+/// An agent or another command running on its own pseudoterminal.
 struct Screen {
     child: Child,
     terminal: OwnedFd,
@@ -219,7 +219,7 @@ impl Screen {
                 let (sender, pieces) = channel();
                 thread::spawn(move || {
                     let mut buffer = [0; 4096];
-                    // A terminal that nobody has open any more is an error to read from.
+                    // Reading fails once no process has the terminal open, which ends the loop.
                     while let Ok(count @ 1..) = output.read(&mut buffer) {
                         let _ = sender.send(buffer[..count].to_vec());
                     }
@@ -244,7 +244,7 @@ impl Screen {
         }
     }
 
-    /// Asks the agent to end, and returns all that was ever written.
+    /// Sends `SIGTERM` to the agent and returns its complete output.
     fn stop(mut self) -> String {
         let id = self.child.id().to_string();
         assert!(Command::new("kill").args(["-TERM", &id]).status().unwrap().success());
@@ -258,7 +258,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        // It has ended already, unless the test failed.
+        // The child has already exited unless the test failed.
         let _ = self.child.kill();
     }
 }
@@ -268,7 +268,7 @@ fn resize(terminal: &OwnedFd, columns: u16) {
     tcsetwinsize(terminal, size).unwrap();
 }
 
-/// Columns that a line takes, without what moves the cursor and sets colours.
+/// Returns the display width of a line, ignoring ANSI escape sequences.
 fn console_width(line: &str) -> usize {
     let mut left = line;
     let mut width = 0;

@@ -1,11 +1,11 @@
-//! What is asked of the claims of a token, and the endpoints that follow from them.
+//! Matches JWT claims against patterns, and derives endpoint patterns from claims.
 
 use super::keys::Claims;
 use pico_core::auth::EndpointPattern;
 use pico_core::routing::EndpointId;
 use serde_json::Value;
 
-/// A claim, by its name or by a JSON Pointer (RFC 6901).
+/// A reference to a claim, either by name or as a JSON Pointer (RFC 6901).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Claim(String);
 
@@ -14,7 +14,7 @@ impl Claim {
         Self(name.to_owned())
     }
 
-    /// As it is written.
+    /// Returns the name or pointer as written in the rule.
     pub(super) fn name(&self) -> &str {
         &self.0
     }
@@ -30,7 +30,8 @@ impl Claim {
         })
     }
 
-    /// Whether it is so: `*` in `pattern` stands for any characters. Of a list, one item has to be.
+    /// Returns whether the claim matches `pattern`, in which `*` matches any characters. An array
+    /// matches if any element does.
     pub(super) fn is(&self, pattern: &str, claims: &Claims) -> bool {
         match self.of(claims) {
             Some(Value::Array(items)) => {
@@ -42,7 +43,7 @@ impl Claim {
     }
 }
 
-/// Endpoints that follow from claims: a pattern with `{claim}` in it.
+/// An endpoint pattern with `{claim}` placeholders.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Template(Vec<Piece>);
 
@@ -74,8 +75,8 @@ impl Template {
         Ok(Self(pieces))
     }
 
-    /// The endpoints that it stands for, where there is such a text in each claim. No claim can bring
-    /// a `*` along.
+    /// Substitutes claim values for the placeholders. Returns `None` unless each value is a valid
+    /// endpoint ID, which prevents a claim from injecting a `*`.
     pub(super) fn fill(&self, claims: &Claims) -> Option<EndpointPattern> {
         let mut filled = String::new();
         for piece in &self.0 {
@@ -92,7 +93,7 @@ impl Template {
     }
 }
 
-/// The text of a claim that is one value.
+/// Converts a scalar claim value to a string.
 fn text(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
@@ -101,14 +102,14 @@ fn text(value: &Value) -> Option<String> {
     }
 }
 
-/// Whether a text is as the pattern says, in which each `*` stands for any characters.
+/// Returns whether `text` matches a glob pattern in which each `*` matches any characters.
 fn fits(pattern: &str, text: &str) -> bool {
     let Some((front, rest)) = pattern.split_once('*') else { return pattern == text };
     let Some(text) = text.strip_prefix(front) else { return false };
     let Some((middle, back)) = rest.rsplit_once('*') else { return text.ends_with(rest) };
     let Some(mut text) = text.strip_suffix(back) else { return false };
     middle.split('*').all(|piece| {
-        // The first place that fits leaves most for what follows.
+        // Use the leftmost match, which leaves the most text for the remaining pieces.
         let found = text.split_once(piece).map(|(_, after)| after);
         found.is_some_and(|after| {
             text = after;

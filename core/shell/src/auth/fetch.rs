@@ -1,4 +1,4 @@
-//! Fetches keys, each time on a thread of its own: an issuer that is slow keeps nobody waiting.
+//! Fetches JWKS documents. Each fetch runs on its own thread, so a slow issuer blocks nothing else.
 
 use super::source::{Place, Remote, Source};
 use crate::client::{Event, Handle};
@@ -19,10 +19,10 @@ use std::sync::Arc;
 use std::thread::Builder;
 use std::time::Duration;
 
-/// Begins to fetch the keys of a source.
+/// A callback that starts fetching a source's keys.
 pub(crate) type Fetch = Arc<dyn Fn(&Arc<Source>) + Send + Sync>;
 
-/// Fetches keys, and tells the verifier when they have come.
+/// Returns a [`Fetch`] that runs in the background and notifies the verifier when it finishes.
 pub(crate) fn fetcher<P: Platform>(post: Post<Letter>) -> Fetch {
     Arc::new(move |source| {
         let Place::Url(remote) = source.at.clone() else { return };
@@ -35,14 +35,15 @@ pub(crate) fn fetcher<P: Platform>(post: Post<Letter>) -> Fetch {
             source.fetched();
             post.send(Address::Verifier, Letter::VerifyAgain);
         };
-        // Where there is no thread, there will be one later.
+        // If the thread cannot be spawned, mark the fetch as finished so that it can be retried
+        // later.
         if Builder::new().name("pico-keys".into()).spawn(fetch).is_err() {
             unfetched.fetched();
         }
     })
 }
 
-/// Fetches the keys of a source now, if they are not in a file.
+/// Fetches a source's keys synchronously. Does nothing for a file source.
 pub(super) fn fetch_now<P: Platform>(source: &Source) -> Result<(), String> {
     match &source.at {
         Place::Url(remote) => keys::<P>(remote).and_then(|text| source.take(text)),
@@ -50,7 +51,7 @@ pub(super) fn fetch_now<P: Platform>(source: &Source) -> Result<(), String> {
     }
 }
 
-/// The key set that is there.
+/// Downloads the JWKS, using OIDC discovery first if configured.
 fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
     if !remote.discover {
         return get::<P>(&remote.url, remote);
@@ -74,7 +75,7 @@ fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
     get::<P>(url, remote)
 }
 
-/// What is at this address.
+/// Sends a GET request to `url` and returns the response body.
 fn get<P: Platform>(url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
     let ((host, port), path, secure) = split_tls(url, &["http"])?;
     let mut fields = Fields::new();
@@ -93,7 +94,7 @@ fn get<P: Platform>(url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
     let places = names::find::<P>(&host, port).map_err(|error| error.to_string())?;
     let mut client = Handle::start::<P>("pico-keys", tls).map_err(|error| error.to_string())?;
     let mut why = "no such host".to_owned();
-    // Each address has its share: the first may be dead.
+    // Divide the timeout among the addresses, because the first may be unreachable.
     let share = PATIENCE / u32::try_from(places.len().max(1)).unwrap_or(u32::MAX);
     for place in places {
         let path = if path.is_empty() { "/" } else { path };
@@ -128,7 +129,7 @@ fn answer(client: &Handle, exchange: u64, patience: Duration) -> Result<Vec<u8>,
     }
 }
 
-/// For all of an answer, from all addresses together.
+/// Timeout for a complete response, shared by all of the host's addresses.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Bytes of the longest key set.
+/// Maximum size of a JWKS or discovery document, in bytes.
 const KEYS_MAX: usize = 1 << 20;

@@ -1,4 +1,4 @@
-//! Keys by which tokens are verified, and which of them a token names.
+//! Keys for verifying token signatures, and key selection by `kid` and `alg`.
 
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header, Validation, decode};
@@ -6,33 +6,33 @@ use pico_core::gossip::Ring;
 use serde_json::{Map, Value};
 use std::collections::HashSet;
 
-/// What a token claims.
+/// The claims of a JWT.
 pub(crate) type Claims = Map<String, Value>;
 
-/// Keys that a token may be signed by.
+/// A set of keys that may have signed a token.
 #[derive(Clone, Default)]
 pub(super) struct KeySet(Vec<Key>);
 
 #[derive(Clone)]
 struct Key {
     id: Option<String>,
-    /// What it can sign by.
+    /// The signature algorithms allowed for this key.
     algorithms: Vec<Algorithm>,
     decoding: DecodingKey,
 }
 
-/// Why no key has verified a token.
+/// The reason why signature verification failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Unverified {
-    /// None of them is the one that it names, or can sign as it says.
+    /// No key matches the token's key ID and algorithm.
     UnknownKey,
-    /// None of those that could have has signed it.
+    /// At least one key matches, but none verifies the signature.
     Signature,
 }
 
 impl KeySet {
-    /// The keys of a file, or of an answer: a key set, or one public key in PEM. Everybody knows what is
-    /// `public`: a secret there is none.
+    /// Parses a JWKS or a single PEM public key. If the source is `public`, symmetric keys are
+    /// ignored, because anyone can read them.
     pub(super) fn read(text: &[u8], public: bool) -> Result<Self, String> {
         let text = text.trim_ascii_start();
         if text.first() == Some(&b'{') {
@@ -42,15 +42,14 @@ impl KeySet {
         }
     }
 
-    /// The keys of a JSON Web Key Set (RFC 7517). What is in it for another use, or of a kind that is
-    /// not known, is passed over.
+    /// Parses a JSON Web Key Set (RFC 7517), skipping encryption keys and unsupported key types.
     pub(super) fn from_jwks(text: &[u8], public: bool) -> Result<Self, String> {
         let set: Value =
             serde_json::from_slice(text).map_err(|_| "the JWKS is not valid JSON".to_owned())?;
         let listed = set.get("keys").and_then(Value::as_array);
         let listed = listed.ok_or("not a JWKS: the `keys` array is missing")?;
         let keys: Vec<_> = listed.iter().filter_map(|key| Key::from_jwk(key, public)).collect();
-        // One that is empty says that there are no keys any more.
+        // An empty set is valid: it means that the issuer has withdrawn all keys.
         if keys.is_empty() && !listed.is_empty() {
             let why =
                 "the JWKS has no supported signing key: expected RSA, P-256, P-384 or Ed25519";
@@ -74,7 +73,8 @@ impl KeySet {
         let found = if let Ok(key) = DecodingKey::from_rsa_pem(text) {
             Some((all(key.clone()), key))
         } else if let Ok(key) = DecodingKey::from_ec_pem(text) {
-            // The point of the curve, not compressed, behind one byte.
+            // Identify the curve by the length of the key: one prefix byte and an uncompressed
+            // point.
             let curve = match key.try_get_as_bytes().map_or(0, <[u8]>::len) {
                 65 => Some(Algorithm::ES256),
                 97 => Some(Algorithm::ES384),
@@ -88,7 +88,7 @@ impl KeySet {
         Ok(Self(vec![Key { id: None, algorithms, decoding: key }]))
     }
 
-    /// The cluster's own keys.
+    /// Builds a key set from the cluster's own HS256 keys.
     pub(super) fn own(ring: &Ring) -> Self {
         let keys = ring.iter().filter_map(|key| DecodingKey::from_secret(key.bytes()).ok());
         Self(
@@ -97,7 +97,7 @@ impl KeySet {
         )
     }
 
-    /// What the token claims, if one of the keys has signed it.
+    /// Verifies the token's signature and returns its claims.
     pub(super) fn verify(&self, header: &Header, token: &[u8]) -> Result<Claims, Unverified> {
         let named = |key: &&Key| match (&header.kid, &key.id) {
             (Some(wanted), Some(id)) => wanted == id,
@@ -108,7 +108,7 @@ impl KeySet {
         if fitting.peek().is_none() {
             return Err(Unverified::UnknownKey);
         }
-        // Times and the audience are looked at by us, with the time that we are told.
+        // The policy checks the validity period and audience itself, using the time passed to it.
         let mut rules = Validation::new(header.alg);
         (rules.validate_exp, rules.validate_aud) = (false, false);
         rules.required_spec_claims = HashSet::new();
@@ -143,7 +143,8 @@ impl Key {
             }
             _ => return None,
         };
-        // Many leave out by which one of them it signs.
+        // `alg` is optional, and many issuers omit it. If present, it restricts the key to one
+        // algorithm.
         if let Some(only) = value.get("alg").and_then(Value::as_str) {
             let only = only.parse::<Algorithm>().ok()?;
             algorithms.retain(|algorithm| *algorithm == only);

@@ -1,5 +1,5 @@
-//! Tokens, by which agents, clients and operators show what they may do (`spec/tokens.md`): the keys
-//! and rules of each port, and a machine that answers the workers by them.
+//! Token (JWT) authentication for agents, clients and operators (`spec/tokens.md`): each port's
+//! keys and rules, and the state machine that verifies tokens for the workers.
 
 mod claims;
 mod fetch;
@@ -34,16 +34,16 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-/// The files that say which tokens a port takes.
+/// The files that configure which tokens a port accepts.
 #[derive(Clone, Default, Debug)]
 pub struct Files {
-    /// The keys of the cluster's own tokens.
+    /// The keys that sign the cluster's own tokens.
     pub keys: Option<PathBuf>,
-    /// The rules for those of others.
+    /// The rules for tokens from external issuers (OIDC or JWKS).
     pub rules: Option<PathBuf>,
 }
 
-/// A port that asks for tokens.
+/// A port that requires tokens.
 pub struct AuthPort {
     name: &'static str,
     port: Port,
@@ -51,7 +51,9 @@ pub struct AuthPort {
 }
 
 impl AuthPort {
-    /// The port, whose keys begin so, if its files are configured; or all that is wrong with them.
+    /// Loads a port's token keys and rules. `name` is the prefix of the port's configuration keys.
+    ///
+    /// Returns `None` if no files are configured, or all errors found in the files.
     pub fn open(
         name: &'static str,
         port: Port,
@@ -66,19 +68,19 @@ impl AuthPort {
         Ok(Some(Arc::new(Self { name, port, policy })))
     }
 
-    /// The port, which takes what these keys of the cluster have signed, whatever any file says.
+    /// Creates a port that accepts tokens signed with `keys` and reads no files.
     pub fn ready(name: &'static str, port: Port, keys: &Ring) -> Arc<Self> {
         let own = Some((KeySet::own(keys), token::audience(name)));
         let policy = Reloaded::fixed(Arc::new(Policy { own, ..Policy::default() }));
         Arc::new(Self { name, port, policy })
     }
 
-    /// Which port it is.
+    /// Returns the port that this configuration applies to.
     pub const fn port(&self) -> Port {
         self.port
     }
 
-    /// Looks whether the files have changed, and says whether other tokens may be valid now.
+    /// Reloads the files if they changed. Returns whether the set of valid tokens may have changed.
     fn look(&self) -> bool {
         let change = self.policy.look();
         match &change {
@@ -94,7 +96,7 @@ impl AuthPort {
         })
     }
 
-    /// How many of its files and those that they name cannot be used.
+    /// Returns the number of invalid files, including key files that the rules refer to.
     fn unusable(&self) -> u64 {
         let sources = &self.policy.get().sources;
         let unusable = sources.iter().map(|source| u64::from(source.is_unusable()));
@@ -102,33 +104,36 @@ impl AuthPort {
     }
 }
 
-/// Says nothing of the keys.
+/// Omits the keys.
 impl fmt::Debug for AuthPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("AuthPort").field(&self.port).finish()
     }
 }
 
-/// A rule's name, and what it makes of a token.
+/// A rule's name and its verdict on a token.
 pub(crate) type Explained = (String, Result<Grant, Refusal>);
 
-/// What each rule of a file makes of a token at this time, by its name; or why that cannot be said.
+/// Evaluates a token at time `now` against each rule for its issuer in a rules file. Fails if the
+/// file is invalid or the token is not a JWT.
 pub(crate) fn explain<P: Platform>(
     rules: &Path,
     token: &str,
     now: u64,
 ) -> Result<Vec<Explained>, String> {
     let files = Files { keys: None, rules: Some(rules.to_owned()) };
-    // There, rules need no endpoints.
+    // Load the rules as for the admin port, where rules need not list endpoints.
     let policy = files.load(token::ADMIN, &Mutex::default()).map_err(|wrong| wrong.join("; "))?;
     for source in &policy.sources {
-        // The rule says that there are none, and not why.
+        // Print the fetch error here, because the rule's verdict only reports that keys are
+        // missing.
         fetch::fetch_now::<P>(source).unwrap_or_else(|why| log::complain(&why));
     }
     policy.explain(token, now).ok_or_else(|| "expected exactly one JSON Web Token (JWT)".into())
 }
 
-/// Looks at the files of all ports, and tells the verifier of changes. Returns how many cannot be used.
+/// Reloads the files of all ports and notifies the verifier of changes. Returns the number of
+/// invalid files.
 pub(crate) fn look(ports: &[Arc<AuthPort>], post: &Post<Letter>) -> u64 {
     if ports.iter().fold(false, |any, port| port.look() | any) {
         post.send(Address::Verifier, Letter::VerifyAgain);
@@ -137,7 +142,7 @@ pub(crate) fn look(ports: &[Arc<AuthPort>], post: &Post<Letter>) -> u64 {
 }
 
 impl Files {
-    /// What they say. Keys that were fetched before are `known`.
+    /// Builds a policy from the files. Key sources in `known` are reused with their cached keys.
     fn load(&self, name: &str, known: &Mutex<Vec<Weak<Source>>>) -> Result<Policy, Vec<String>> {
         let (mut policy, mut wrong) = (Policy::default(), Vec::new());
         let text = |file: &PathBuf| {
@@ -163,7 +168,8 @@ impl Files {
                 Ok(rules) => policy.rules = rules,
                 Err(all) => wrong.extend(all.iter().map(|why| format!("rules-file: {why}"))),
             }
-            // Those of before still count where this cannot be used.
+            // If loading failed, keep the previous key sources, because the previous policy stays
+            // in effect.
             if wrong.is_empty() {
                 policy.sources.retain(|one| policy.rules.iter().any(|rule| rule.keys.are_of(one)));
                 *known = policy.sources.iter().map(Arc::downgrade).collect();

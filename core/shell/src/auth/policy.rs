@@ -1,4 +1,5 @@
-//! What a token allows at a port, or why it is not valid there. Nothing here asks what time it is.
+//! Decides whether a token is valid on a port and what it allows. The caller supplies the current
+//! time.
 
 use super::keys::{Claims, KeySet, Unverified};
 use super::revocations::Revocations;
@@ -12,42 +13,43 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The tokens that a port takes.
+/// The keys and rules that determine which tokens a port accepts.
 #[derive(Default)]
 pub(crate) struct Policy {
-    /// The keys of the cluster's own, and whom their tokens have to be for.
+    /// The cluster's own keys, and the audience required in tokens that they signed.
     pub(super) own: Option<(KeySet, String)>,
     pub(super) rules: Vec<Rule>,
-    /// Whose keys these go by, that may change.
+    /// The reloadable key sources that the rules use.
     pub(super) sources: Vec<Arc<Source>>,
 }
 
-/// Why a token is not valid.
+/// The reason why a token is refused.
 #[derive(Clone, Debug)]
 pub(crate) enum Refusal {
-    /// It is no signed JSON Web Token.
+    /// The token is not a signed JWT.
     Malformed,
-    /// Nobody whose tokens are taken has issued it, or has this key.
+    /// No cluster key signed the token, and no rule matches its issuer.
     Unknown,
-    /// The signature is wrong.
+    /// The token's signature is invalid.
     Signature,
-    /// It is not signed by an algorithm that this rule takes.
+    /// The named rule does not allow the token's signature algorithm.
     Algorithm(String),
-    /// It is not for these, as it should be; or for nobody.
+    /// The token's audience is missing or wrong. Holds the expected audience.
     Audience(String),
-    /// It has no end, or has ended. This was its subject.
+    /// The token has expired or has no `exp` claim. Holds the token's subject.
     Expired(String),
-    /// It is not valid yet.
+    /// The token is not valid yet (`nbf`).
     Early,
-    /// An operator has ended it before its time.
+    /// An operator revoked the token or its subject.
     Revoked(Revoked),
-    /// This claim is not as this rule wants it.
+    /// A claim does not match a rule. Holds the rule's name and the claim's name.
     Rule(String, String),
-    /// Its issuer had no such key when it was asked, which was after the token had come.
+    /// The issuer has no key for the token, and another fetch would not help: the keys are local,
+    /// or were fetched after the token arrived.
     NoSuchKey,
-    /// There may be other keys by now.
+    /// The cached keys include none for the token, but a new fetch may find one.
     Keys(Arc<Source>),
-    /// No keys have ever been had.
+    /// The issuer's keys have never been fetched successfully.
     NoKeys(Arc<Source>),
 }
 
@@ -69,7 +71,7 @@ impl Refusal {
     }
 }
 
-/// For the log.
+/// Describes the refusal for the log and for `pico token show`.
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -113,7 +115,7 @@ impl fmt::Display for Refusal {
 }
 
 impl Policy {
-    /// What the token allows, if it is valid at this time, in seconds since 1970.
+    /// Verifies a token at `now`, in Unix seconds, and returns what it allows.
     pub(super) fn verify(
         &self,
         token: &Token,
@@ -124,19 +126,19 @@ impl Policy {
         if let Some((keys, audience)) = &self.own {
             match keys.verify(&header, token.as_bytes()) {
                 Ok(claims) => return revocations.apply(&claims, own(&claims, audience, now)?),
-                // It may be of somebody else who has secrets.
+                // Fall through to the rules: an external issuer may also use symmetric keys.
                 Err(Unverified::Signature | Unverified::UnknownKey) => {}
             }
         }
         let claimed = jsonwebtoken::dangerous::insecure_decode_claims::<Claims>(token.as_bytes());
         let claimed = claimed.map_err(|_| Refusal::Malformed)?;
-        // What was revoked is refused also while its issuer's keys cannot be had.
+        // Check revocations first, so that they apply even while the issuer's keys are unavailable.
         revocations.apply(&claimed, Grant::default())?;
         let grant = self.by_rules(&header, &claimed, token, now)?;
         revocations.apply(&claimed, grant)
     }
 
-    /// Tries the rules for whoever says that he has issued it.
+    /// Evaluates all rules for the token's claimed issuer and merges the endpoints that they allow.
     fn by_rules(
         &self,
         header: &Header,
@@ -151,7 +153,8 @@ impl Policy {
                     Some(all) => all.endpoints.extend(grant.endpoints),
                     None => granted = Some(grant),
                 },
-                // New keys may change that, whatever else is wrong.
+                // Keep a missing-key error over other errors, because a key fetch may make the
+                // token valid.
                 Err(_) if matches!(refused, Refusal::Keys(_) | Refusal::NoKeys(_)) => {}
                 Err(why) => refused = why,
             }
@@ -159,7 +162,7 @@ impl Policy {
         granted.ok_or(refused)
     }
 
-    /// What each rule makes of it, by its name, that is for whoever says that he has issued it.
+    /// Yields the name and verdict of each rule for the token's claimed issuer.
     fn each_rule(
         &self,
         header: &Header,
@@ -168,7 +171,7 @@ impl Policy {
         now: u64,
     ) -> impl Iterator<Item = (&str, Result<Grant, Refusal>)> {
         let issuer = claimed.get("iss").and_then(Value::as_str).map(str::to_owned);
-        // Many rules may go by the same keys, and a signature is costly to verify.
+        // Cache the result per key set: rules often share keys, and signature checks are expensive.
         let mut known = Vec::new();
         self.rules.iter().filter(move |rule| Some(&rule.issuer) == issuer.as_ref()).map(
             move |rule| {
@@ -178,7 +181,8 @@ impl Policy {
         )
     }
 
-    /// What each of the rules makes of a token that names its issuer; nothing, if it is no token.
+    /// Returns the verdict of each rule for the token's issuer, or `None` if the token is not a
+    /// JWT.
     pub(super) fn explain(&self, token: &str, now: u64) -> Option<Vec<super::Explained>> {
         let token = Token::new(token.as_bytes());
         let header = decode_header(token.as_bytes()).ok()?;
@@ -189,11 +193,11 @@ impl Policy {
     }
 }
 
-/// What came of verifying a token by these keys.
+/// A key set and the result of verifying a token's signature with it.
 type Verified = (Arc<KeySet>, Result<Claims, Unverified>);
 
 impl Rule {
-    /// What the token claims, if it is signed as it should be.
+    /// Checks the token's algorithm and signature, and returns its claims.
     fn claims(
         &self,
         header: &Header,
@@ -224,7 +228,7 @@ impl Rule {
         })
     }
 
-    /// What these claims allow.
+    /// Checks verified claims against this rule and returns what they allow.
     fn grant(&self, claims: &Claims, now: u64) -> Result<Grant, Refusal> {
         if !self.audience.iter().any(|audience| is_for(claims, audience)) {
             return Err(Refusal::Audience(self.audience.join(" or ")));
@@ -238,7 +242,7 @@ impl Rule {
     }
 }
 
-/// What a token of the cluster's own allows.
+/// Checks the claims of a cluster-signed token and returns what they allow.
 pub(super) fn own(claims: &Claims, audience: &str, now: u64) -> Result<Grant, Refusal> {
     if !is_for(claims, audience) {
         return Err(Refusal::Audience(audience.to_owned()));
@@ -257,7 +261,7 @@ pub(super) fn is_for(claims: &Claims, audience: &str) -> bool {
     }
 }
 
-/// For how long a token is valid at this time, and for whom.
+/// Checks `exp` and `nbf`, and returns a grant with the token's identity and remaining lifetime.
 fn timed(claims: &Claims, now: u64) -> Result<Grant, Refusal> {
     let name = claims.get("sub").and_then(Value::as_str).unwrap_or_default();
     let name: String = name.chars().take(NAME_MAX).collect();
@@ -284,36 +288,38 @@ fn timed(claims: &Claims, now: u64) -> Result<Grant, Refusal> {
     })
 }
 
-/// Whose token it is: two issuers may mean two by one name.
+/// Returns the token's subject qualified by its issuer, because two issuers may use the same name
+/// for different subjects.
 fn subject(claims: &Claims) -> RevokedName {
     let text = |claim| claims.get(claim).and_then(Value::as_str);
     let name = text("sub").or_else(|| text("jti")).unwrap_or_default();
     RevokedName::new(&text("iss").map_or_else(|| name.to_owned(), |iss| format!("{name} of {iss}")))
 }
 
-/// How many seconds before its end people are to be told of that: a tenth of its life, and no more
-/// than a week.
+/// Returns how many seconds before expiry to start warning: a tenth of the token's lifetime, up to
+/// one week.
 fn notice(claims: &Claims, ends: u64, now: u64) -> u64 {
     let issued = date(claims, "iat").unwrap_or(now);
     (ends.saturating_sub(issued) / 10).min(WEEK)
 }
 
-/// When a token ends, and since when people are to be told of that. It is not looked at by whom it is.
+/// Returns a token's expiry time and the time to start warning about it, without verifying the
+/// signature.
 pub(crate) fn end(token: &str, now: u64) -> Option<(u64, u64)> {
     let claims = super::token::claims(token)?;
     let ends = date(&claims, "exp")?;
     Some((ends, ends.saturating_sub(notice(&claims, ends, now))))
 }
 
-/// A `NumericDate`, which may have a fraction.
+/// Reads a `NumericDate` claim as Unix seconds, discarding any fraction.
 pub(crate) fn date(claims: &Claims, name: &str) -> Option<u64> {
     let value = claims.get(name)?;
     let fraction = || Duration::try_from_secs_f64(value.as_f64()?).ok().map(|date| date.as_secs());
     value.as_u64().or_else(fraction)
 }
 
-/// Characters of whom a token is for that people are told.
+/// Maximum number of characters of a token's subject in logs and status output.
 const NAME_MAX: usize = 256;
 const WEEK: u64 = 7 * 24 * 60 * 60;
-/// By how many seconds clocks may differ.
+/// Allowed clock skew, in seconds.
 const LEEWAY: u64 = 60;

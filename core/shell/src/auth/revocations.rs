@@ -1,5 +1,5 @@
-//! What operators have ended before its time: as tokens are checked by it, and as a file keeps it for
-//! the next run.
+//! Token revocations: an index for checking tokens, and the file that preserves revocations across
+//! restarts.
 
 use super::keys::Claims;
 use super::policy::{Refusal, date};
@@ -12,7 +12,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
-/// What was ended, and when last, in seconds since 1970.
+/// The latest revocation time of each token, subject and endpoint, in Unix seconds.
 #[derive(Default)]
 pub(crate) struct Revocations(BTreeMap<(Revoked, RevokedName), u32>);
 
@@ -26,7 +26,8 @@ impl Revocations {
         Self(found)
     }
 
-    /// What a token with these claims still allows of what it did.
+    /// Applies revocations to a token's grant. Fails if the token or its subject is revoked, and
+    /// otherwise records the revoked endpoints in the grant.
     pub(super) fn apply(&self, claims: &Claims, grant: Grant) -> Result<Grant, Refusal> {
         if self.0.is_empty() {
             return Ok(grant);
@@ -51,17 +52,17 @@ impl Revocations {
     }
 }
 
-/// The file that keeps them: an entry a line, as nodes tell each other of them.
+/// The revocations file. It has one entry per line, in the format that nodes use in gossip.
 #[derive(Clone, Debug)]
 pub(crate) struct Saved(PathBuf);
 
 impl Saved {
-    /// The file with this name, which need not be there yet.
+    /// Refers to the revocations file at a path. The file need not exist yet.
     pub(crate) const fn new(file: PathBuf) -> Self {
         Self(file)
     }
 
-    /// What it says.
+    /// Reads the saved revocations. A missing file counts as empty.
     pub(crate) fn read(&self) -> Result<BTreeSet<Revocation>, String> {
         let file = self.0.display();
         let text = match fs::read_to_string(&self.0) {
@@ -83,8 +84,8 @@ impl Saved {
         read.collect()
     }
 
-    /// Keeps these from now on. Whoever reads it while it is written, or after a crash, finds what it
-    /// said before, or these.
+    /// Replaces the file atomically, so a concurrent reader or a restart after a crash sees either
+    /// the old or the new contents.
     pub(crate) fn write(&self, all: &BTreeSet<Revocation>) -> Result<(), String> {
         let mut text = String::new();
         for one in all {

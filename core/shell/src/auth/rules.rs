@@ -1,4 +1,5 @@
-//! The rules by which the tokens of others are taken (`spec/tokens.md`), as a file has them.
+//! Parses the rules file, which defines the tokens accepted from external issuers
+//! (`spec/tokens.md`).
 
 use super::claims::{Claim, Template};
 use super::keys::KeySet;
@@ -15,21 +16,21 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// One rule.
+/// A rule that accepts tokens from one issuer.
 pub(super) struct Rule {
-    /// What people call it.
+    /// The rule's name in messages. Defaults to the issuer.
     pub(super) name: String,
     pub(super) issuer: String,
     pub(super) audience: Vec<String>,
     pub(super) keys: Keys,
-    /// The algorithms that are taken; any, if there are none.
+    /// The allowed signature algorithms. An empty list allows all.
     pub(super) algorithms: Vec<Algorithm>,
-    /// Claims, and what they must be.
+    /// Required claims, each with the pattern that its value must match.
     pub(super) claims: Vec<(Claim, String)>,
     pub(super) endpoints: Vec<Template>,
 }
 
-/// As it is written.
+/// A rule as deserialized from YAML, before validation.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 struct Written {
@@ -48,14 +49,16 @@ struct Written {
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum WrittenKeys {
-    /// A URL or a file.
+    /// A URL or a file path.
     At(String),
-    /// The set itself.
+    /// An inline JWKS.
     Set(Value),
 }
 
-/// The rules of a file, which has this text; or all that is wrong, and where. If they are `for_endpoints`,
-/// each has to say for which. What is fetched for them comes from `sources`, where new ones are added.
+/// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
+///
+/// If `for_endpoints` is set, each rule must list endpoints. Key sources are reused from `sources`,
+/// and new ones are added to it.
 pub(super) fn parse(
     file: &Path,
     text: &str,
@@ -75,11 +78,12 @@ pub(super) fn parse(
     Ok(rules)
 }
 
-/// How a rule may begin, and what a list without any means.
+/// Text for error messages: an example first line of a rule, and the meaning of an empty list.
 const FORM: (&str, &str) = ("issuer: https://accounts.example.com", "allows nothing");
 
 impl Written {
-    /// The rule, which begins in this line. It counts if nothing is wrong.
+    /// Validates the rule that starts at `line`. The result is usable only if no errors were added
+    /// to `flaws`.
     fn read(
         self,
         line: u64,
@@ -147,7 +151,7 @@ impl Written {
     }
 }
 
-/// The source of keys at this place, of which there is one.
+/// Returns the key source for a location, creating it if `sources` has none.
 fn find(at: Place, sources: &mut Vec<Arc<Source>>) -> Arc<Source> {
     if let Some(known) = sources.iter().find(|source| source.at == at) {
         return Arc::clone(known);
@@ -157,7 +161,7 @@ fn find(at: Place, sources: &mut Vec<Arc<Source>>) -> Arc<Source> {
     source
 }
 
-/// Refuses addresses at which anybody on the way could answer.
+/// Rejects key URLs that an on-path attacker could spoof: only HTTPS and loopback are allowed.
 pub(super) fn check(address: &str) -> Result<(), String> {
     let ((host, _), _, tls) = split_tls(address, &["http"])?;
     let near = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());

@@ -1,4 +1,4 @@
-//! Where the keys of an issuer are, and those that were had from there last.
+//! The location of an issuer's signing keys, and a cache of the keys last loaded from there.
 
 use super::keys::KeySet;
 use crate::reload::read;
@@ -9,59 +9,59 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The keys that a rule goes by.
+/// The keys that a rule verifies signatures with.
 pub(super) enum Keys {
-    /// They stand in the rule.
+    /// Keys written inline in the rule.
     Fixed(Arc<KeySet>),
-    /// They are had from elsewhere, and may change.
+    /// Keys loaded from a file or URL, which may change.
     Of(Arc<Source>),
 }
 
-/// The keys of an issuer, which may change.
+/// A reloadable set of an issuer's keys.
 pub(crate) struct Source {
     pub(super) at: Place,
     state: Mutex<State>,
 }
 
-/// Where they are.
+/// The location of an issuer's keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Place {
-    /// In a file.
+    /// A local file.
     File(PathBuf),
-    /// At an address.
+    /// An HTTP or HTTPS URL.
     Url(Remote),
 }
 
-/// An address, and how it is asked.
+/// A URL for keys, and the settings for fetching it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Remote {
     pub(super) url: String,
-    /// Whether it is an issuer's, who says where its keys are (`OpenID` Connect Discovery).
+    /// Whether `url` is the issuer's URL, from which OIDC discovery finds the JWKS URL.
     pub(super) discover: bool,
     pub(super) tls: ClientTls,
-    /// What is shown there.
+    /// A file with the bearer token to send when fetching keys.
     pub(super) token_file: Option<PathBuf>,
 }
 
 #[derive(Default)]
 struct State {
     keys: Option<Arc<KeySet>>,
-    /// What they were read from.
+    /// The raw bytes that the keys were parsed from.
     text: Vec<u8>,
-    /// Whether they have changed since the verifier asked.
+    /// Whether the keys have changed since the verifier last checked.
     changed: bool,
-    /// When somebody asked for keys that there were not.
+    /// When an unknown key ID last triggered a fetch.
     missed: Option<Instant>,
-    /// Whether they are being fetched.
+    /// Whether a fetch is in progress.
     fetching: bool,
-    /// When that was begun last, and when it was for those that there are.
+    /// The start times of the latest fetch and of the latest successful fetch.
     begun: [Option<Instant>; 2],
-    /// Whether it was told that what is there cannot be used.
+    /// Whether the key file is invalid and the error has been reported.
     told: bool,
 }
 
 impl Keys {
-    /// Those that there are now, if there ever were any.
+    /// Returns the current keys, or `None` if none have been loaded yet.
     pub(super) fn now(&self) -> Option<Arc<KeySet>> {
         match self {
             Self::Fixed(keys) => Some(Arc::clone(keys)),
@@ -69,7 +69,7 @@ impl Keys {
         }
     }
 
-    /// Who may have others by now, if it is worth asking.
+    /// Returns the source if it is a URL, where another fetch may find newer keys.
     pub(super) fn remote(&self) -> Option<&Arc<Source>> {
         match self {
             Self::Of(source) if matches!(source.at, Place::Url(_)) => Some(source),
@@ -77,7 +77,7 @@ impl Keys {
         }
     }
 
-    /// Whether they are had from there.
+    /// Returns whether these keys come from `source`.
     pub(super) fn are_of(&self, source: &Arc<Source>) -> bool {
         matches!(self, Self::Of(own) if Arc::ptr_eq(own, source))
     }
@@ -88,7 +88,7 @@ impl Source {
         Self { at, state: Mutex::default() }
     }
 
-    /// Notes that they are being fetched from now on, unless they are already.
+    /// Marks a fetch as started. Returns `false` if one is in progress or the source is not a URL.
     pub(super) fn fetch(&self, now: Instant) -> bool {
         let mut state = self.state();
         if state.fetching || !matches!(self.at, Place::Url(_)) {
@@ -98,8 +98,8 @@ impl Source {
         true
     }
 
-    /// The same, because a token names a key that there is not: anybody can, so that counts only now and
-    /// then.
+    /// Marks a fetch as started because a token names an unknown key. Anyone can send such a token,
+    /// so these fetches are rate limited. Returns whether the caller should fetch.
     pub(super) fn miss(&self, now: Instant) -> bool {
         let lately = self.state().missed.is_some_and(|missed| now - missed < AGAIN);
         if lately || !self.fetch(now) {
@@ -109,23 +109,23 @@ impl Source {
         true
     }
 
-    /// Whether the keys that there are were asked for after this.
+    /// Returns whether the fetch of the current keys started at or after the given time.
     pub(super) fn is_newer_than(&self, shown: Instant) -> bool {
         self.state().begun[1].is_some_and(|begun| begun >= shown)
     }
 
-    /// Whether they are being fetched.
+    /// Returns whether a fetch is in progress.
     pub(super) fn is_fetching(&self) -> bool {
         self.state().fetching
     }
 
-    /// Nothing is being fetched any more.
+    /// Marks the fetch as finished, whether or not it succeeded.
     pub(super) fn fetched(&self) {
         self.state().fetching = false;
     }
 
-    /// Reads the file, if they are in one. Says whether they have changed, or once that it cannot be
-    /// used, and why.
+    /// Reloads the keys if the source is a file, and returns whether they changed. An invalid file
+    /// produces an error only once, until it becomes valid again.
     pub(super) fn look(&self) -> Result<bool, String> {
         let Place::File(file) = &self.at else { return Ok(false) };
         let taken = read(file).and_then(|text| self.take(text));
@@ -140,12 +140,12 @@ impl Source {
         }
     }
 
-    /// Whether its file could not be used when it was looked at last.
+    /// Returns whether the key file was invalid at the last reload.
     pub(super) fn is_unusable(&self) -> bool {
         self.state().told
     }
 
-    /// Takes keys that were had.
+    /// Parses and stores keys that were read or fetched.
     pub(super) fn take(&self, text: Vec<u8>) -> Result<(), String> {
         if self.state().text != text {
             let public = matches!(self.at, Place::Url(_));
@@ -158,7 +158,7 @@ impl Source {
         Ok(())
     }
 
-    /// Whether they have changed since this was asked last.
+    /// Returns whether the keys have changed since the previous call.
     pub(super) fn has_changed(&self) -> bool {
         std::mem::take(&mut self.state().changed)
     }
@@ -174,7 +174,7 @@ impl fmt::Debug for Source {
     }
 }
 
-/// How long a token waits for keys.
+/// Maximum time that a token waits for a key fetch.
 pub(super) const PATIENCE: Duration = Duration::from_secs(1);
-/// How long an issuer is left alone after it was asked: anybody can name keys that there are not.
+/// Minimum interval between fetches triggered by unknown key IDs, which anyone can put in a token.
 const AGAIN: Duration = Duration::from_secs(30);

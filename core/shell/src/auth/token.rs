@@ -1,4 +1,4 @@
-//! Tokens of the cluster's own, as `pico token` makes and reads them.
+//! Signs and inspects the cluster's own tokens, as used by `pico token`.
 
 use super::keys::{Claims, KeySet};
 use super::policy;
@@ -9,28 +9,28 @@ use pico_core::gossip::Key;
 use pico_core::routing::EndpointId;
 use serde_json::Value;
 
-/// The ports that take tokens.
+/// The names of the ports that accept tokens.
 pub(crate) const PORTS: [&str; 3] = ["upstream", "proxy", ADMIN];
-/// The one of them where a token covers no endpoints.
+/// The name of the admin port, whose tokens do not list endpoints.
 pub(crate) const ADMIN: &str = "admin";
 
-/// Whom a token for this port is for (`aud`).
+/// Returns the audience (`aud`) that tokens for `port` must have.
 pub(crate) fn audience(port: &str) -> String {
     format!("pico-{port}")
 }
 
-/// A token with these claims, signed by this key.
+/// Signs `claims` with `key` and returns the JWT (HS256).
 pub fn sign(key: &Key, claims: &Value) -> jsonwebtoken::errors::Result<String> {
     encode(&Header::default(), claims, &EncodingKey::from_secret(key.bytes())?)
 }
 
-/// What a token claims, if it is one. That says nothing of whether it is genuine.
+/// Decodes a JWT's claims without verifying its signature.
 pub(crate) fn claims(token: &str) -> Option<Claims> {
     decode_header(token).ok()?;
     jsonwebtoken::dangerous::insecure_decode_claims(token).ok()
 }
 
-/// Which of the keys has signed it.
+/// Returns the index of the key that signed the token.
 pub(crate) fn signer(keys: &[Key], token: &str) -> Option<usize> {
     let header = decode_header(token).ok()?;
     let signs =
@@ -38,7 +38,8 @@ pub(crate) fn signer(keys: &[Key], token: &str) -> Option<usize> {
     keys.iter().position(|key| signs(key).is_ok())
 }
 
-/// Why a port for agents does not take this token for this endpoint, as far as the token itself tells.
+/// Explains why the upstream port would refuse this token for `endpoint`, judging only by the
+/// token's claims. Returns `None` if they show no problem.
 pub(crate) fn trouble(token: &str, endpoint: &str, now: u64) -> Option<String> {
     let Some(claims) = claims(token) else {
         return Some("the token is not a JWT (create one with pico token create)".into());
@@ -68,7 +69,8 @@ pub(crate) fn trouble(token: &str, endpoint: &str, now: u64) -> Option<String> {
     (!covers).then(|| format!("the token is for {}, not for {endpoint}", listed.join(", ")))
 }
 
-/// Why no port takes a token of the cluster's own that claims this, if none does.
+/// Explains why no port would accept a cluster-signed token with these claims. Returns `None` if
+/// some port would accept it.
 pub(crate) fn flaw(claims: &Claims, now: u64) -> Option<String> {
     let mut flaw = None;
     for port in PORTS {

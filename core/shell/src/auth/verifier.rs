@@ -1,4 +1,4 @@
-//! The machine that answers workers what a token allows.
+//! The state machine that verifies tokens on behalf of the workers.
 
 use super::policy::{Policy, Refusal};
 use super::revocations::{Revocations, Saved};
@@ -15,51 +15,52 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Who verifies the tokens that a node is shown. It has no connections of its own.
+/// Verifies the tokens presented to a node. It exchanges messages with the workers and owns no
+/// connections.
 pub struct Verifier {
     io: Io<Self>,
     ports: Vec<Arc<AuthPort>>,
-    /// What these said when workers were told last that it has changed.
+    /// Each port's policy at the last check for changes.
     known: Vec<Arc<Policy>>,
     workers: u16,
     fetch: Fetch,
-    /// What time of day it is, in seconds since 1970.
+    /// The wall-clock time, in Unix seconds.
     wall: u64,
-    /// What time it was when the clock of this process was 0.
+    /// The wall-clock time at which the monotonic clock was zero. A change reveals a clock jump.
     begun: u64,
-    /// Tokens that wait for keys, in the order in which they came.
+    /// Requests that are waiting for a key fetch, with their deadlines, in arrival order.
     waiting: VecDeque<(Instant, Question)>,
-    /// What operators have ended.
+    /// The revocations currently in effect.
     revocations: Revocations,
-    /// What keeps it.
+    /// The file that revocations are saved to, if configured.
     saved: Option<Saved>,
-    /// How often refusals are told, of each port and reason.
+    /// Rate limiters for logging refused tokens, one per port and reason.
     told: BTreeMap<(Port, String), Throttle>,
 }
 
-/// What a worker wants to know.
+/// A worker's request to verify a token.
 struct Question {
     worker: WorkerId,
     port: Port,
     token: Token,
-    /// When it was shown first, as far as that matters.
+    /// When the token was presented. Keys fetched after this time need not be fetched again.
     shown: Instant,
 }
 
-/// What is to be done later.
+/// The verifier's timers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// Fetch all keys anew.
+    /// Fetches all remote keys again.
     Refresh,
-    /// Give up waiting for keys.
+    /// The timeout for tokens that are waiting for a key fetch.
     Patience,
-    /// See what time of day it is.
+    /// Checks whether the wall clock has jumped.
     Clock,
 }
 
 impl Verifier {
-    /// One that answers so many workers. Keys are fetched by `fetch`, which says so by
-    /// [`Letter::VerifyAgain`].
+    /// Creates a verifier for `workers` workers. `fetch` must send [`Letter::VerifyAgain`] when a
+    /// fetch finishes.
     pub(crate) fn new(
         now: Instant,
         ports: Vec<Arc<AuthPort>>,
@@ -78,12 +79,13 @@ impl Verifier {
         Self { io, ports, known, workers, fetch, wall, begun, waiting, revocations, saved, told }
     }
 
-    /// One that fetches no keys, and keeps nothing.
+    /// Creates a verifier that neither fetches keys nor saves revocations.
     pub fn offline(now: Instant, ports: Vec<Arc<AuthPort>>, workers: u16) -> Self {
         Self::new(now, ports, workers, Arc::new(|_| ()), None)
     }
 
-    /// Answers, unless keys may come until then by which that would be another answer.
+    /// Verifies a token and replies to the worker. If a key fetch could change the result, the
+    /// request waits for the fetch, up to the deadline `until`.
     fn verify(&mut self, until: Instant, question: Question) {
         let now = self.io.clock.now();
         let mut found = self.look(&question);
@@ -131,7 +133,7 @@ impl Verifier {
         self.io.actions.push_back(Action::Letter { to: Address::Worker(to), letter });
     }
 
-    /// Keys have come, or rules have changed.
+    /// Retries the waiting requests after a key fetch or a rule change.
     fn changed(&mut self) {
         for (until, question) in std::mem::take(&mut self.waiting) {
             self.verify(until, question);
@@ -141,14 +143,14 @@ impl Verifier {
         }
     }
 
-    /// Has workers ask again.
+    /// Notifies all workers that they must verify their cached tokens again.
     fn tell_workers(&mut self) {
         for worker in (0..self.workers).map(WorkerId) {
             self.write(worker, Letter::VerifyAgain);
         }
     }
 
-    /// Whether other tokens may be valid than when this was asked last.
+    /// Returns whether any policy or key set has changed since the previous call.
     fn has_changed(&mut self) -> bool {
         let now: Vec<_> = self.ports.iter().map(|port| port.policy.get()).collect();
         let same = now.iter().zip(&self.known).all(|(now, known)| Arc::ptr_eq(now, known));
@@ -156,7 +158,7 @@ impl Verifier {
         let fetched = sources.fold(false, |any, source| source.has_changed() | any);
         self.known = now;
         if !same {
-            // There may be new issuers.
+            // The new rules may name new issuers, so fetch keys now.
             self.io.timers.set(Timer::Refresh, self.io.clock.now());
         }
         fetched || !same
@@ -190,7 +192,8 @@ impl App for Verifier {
     fn react(&mut self, input: Input<Letter>) {
         if let Input::Wall(wall) = input {
             let (now, wall) = (self.io.clock.now().since(Instant::ZERO).as_secs(), wall.as_unix());
-            // What was said by a clock that is set right now does not hold.
+            // If the wall clock jumped, earlier results used the wrong time and must be verified
+            // again.
             let begun = wall.saturating_sub(now);
             let jumps = self.wall > 0 && begun.abs_diff(self.begun) > JUMP;
             if self.wall == 0 || jumps {
@@ -202,7 +205,8 @@ impl App for Verifier {
             }
         } else if let Input::Letter(Letter::Verify { worker, port, token, again }) = input {
             let now = self.io.clock.now();
-            // Whatever keys there are have come after a token that was valid by others.
+            // A token that is verified again was valid under earlier keys. If its key is missing
+            // now, the key was withdrawn, so no fetch is needed.
             let shown = if again { Instant::ZERO } else { now };
             self.verify(now + PATIENCE, Question { worker, port, token, shown });
         } else if let Input::Letter(Letter::VerifyAgain) = input {
@@ -223,7 +227,8 @@ impl App for Verifier {
     fn fire(&mut self, timer: Timer) {
         match timer {
             Timer::Refresh => self.refresh(),
-            // It is told whenever something is due.
+            // The timer only needs to fire: the driver delivers the wall-clock time when a timer is
+            // due.
             Timer::Clock => self.io.timers.set(Timer::Clock, self.io.clock.now() + CLOCK),
             Timer::Patience => {
                 let now = self.io.clock.now();
@@ -240,13 +245,13 @@ impl App for Verifier {
     }
 }
 
-/// How long it may take to see that the time of day was set.
+/// How often to check for a wall-clock jump.
 const CLOCK: Duration = Duration::from_secs(5);
-/// By how many seconds a clock may drift before that counts as its being set.
+/// Wall-clock drift, in seconds, above which the clock is considered to have jumped.
 const JUMP: u64 = 60;
-/// Tokens that wait for keys at once.
+/// Maximum number of tokens waiting for a key fetch.
 const WAITING_MAX: usize = 1_024;
-/// How often keys are fetched, whatever their source says of that.
+/// How often remote keys are refreshed. HTTP cache headers are ignored.
 const REFRESH: Duration = Duration::from_mins(5);
-/// How long no refusal at a port is told after one for the same reason was.
+/// Minimum interval between log lines for tokens refused on the same port for the same reason.
 const QUIET: Duration = Duration::from_secs(10);

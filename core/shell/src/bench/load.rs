@@ -1,4 +1,4 @@
-//! Clients that send requests, as a machine.
+//! The state machine that generates load for one benchmark worker.
 
 #[cfg(test)]
 mod tests;
@@ -19,104 +19,107 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-/// What the machine is told.
+/// A control message for [`Load`].
+#[doc(alias("command", "message"))]
 #[derive(Clone, Copy, Debug)]
 pub enum Word {
-    /// Begin.
+    /// Starts the benchmark.
     Start,
-    /// Send nothing more, and end when the answers are there.
+    /// Stops sending requests, and finishes once the outstanding responses have arrived.
     Stop,
 }
 
-/// A worker's share of the plan.
+/// One worker's part of the benchmark.
 #[derive(Clone, Debug)]
 pub struct Share {
-    /// What is to be sent.
+    /// The benchmark's settings.
     pub plan: Arc<Plan>,
-    /// Where to connect: one of these, the next one when it is not reached.
+    /// The target's addresses. After a failed connection attempt, the next address is used.
     pub places: Vec<SocketAddr>,
-    /// Connections of this worker.
+    /// Number of connections that this worker opens.
     pub connections: usize,
-    /// Of so many workers, this is the one with this number.
+    /// This worker's zero-based index and the total number of workers.
     pub me: (u64, u64),
 }
 
-/// What a worker tells now and then.
+/// A worker's periodic progress report.
 #[derive(Debug)]
 pub struct Report {
-    /// Which one.
+    /// The index of the worker that sent the report.
     pub worker: u64,
-    /// What it has counted since it told the last time.
+    /// The counters since the worker's previous report.
     pub tally: Tally,
-    /// The answers that it waits for, and how long it will: once nothing more is due.
+    /// The outstanding responses, or `None` while the worker is still sending.
     pub late: Option<Late>,
 }
 
-/// Answers that are waited for when nothing more is due.
+/// The responses that a worker is still waiting for after it stopped sending.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Late {
-    /// How many.
+    /// Number of outstanding responses.
     pub answers: usize,
-    /// For how long they are waited for.
+    /// Time remaining until the worker stops waiting.
     pub patience: Duration,
 }
 
-/// Clients that send requests.
+/// A load generator: the HTTP client connections of one benchmark worker.
 #[derive(Debug)]
 pub struct Load {
     share: Share,
     limits: Arc<Limits>,
     io: Io<Self>,
-    /// Connections that wait for something to send, the longest waiting first; each as often as it
-    /// would take another request.
+    /// Connections that can send a request, longest idle first. A connection appears once per free
+    /// stream.
     idle: VecDeque<ConnId>,
-    /// How many requests more a connection would be sent, if the server took as many at once.
+    /// Number of additional requests that each connection would send if the server's stream limit
+    /// allowed.
     held_up: BTreeMap<ConnId, usize>,
-    /// Connections that are to be dialled, and when.
+    /// The scheduled times of pending connection attempts.
     absent: VecDeque<Instant>,
     dialing: usize,
-    /// Those of them that have a socket, and no TLS yet.
+    /// Connections that are established but have not finished the TLS handshake.
     shaking: BTreeSet<ConnId>,
-    /// Dials that have ended, well or not.
+    /// Number of finished connection attempts, successful or not.
     tried: usize,
     stage: Stage,
-    /// When the first request was due.
+    /// When the first request was scheduled.
     from: Instant,
-    /// The number of the next request of this worker.
+    /// The sequence number of this worker's next request.
     next: u64,
     tally: Tally,
     report: Instant,
     reports: Sender<Report>,
-    /// Dials that have failed, and how many of them since one was well.
+    /// Number of failed connection attempts: in total, and since the last success.
     failures: usize,
     in_a_row: usize,
 }
 
-/// How far it is.
+/// The phase of a benchmark run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     New,
-    /// Each connection is dialled for the first time, but no longer than until then.
+    /// Opening the initial connections, until the given deadline at the latest.
     Opening(Instant),
-    /// Requests are due until then.
+    /// Sending requests until the given time.
     Sending(Instant),
-    /// The last answers are waited for, until then.
+    /// Waiting for outstanding responses until the given deadline.
     Ending(Instant),
     Done,
 }
 
-/// A request that waits for its answer.
+/// A request in flight.
+#[doc(alias = "request")]
 #[derive(Debug)]
 pub struct Asked {
     due: Instant,
     sent: Instant,
     status: u16,
-    /// The beginning of an error's body, which may name its code.
+    /// The start of an error response's body, which may contain an error code.
     body: Vec<u8>,
 }
 
 impl Load {
-    /// Clients that have yet to begin, and tell `reports` what they count.
+    /// Creates a load generator that waits for [`Word::Start`] and sends its counters to `reports`.
     pub fn new(share: Share, reports: Sender<Report>) -> Self {
         let limits = Limits {
             response_timeout: share.plan.timeout,
@@ -162,7 +165,7 @@ impl Load {
         }
     }
 
-    /// Nothing more is due: waits for the answers.
+    /// Stops sending, counts the unsent requests, and starts waiting for outstanding responses.
     fn end(&mut self, to: Instant) {
         while self.due().is_some_and(|due| due < to) {
             self.tally.unsent += 1;
@@ -184,12 +187,12 @@ impl Load {
         self.io.actions.push_back(Action::Done);
     }
 
-    /// Whether what comes now is no part of the rate: nothing more is due.
+    /// Returns whether sending has stopped, so that responses no longer count toward throughput.
     fn is_late(&self) -> bool {
         matches!(self.stage, Stage::Ending(_))
     }
 
-    /// Requests that have no answer yet.
+    /// Returns the number of requests in flight.
     fn waiting(&self) -> usize {
         self.io.conns.iter().map(|(_, conn)| conn.len()).sum()
     }
@@ -201,11 +204,11 @@ impl Load {
         } else {
             None
         };
-        // Nobody listens any more only when the process ends.
+        // The receiver is dropped only when the process exits, so ignore send errors.
         let _ = self.reports.send(Report { worker: self.share.me.0, tally, late });
     }
 
-    /// When the next request is due, if requests are due at times.
+    /// Returns when the next request is scheduled, or `None` if there is no fixed rate.
     fn due(&self) -> Option<Instant> {
         let rate = u128::from(self.share.plan.rate?);
         let (me, all) = self.share.me;
@@ -214,7 +217,7 @@ impl Load {
         Some(self.from + Duration::from_nanos(u64::try_from(after).unwrap_or(u64::MAX / 4)))
     }
 
-    /// Does what time has made due.
+    /// Does all work that is due: reporting, connecting, sending and changing phase.
     fn go_on(&mut self) {
         let now = self.io.clock.now();
         if self.stage != Stage::New && self.stage != Stage::Done && self.report <= now {
@@ -271,12 +274,12 @@ impl Load {
         self.failures += 1;
         self.tried += 1;
         if let Fault::Tls(why) = fault {
-            // Somebody is there, and people can see to this.
+            // The server is reachable, so report the specific TLS error, which the user can fix.
             self.tally.error(&why.to_string());
         } else {
             self.tally.error(UNREACHABLE);
         }
-        // Each time that all have failed, the next wait is twice as long.
+        // Exponential backoff: the delay doubles each time all connections have failed.
         let rounds = self.in_a_row / self.share.connections.max(1);
         self.in_a_row += 1;
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
@@ -319,7 +322,7 @@ impl Load {
         }
     }
 
-    /// A request that waits for its answer.
+    /// Returns the request in flight on a stream.
     fn asked(&mut self, id: ConnId, stream: StreamId) -> Option<&mut Asked> {
         self.io.conns.get_mut(id)?.get_mut(&stream)
     }
@@ -358,30 +361,32 @@ impl Load {
         }
     }
 
-    /// A request is not answered, or not to the end.
+    /// Records a request that got no response or an incomplete one.
     fn failed(&mut self, id: ConnId, stream: StreamId, reason: Reason) {
         let Some(conn) = self.io.conns.get_mut(id) else { return };
         let Some(asked) = conn.remove(&stream) else { return };
         if conn.machine.outlives_failures() {
             self.idle.push_back(id);
         }
-        // A head had come, and nothing was wrong with what came behind it.
+        // The response is truncated if its headers arrived and the connection closed before the
+        // body ended.
         let ended = conn.ended || reason == Reason::ConnectionLost;
         let cut = ended && asked.status > 0;
-        // Our own patience has ended, and not that of a node, which says so with a 504.
+        // This is the benchmark's own timeout. A timeout on a node arrives as a 504 response
+        // instead.
         let late = reason == Reason::UpstreamTimeout;
         let other = if late { UNANSWERED } else { reason.told().code };
         self.tally.error(if cut { CUT } else { other });
     }
 
-    /// A connection is no more: another one takes its place.
+    /// Schedules a new connection to replace a closed or failed one.
     fn replace(&mut self, id: ConnId, after: Duration) {
         self.idle.retain(|idle| *idle != id);
         self.held_up.remove(&id);
         self.absent.push_back(self.io.clock.now() + after);
     }
 
-    /// When it has something to do, whatever comes.
+    /// Returns the next time at which the machine has scheduled work.
     fn wake(&self) -> Option<Instant> {
         let stage = match self.stage {
             Stage::New | Stage::Done => return None,
@@ -472,24 +477,25 @@ impl App for Load {
     }
 }
 
-/// Connections that are dialled at once: more overflow the queue of whoever listens.
+/// Maximum number of concurrent connection attempts, to avoid overflowing the server's listen
+/// backlog.
 const DIALS_MAX: usize = 128;
-/// How long requests wait for connections at the beginning.
+/// Maximum time to wait for the initial connections before sending starts.
 const OPENING: Duration = Duration::from_secs(5);
-/// How long to wait before dialling again where nobody was reached.
+/// Initial backoff after a failed connection attempt.
 const RETRY: Duration = Duration::from_millis(100);
-/// The longest such wait, when nobody is reached for long.
+/// Maximum backoff between connection attempts.
 const RETRY_MAX: Duration = Duration::from_secs(2);
-/// How often is told what was counted.
+/// Interval between a worker's reports.
 const REPORT: Duration = Duration::from_millis(250);
-/// Bytes of an answer that may be under way.
+/// Flow-control credit for each response, in bytes.
 const CREDIT: usize = 1 << 20;
-/// Bytes of an error's body that are looked at.
+/// Number of bytes of an error response's body that are searched for an error code.
 const BODY_KEPT: usize = 512;
-/// No connection is closed because nothing is due for it.
+/// An idle timeout long enough that idle connections are never closed.
 const FOREVER: Duration = Duration::from_hours(24 * 365);
 const NANOS: u128 = 1_000_000_000;
 const UNREACHABLE: &str = "unreachable";
-/// An answer that ended too soon.
+/// The error code for a truncated response.
 const CUT: &str = "cut";
 const UNANSWERED: &str = "unanswered";

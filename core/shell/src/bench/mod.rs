@@ -1,4 +1,5 @@
-//! `pico bench`: requests of a known rate or number at once, and how they were answered.
+//! `pico bench`: an HTTP load generator that sends requests at a fixed rate or concurrency and
+//! measures latency and throughput.
 
 mod load;
 mod plan;
@@ -26,7 +27,7 @@ use std::sync::mpsc::channel;
 use std::thread::Builder;
 pub use tally::Tally;
 
-/// The command and those below it.
+/// Defines `pico bench` and its subcommands.
 pub(crate) fn command() -> Command {
     Command::new("bench")
         .about("Measure latency and throughput")
@@ -35,7 +36,7 @@ pub(crate) fn command() -> Command {
         .subcommand(plan::command())
 }
 
-/// Sends what was asked for, and prints how it was answered.
+/// Runs the benchmark and prints the report.
 pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some(("http", matches)) = matches.subcommand() else {
         return Err(Refusal("expected pico bench http".into()).into());

@@ -1,4 +1,4 @@
-//! What is to be sent, how often, and to whom.
+//! The command-line options of `pico bench http`.
 
 use crate::command::{flag, tls};
 use crate::config::{Refusal, count, positive, size, split_tls};
@@ -10,44 +10,45 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::Wire;
 use std::time::Duration;
 
-/// What is to be sent, how often, and to whom.
+/// A benchmark's settings: the target, the request and the load.
 #[derive(Debug)]
 pub struct Plan {
-    /// Whom to ask: a name or an address.
+    /// The target's host name or IP address.
     pub host: String,
-    /// Its port.
+    /// The target's port.
     pub port: u16,
-    /// How it is spoken with, if by TLS.
+    /// The TLS settings, or `None` for plain HTTP.
     pub tls: Option<Profile>,
-    /// The target of each request.
+    /// The request target: the path and query.
     pub target: String,
-    /// Its method.
+    /// The request method.
     pub method: Method,
-    /// Field lines besides those that the plan makes.
+    /// Extra request headers.
     pub fields: Vec<(String, String)>,
-    /// Endpoints that are asked in turn; if there are none, nobody is named.
+    /// The endpoints to request in round-robin order. If empty, no `x-pico-endpoint` header is
+    /// sent.
     pub endpoints: Vec<String>,
-    /// Size of each request body.
+    /// Size of each request body, in bytes.
     pub body: usize,
-    /// Connections.
+    /// Total number of connections.
     pub connections: usize,
     /// Concurrent requests per HTTP/2 connection. 0 selects HTTP/1, with one request at a time.
     pub streams: usize,
-    /// Requests a second, whatever the answers; without it, each connection sends its next
-    /// request when it has its answer.
+    /// The rate in requests per second, independent of response times (open loop). With `None`,
+    /// each connection sends its next request when it receives a response (closed loop).
     pub rate: Option<u64>,
-    /// For how long requests are due.
+    /// How long to send requests.
     pub duration: Duration,
-    /// How long an answer may take to begin.
+    /// Maximum time to wait for response headers.
     pub timeout: Duration,
     /// Number of worker threads.
     pub workers: u16,
-    /// Whether the result is for programs.
+    /// Whether to print the result as JSON.
     pub json: bool,
 }
 
 impl Plan {
-    /// GET requests to one endpoint for a second, on one connection.
+    /// Returns a plan that sends GET requests to one endpoint on one connection for one second.
     pub fn with(rate: Option<u64>) -> Self {
         Self {
             host: "localhost".into(),
@@ -120,12 +121,12 @@ impl Plan {
         })
     }
 
-    /// What connections are dialled by.
+    /// Returns the transport for new connections: TLS or plain TCP.
     pub(super) fn wire(&self) -> Wire {
         if self.tls.is_some() { Wire::Profile(0) } else { Wire::Plain }
     }
 
-    /// The head of a request for an endpoint.
+    /// Builds the request line and headers for an endpoint.
     pub(super) fn head(&self, endpoint: Option<&str>) -> RequestHead {
         let mut fields = Fields::new();
         if !self.fields.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
@@ -144,7 +145,7 @@ impl Plan {
     }
 }
 
-/// `shop` is one endpoint, `shop-{1..100}` a hundred of them.
+/// Expands an endpoint range: `shop-{1..100}` yields 100 names, and `shop` yields one.
 fn spread(text: &str) -> Result<Vec<String>, String> {
     let wrong = || format!("expected a name or a range such as shop-{{1..100}}, not {text:?}");
     let Some((before, rest)) = text.split_once('{') else { return Ok(vec![text.to_owned()]) };
@@ -158,7 +159,7 @@ fn spread(text: &str) -> Result<Vec<String>, String> {
     Ok((from..=to).map(|number| format!("{before}{number}{after}")).collect())
 }
 
-/// `name: value`.
+/// Parses a `name: value` header, rejecting headers that control framing or the connection.
 fn field(text: &str) -> Result<(String, String), String> {
     let wrong = || format!("expected NAME: VALUE, not {text:?}");
     let (name, value) = text.split_once(':').ok_or_else(wrong)?;
@@ -175,7 +176,7 @@ fn field(text: &str) -> Result<(String, String), String> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-/// The flags.
+/// Defines `pico bench http` and its flags.
 pub(super) fn command() -> Command {
     let word = |name: &'static str, shown: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(shown).help(help)
@@ -224,7 +225,7 @@ const TIMEOUT: &str = "timeout";
 const WORKERS: &str = "workers";
 const JSON: &str = "json";
 
-/// A body is made anew for each request.
+/// Maximum request body size. The body is allocated for each request.
 const BODY_MAX: usize = 64 << 20;
 const ENDPOINTS_MAX: u32 = 1_000_000;
 const RATE_MAX: usize = 10_000_000;

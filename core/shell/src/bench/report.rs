@@ -1,4 +1,4 @@
-//! What was measured, for people and for programs.
+//! Formats benchmark results as text or JSON.
 
 use super::{Late, Plan, Report, Tally};
 use crate::clock::Clock;
@@ -10,8 +10,8 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-/// Adds up what all workers tell until they end, and shows on a terminal how it goes. Elsewhere it
-/// says only what it waits for, if it has to.
+/// Merges the workers' reports until all workers finish. Shows live progress on a terminal.
+/// Otherwise prints at most one line, when it has to wait for late responses.
 pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> Tally {
     let (mut tally, mut lately) = (Tally::default(), Tally::default());
     let mut late = BTreeMap::new();
@@ -25,7 +25,7 @@ pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> T
         late.insert(report.worker, report.late);
         let now = clock.now();
         let waiting = waiting(&late);
-        // A closed terminal is no reason to stop measuring.
+        // Ignore write errors: the benchmark continues if the terminal is closed.
         if terminal && now.since(shown) >= SECOND {
             let line = waiting
                 .unwrap_or_else(|| progress(&lately, now.since(shown), now.since(began), plan));
@@ -42,7 +42,7 @@ pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> T
     tally
 }
 
-/// What is waited for, if nothing else is left to do.
+/// Returns a progress line if all workers have stopped sending and responses are outstanding.
 fn waiting(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
     let late = late.values().copied().collect::<Option<Vec<Late>>>()?;
     let answers: usize = late.iter().map(|late| late.answers).sum();
@@ -60,7 +60,7 @@ fn progress(lately: &Tally, span: Duration, since: Duration, plan: &Plan) -> Str
     format!("{at} of {of} s   {rate:.0} requests/s   p50 {p50}   p99 {p99}   {failed} failed")
 }
 
-/// The result as it was asked for.
+/// Formats the result as text or, with `--json`, as JSON.
 pub(super) fn text(tally: &Tally, plan: &Plan) -> String {
     if plan.json { json(tally, plan).to_string() } else { plain(tally, plan) }
 }
@@ -140,7 +140,7 @@ fn each_second(count: u64, span: Duration) -> f64 {
     count / span.as_secs_f64().max(0.001)
 }
 
-/// One of the times of a histogram; of one without any, a dash.
+/// Formats a latency in milliseconds, or as a dash if the histogram is empty.
 fn millis(histogram: &Histogram<u64>, micros: u64) -> String {
     if histogram.is_empty() {
         return "-".into();

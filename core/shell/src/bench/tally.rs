@@ -1,38 +1,40 @@
-//! What came back.
+//! Counters and latency histograms for a benchmark.
 
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What came back.
+/// The counters and latency histograms of a benchmark run.
+#[doc(alias("counters", "stats"))]
 #[derive(Clone, Debug)]
 pub struct Tally {
-    /// From when a request was due to the end of its answer, in microseconds; answers of any
-    /// status.
+    /// Time from when a request was scheduled to the end of its response, in microseconds. Includes
+    /// responses of any status.
     pub latency: Histogram<u64>,
-    /// The same from when it was sent.
+    /// Time from when a request was actually sent to the end of its response, in microseconds.
     pub service: Histogram<u64>,
-    /// Answers, by status.
+    /// Number of responses by status code.
     pub statuses: BTreeMap<u16, u64>,
-    /// What went wrong, by code; answers from 400 on without one are named by their status.
+    /// Number of failures by error code. A response with status 400 or above that has no error code
+    /// is listed by its status.
     pub errors: BTreeMap<String, u64>,
-    /// Bytes of answers' bodies.
+    /// Response body bytes received.
     pub bytes_in: u64,
-    /// Answers that came when nothing more was due, and that are no part of a rate.
+    /// Number of responses that arrived after sending stopped. They are excluded from throughput.
     pub late: u64,
-    /// Bytes of answers' bodies that came so late.
+    /// Response body bytes received after sending stopped.
     pub late_bytes_in: u64,
-    /// Bytes of requests' bodies that were sent.
+    /// Request body bytes sent.
     pub bytes_out: u64,
-    /// Requests that were due and never sent, because no connection was free.
+    /// Number of scheduled requests that were never sent because no connection was free.
     pub unsent: u64,
-    /// From when the first request was due to the last answer that was not late, or for as long as
-    /// requests were due.
+    /// The measurement period: from the first scheduled request until sending stopped or, while the
+    /// run is in progress, until the latest response.
     pub span: Duration,
 }
 
 impl Default for Tally {
-    /// Nothing yet.
+    /// Returns empty counters.
     fn default() -> Self {
         let histogram =
             || Histogram::new_with_bounds(1, LONGEST, 3).expect("the histogram bounds are valid");
@@ -52,23 +54,23 @@ impl Default for Tally {
 }
 
 impl Tally {
-    /// Counts an answer.
+    /// Records a response.
     pub fn answer(&mut self, status: u16, latency: Duration, service: Duration) {
         *self.statuses.entry(status).or_default() += 1;
         self.latency.saturating_record(micros(latency));
         self.service.saturating_record(micros(service));
     }
 
-    /// Counts something that went wrong.
+    /// Records a failure under an error code.
     pub fn error(&mut self, code: &str) {
         let known = self.errors.len() < CODES_MAX || self.errors.contains_key(code);
         let code = if known { code } else { OTHER };
         *self.errors.entry(code.to_owned()).or_default() += 1;
     }
 
-    /// Adds what another thread, or a later time, has counted.
+    /// Merges the counters of another worker or reporting interval into these.
     pub fn add(&mut self, other: &Self) {
-        // All have the same bounds, so that each value of one fits the other.
+        // All histograms have the same bounds, so merging cannot fail.
         let _ = self.latency.add(&other.latency);
         let _ = self.service.add(&other.service);
         for (status, count) in &other.statuses {
@@ -85,22 +87,22 @@ impl Tally {
         self.span = self.span.max(other.span);
     }
 
-    /// Answers of any status.
+    /// Returns the number of responses of any status.
     pub fn answers(&self) -> u64 {
         self.latency.len()
     }
 
-    /// Answers of any status that came while requests were due.
+    /// Returns the number of responses of any status that arrived before sending stopped.
     pub(super) fn in_time(&self) -> u64 {
         self.answers().saturating_sub(self.late)
     }
 
-    /// Answers that came whole, with a status below 400.
+    /// Returns the number of complete responses with a status below 400.
     pub(super) fn successes(&self) -> u64 {
         self.statuses.range(..400).map(|(_, count)| count).sum()
     }
 
-    /// Whatever went wrong.
+    /// Returns the total number of failures.
     pub fn failures(&self) -> u64 {
         self.errors.values().sum()
     }
@@ -110,9 +112,10 @@ fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Microseconds of the longest time that is told from longer ones: an hour.
+/// The largest latency that the histograms distinguish, in microseconds: one hour.
 const LONGEST: u64 = 3_600_000_000;
-/// Codes that are told apart: they come from whoever answers.
+/// Maximum number of distinct error codes. The server controls the codes, so further ones count as
+/// `other`.
 const CODES_MAX: usize = 64;
 const OTHER: &str = "other";
 

@@ -1,5 +1,5 @@
-//! `pico cluster`: nodes to play with on this machine, each a process of its own, so that to kill
-//! one is to kill one; and a load balancer before them.
+//! `pico cluster`: a local test cluster behind a load balancer. Each node is a separate process, so
+//! killing a node is a real crash.
 
 mod node;
 mod words;
@@ -18,7 +18,7 @@ use std::thread;
 use std::time::Duration;
 use words::{Command, HELP};
 
-/// What the command line says of it.
+/// Defines `pico cluster` and its flags.
 pub(crate) fn command() -> clap::Command {
     clap::Command::new("cluster")
         .about("Run a local test cluster whose nodes you can kill, pause and restart")
@@ -26,25 +26,25 @@ pub(crate) fn command() -> clap::Command {
         .args(CLUSTER_KEYS.arguments())
 }
 
-/// How a node is told whose it is.
+/// Defines the hidden `--parent` flag, which passes the process ID of `pico cluster` to a node.
 pub(crate) fn parent() -> clap::Arg {
     let number = clap::value_parser!(u32);
     clap::Arg::new("parent").long("parent").hide(true).value_parser(number)
 }
 
-/// What happened to the cluster.
+/// An input to the main loop of `pico cluster`.
 enum Event {
-    /// A life of a node wrote a line to its log.
+    /// A node's process wrote a log line.
     Line { node: usize, life: u64, text: String },
-    /// A life of a node has ended.
+    /// A node's process exited.
     Ended { node: usize, life: u64 },
-    /// Somebody typed a line.
+    /// The user typed a line.
     Typed(String),
-    /// Nobody will type any more, or a signal came.
+    /// The cluster should stop: standard input or output was closed, or a signal arrived.
     Over,
 }
 
-/// Runs a cluster until it is told to quit, its input ends or a signal comes.
+/// Runs a cluster until the user types `quit`, standard input closes, or a signal arrives.
 pub(crate) fn run<P: Platform>(settings: &Cluster) -> Result<(), Failure> {
     log::start(Logs::quiet());
     process::raise_descriptors();
@@ -81,13 +81,13 @@ pub(crate) fn run<P: Platform>(settings: &Cluster) -> Result<(), Failure> {
         }
         log::flush();
     }
-    // Nobody is left to play with them. Dropping a node kills it.
+    // Dropping a node kills its process. A test cluster needs no graceful shutdown.
     drop(field);
     balancer.stop()?;
     Ok(())
 }
 
-/// All nodes.
+/// Starts and controls the node processes.
 struct Field<'a> {
     nodes: Vec<Node>,
     sender: Sender<Event>,
@@ -95,7 +95,7 @@ struct Field<'a> {
 }
 
 impl Field<'_> {
-    /// Starts one after the other, so that each finds those before it.
+    /// Starts the nodes one at a time, so that each can join the earlier ones.
     fn start_all(&mut self, events: &Receiver<Event>) -> Result<(), Failure> {
         for at in 0..self.settings.nodes {
             self.nodes.push(Node::new(at));
@@ -111,7 +111,7 @@ impl Field<'_> {
                         );
                         return Err(io::Error::other(why).into());
                     }
-                    // Nobody is listened to yet.
+                    // The input and signal threads have not started yet.
                     Event::Typed(_) | Event::Over => {}
                 }
                 log::flush();
@@ -128,7 +128,7 @@ impl Field<'_> {
         let sender = self.sender.clone();
         thread::Builder::new().name(format!("pico-log-{at}")).spawn(move || {
             for text in io::BufReader::new(log).lines().map_while(Result::ok) {
-                // Who does not listen any more is at its end.
+                // The receiver is dropped only when the cluster is exiting, so ignore send errors.
                 let _ = sender.send(Event::Line { node: at, life, text });
             }
             let _ = sender.send(Event::Ended { node: at, life });
@@ -159,7 +159,7 @@ impl Field<'_> {
         }
     }
 
-    /// Does what somebody typed. Returns whether that ends everything.
+    /// Executes a typed command. Returns `true` if the cluster should exit.
     fn typed(&mut self, line: &str) -> bool {
         match Command::parse(line, self.nodes.len()) {
             Ok(None) => {}
@@ -199,18 +199,19 @@ impl Field<'_> {
     }
 }
 
-/// Tells something of a node, counted from 0.
+/// Prints a message about the node with zero-based index `at`.
 fn say(at: usize, text: &str) {
     log::print(&format!("  node-{:<4}  {text}", at + 1));
 }
 
-/// Says where clients and agents connect, each by TLS or not.
+/// Prints the URLs for clients and agents. Each address comes with a flag for whether it uses TLS.
 fn announce(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bool)) {
     let url = |(address, tls): (SocketAddr, bool)| {
         if !tls {
             format!("http://{address}")
         } else if address.ip().is_loopback() {
-            // Certificates are mostly for names.
+            // Use `localhost`, because certificates usually contain host names and not IP
+            // addresses.
             format!("https://localhost:{}", address.port())
         } else {
             format!("https://{address}")
@@ -235,7 +236,7 @@ fn announce(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bool
     log::flush();
 }
 
-/// Takes commands from standard input, and an end from it or from a signal.
+/// Spawns the threads that read commands from standard input and wait for a shutdown signal.
 fn listen_to_people<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
     let typed = sender.clone();
     thread::Builder::new().name("pico-input".into()).spawn(move || {
@@ -258,8 +259,9 @@ fn listen_to_people<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
     Ok(())
 }
 
-/// Ties the life of this process to that of its parent: on Linux it is killed when the parent
-/// ends, however that ends. The parent must be the one that says so.
+/// Ties this process to its parent: on Linux, the kernel kills it when the parent exits for any
+/// reason. Fails if the parent's process ID is not `parent`, which means that the parent has
+/// already exited.
 pub(crate) fn die_with(parent: u32) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     {
@@ -285,5 +287,5 @@ Examples:
   pico cluster --nodes 5 --proxy.bind-addr :8080
   (echo kill 2; sleep 10; echo status) | pico cluster";
 
-/// The longest wait for a node to start: far beyond what a busy machine needs.
+/// Timeout for a node to start, with a wide margin for busy machines.
 const PATIENCE: Duration = Duration::from_mins(1);

@@ -1,4 +1,4 @@
-//! One node of a local cluster: its process, and what is known of it.
+//! One node of a local cluster: its child process and its last known state.
 
 use crate::balancer::Backend;
 use crate::config::Cluster;
@@ -12,20 +12,20 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::Duration;
 
-/// One node. Its process is killed when this is dropped.
+/// A node of the local cluster. Dropping it kills its process.
 pub(super) struct Node {
     name: String,
     life: u64,
-    /// Its process; or, if it has none, how the last one ended.
+    /// The running process, or a description of how the previous one exited.
     process: Result<Process, String>,
-    /// Where it listens, in the order of [`PORTS`], as its first life found out and every later
-    /// one repeats.
+    /// The node's addresses, in the order of [`PORTS`]. They are read from the first process's log
+    /// and reused after a restart.
     ports: [Option<SocketAddr>; 4],
-    /// Keeps them for it between two lives.
+    /// Sockets that reserve the node's ports across restarts.
     reserved: Vec<Socket>,
-    /// Which of them speak TLS.
+    /// Whether each port uses TLS.
     tls: [bool; 4],
-    /// Whether it has been ready in any of its lives.
+    /// Whether the node has ever been ready.
     readied: bool,
 }
 
@@ -37,15 +37,15 @@ struct Process {
 #[derive(Clone, Copy)]
 enum State {
     Running,
-    /// Stopped, not ended.
+    /// Suspended with `SIGSTOP`.
     Paused,
-    /// Asked to end.
+    /// Shutting down gracefully.
     Draining,
-    /// Asked to end, and to be started again then.
+    /// Shutting down gracefully, to be restarted afterward.
     Restarting,
 }
 
-/// A line of a node's log, as far as it is read here.
+/// The fields of a node's JSON log line that `pico cluster` uses.
 #[derive(Deserialize)]
 struct Line {
     level: String,
@@ -60,7 +60,7 @@ struct Line {
 }
 
 impl Node {
-    /// A node that was not started, counted from 0.
+    /// Creates the node with zero-based index `at`, without starting it.
     pub(super) fn new(at: usize) -> Self {
         let (name, process) = (format!("node-{}", at + 1), Err("not started".into()));
         Self {
@@ -74,7 +74,8 @@ impl Node {
         }
     }
 
-    /// Starts its next life, which joins those at `join`. Returns the life and its log.
+    /// Starts a new process that joins the nodes at `join`. Returns the process's generation number
+    /// and its log stream.
     pub(super) fn start(
         &mut self,
         join: &[String],
@@ -92,10 +93,11 @@ impl Node {
             command.arg("--config").arg(file);
         }
         command.args(["--workers", "1", "--log.format", "json", "--log.level", "info,request=off"]);
-        // What the environment says to us is not for each of them.
+        // Do not pass on variables that apply to `pico cluster` itself or to a single node.
         command.env_remove("PICO_CONFIG").env_remove("PICO_GOSSIP_ADVERTISE_ADDR");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
-        // Ctrl-C is for us, and not for each of them.
+        // Use a separate process group, so that Ctrl-C reaches only `pico cluster` and not the
+        // nodes.
         command.process_group(0);
         let mut child = command.spawn()?;
         let log = child
@@ -107,7 +109,8 @@ impl Node {
         Ok((self.life, log))
     }
 
-    /// One that is free for datagrams too. Without it the node finds a port itself.
+    /// Reserves a port that is free for both TCP and UDP. If this fails, the node picks its own
+    /// port.
     fn reserve_port(&mut self) -> Option<SocketAddr> {
         let socket = listen::reserve(ANY_PORT).ok()?;
         let address = socket.local_addr().ok()?.as_socket()?;
@@ -116,13 +119,14 @@ impl Node {
         Some(address)
     }
 
-    /// Reads a line of its log, and learns its ports from it. Returns what is worth telling.
+    /// Processes a line of the node's log, recording any listening address. Returns the text to
+    /// show to the user, if any.
     pub(super) fn hear(&mut self, life: u64, text: &str) -> Option<String> {
         if life != self.life {
             return None;
         }
         let Ok(line) = serde_json::from_str::<Line>(text) else {
-            // Whatever else a process says before it ends.
+            // Pass through output that is not JSON, such as a fatal error message.
             return Some(text.to_owned());
         };
         if line.message == "listening" {
@@ -134,7 +138,7 @@ impl Node {
             }
             return None;
         }
-        // Also with a warning that it has not learned all.
+        // The prefix also matches the "ready" warnings after an incomplete join.
         self.readied |= line.message.starts_with("ready");
         let Line { level, message, node, endpoint, reason, why, .. } = line;
         let told = if level == "INFO" { message } else { format!("{level} {message}") };
@@ -142,7 +146,8 @@ impl Node {
         Some(all.into_iter().flatten().collect::<Vec<_>>().join("  "))
     }
 
-    /// A life has ended. Returns whether another is to begin; nothing, if that is no news.
+    /// Handles the exit of the node's process. Returns whether to restart the node, or `None` if
+    /// the event is stale.
     pub(super) fn ended(&mut self, life: u64) -> Option<bool> {
         if life != self.life {
             return None;
@@ -161,7 +166,7 @@ impl Node {
     pub(super) fn kill(&mut self) -> Result<&'static str, String> {
         let process = self.process()?;
         process.child.kill().map_err(|error| error.to_string())?;
-        // A restart that was under way is off.
+        // Killing the node cancels a pending restart.
         if let State::Restarting = process.state {
             process.state = State::Draining;
         }
@@ -185,14 +190,14 @@ impl Node {
         Ok("has resumed")
     }
 
-    /// Asks it to end in good order, and to start `again` after that.
+    /// Starts a graceful shutdown, followed by a restart if `again` is set.
     pub(super) fn drain(&mut self, again: bool) -> Result<&'static str, String> {
         let process = self.process()?;
         let then = if again { State::Restarting } else { State::Draining };
         match process.state {
             State::Running => process.signal(Signal::TERM, then)?,
             State::Paused => return Err("is paused: resume it first".into()),
-            // A second signal would end it at once.
+            // Do not send a second signal, which would make the node exit immediately.
             State::Draining | State::Restarting if again => {
                 process.state = then;
                 return Ok("is draining and will then restart");
@@ -206,7 +211,7 @@ impl Node {
         self.process.as_mut().map_err(|_| "is not running".into())
     }
 
-    /// Whether it has no process.
+    /// Returns whether the node has no running process.
     pub(super) fn is_down(&self) -> bool {
         self.process.is_err()
     }
@@ -215,13 +220,13 @@ impl Node {
         self.readied && self.ports.iter().all(Option::is_some)
     }
 
-    /// Where a balancer finds it, once that is known.
+    /// Returns the node's addresses for the load balancer, once they are known.
     pub(super) fn backend(&self) -> Option<Backend> {
         let [proxy, upstream, admin, _] = self.ports;
         Some(Backend { proxy: proxy?, upstream: upstream?, admin: admin? })
     }
 
-    /// Whether its ports for clients, agents and operators speak TLS.
+    /// Returns whether the proxy, upstream and admin ports use TLS.
     pub(super) fn speaks_tls(&self) -> [bool; 3] {
         let [proxy, upstream, admin, _] = self.tls;
         [proxy, upstream, admin]
@@ -232,7 +237,7 @@ impl Node {
         gossip.map(|gossip| gossip.to_string())
     }
 
-    /// Its state, in a word or two.
+    /// Returns a short description of the node's state.
     pub(super) fn state(&self) -> &str {
         match self.process.as_ref().map(|process| process.state) {
             Ok(State::Running) => "running",
@@ -243,7 +248,7 @@ impl Node {
         }
     }
 
-    /// Its row of the table of [`COLUMNS`].
+    /// Returns the node's row for the status table, in the order of [`COLUMNS`].
     pub(super) fn row(&self) -> [String; COLUMNS.len()] {
         let pid =
             self.process.as_ref().map_or("-".into(), |process| process.child.id().to_string());
@@ -266,13 +271,13 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Both fail only if it has ended already.
+        // Both calls fail only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// What a node says of itself at its admin port.
+/// Queries `/ready` on a node's admin port and describes the result.
 fn ask_ready(admin: SocketAddr) -> &'static str {
     let ask = || -> io::Result<bool> {
         let mut stream = TcpStream::connect_timeout(&admin, ANSWER)?;
@@ -289,14 +294,14 @@ fn ask_ready(admin: SocketAddr) -> &'static str {
     }
 }
 
-/// The ports of a node, as its flags and its log name them.
+/// The names of a node's ports, as used in its flags and log.
 const PORTS: [&str; 4] = ["proxy", "upstream", "admin", "gossip"];
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 pub(super) const COLUMNS: &[&str] =
     &["NODE", "STATE", "READINESS", "PID", "PROXY", "UPSTREAM", "ADMIN", "GOSSIP"];
-/// Those that are left out first where a terminal is narrow.
+/// The columns to omit, in order, when the terminal is too narrow.
 pub(super) const SPARE: &[&str] = &["GOSSIP", "PID", "ADMIN", "UPSTREAM", "PROXY"];
 
-/// How long a node may take to say whether it is ready.
+/// Timeout for a node's readiness check.
 const ANSWER: Duration = Duration::from_millis(300);

@@ -1,12 +1,12 @@
-//! What people type.
+//! Parses the interactive commands of `pico cluster`.
 
-/// An order.
+/// A command typed by the user.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Command {
     Status,
     Help,
     Quit,
-    /// These name a node, counted from 0.
+    /// This variant and the following ones hold a zero-based node index.
     Kill(usize),
     Pause(usize),
     Resume(usize),
@@ -15,7 +15,8 @@ pub(super) enum Command {
 }
 
 impl Command {
-    /// Reads a line; nothing is in an empty one. What is wrong is said in one line.
+    /// Parses a line. Returns `None` for a blank line, and a one-line message for an invalid
+    /// command.
     pub(super) fn parse(line: &str, nodes: usize) -> Result<Option<Self>, String> {
         let mut words = line.split_whitespace();
         let Some(verb) = words.next() else { return Ok(None) };

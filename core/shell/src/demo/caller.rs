@@ -1,4 +1,4 @@
-//! A client that sends requests and waits for what comes back.
+//! The demo's HTTP client.
 
 use crate::client::{Event, Handle};
 use crate::platform::Platform;
@@ -10,54 +10,54 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// A client that blocks.
+/// A blocking HTTP client that supports concurrent requests.
 pub(super) struct Caller {
     client: Handle,
     to: SocketAddr,
     replies: BTreeMap<u64, Reply>,
 }
 
-/// What came back so far.
+/// The part of a response received so far.
 #[derive(Debug, Default)]
 pub(super) struct Reply {
     pub(super) status: u16,
     pub(super) body: Vec<u8>,
-    /// Those of the head, and the trailers.
+    /// The response headers, followed by the trailers.
     fields: Fields,
     ended: bool,
     failed: Option<Reason>,
 }
 
 impl Reply {
-    /// A field, if there is one.
+    /// Returns the value of a header or trailer, or an empty string if it is missing.
     pub(super) fn field(&self, name: &str) -> String {
         String::from_utf8_lossy(self.fields.get(name).unwrap_or_default()).into_owned()
     }
 
-    /// The body as text.
+    /// Returns the body as text.
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
-/// Where the service for gRPC takes calls.
+/// The path of the demo's gRPC method.
 pub(super) const GRPC: &str = "/demo.Echo/Say";
 
-/// The longest wait for anything: far beyond what a busy machine needs.
+/// Timeout for the next part of a response, with a wide margin for busy machines.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 impl Caller {
-    /// One that talks to the proxy at `to`.
+    /// Starts a client that sends requests to the proxy port at `to`.
     pub(super) fn start<P: Platform>(to: SocketAddr) -> io::Result<Self> {
         Ok(Self { client: Handle::start::<P>("demo-client", None)?, to, replies: BTreeMap::new() })
     }
 
-    /// Talks to another proxy from now on.
+    /// Sends subsequent requests to a different proxy port.
     pub(super) fn turn_to(&mut self, to: SocketAddr) {
         self.to = to;
     }
 
-    /// Sends a request and returns its number.
+    /// Sends a request and returns its exchange ID.
     pub(super) fn send(
         &mut self,
         endpoint: &str,
@@ -88,7 +88,7 @@ impl Caller {
         self.client.raw(exchange, bytes, end);
     }
 
-    /// Waits until `enough` of a reply is there.
+    /// Waits until the partial response satisfies `enough`.
     pub(super) fn wait(
         &mut self,
         exchange: u64,
@@ -110,13 +110,13 @@ impl Caller {
         }
     }
 
-    /// Waits for the whole reply and takes it.
+    /// Waits for the complete response and returns it.
     pub(super) fn finish(&mut self, exchange: u64) -> Result<Reply, String> {
         self.wait(exchange, |reply| reply.ended)?;
         Ok(self.replies.remove(&exchange).unwrap_or_default())
     }
 
-    /// Sends a request and waits for the whole reply.
+    /// Sends a request and waits for the complete response.
     pub(super) fn ask(
         &mut self,
         endpoint: &str,

@@ -1,4 +1,4 @@
-//! What the demonstration shows: each check sends real requests and looks at what came back.
+//! The demo's checks. Each check sends real requests and verifies the responses.
 
 use super::caller::{Caller, GRPC, Reply};
 use super::setup::Setup;
@@ -9,16 +9,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// One thing that is shown.
+/// One behavior that the demo verifies.
 pub(super) struct Check {
-    /// What holds, in a sentence.
+    /// A sentence that describes the expected behavior.
     pub(super) name: &'static str,
-    /// Finds out. The text tells what was seen, or what was wrong.
+    /// Runs the check and returns a description of the result or of the failure.
     pub(super) run: fn(&mut Caller, &mut Setup) -> Result<String, String>,
 }
 
-/// Everything that is shown, in order. The first ones wait until the nodes know of each other;
-/// the later ones kill a node, and have an agent leave.
+/// All checks, in execution order. The first ones wait for routes to propagate between the nodes.
+/// The last ones kill a node and drain an agent.
 pub(super) const CHECKS: [Check; 12] = [
     Check { name: "a request reaches the service through any node", run: hello },
     Check { name: "other nodes forward to the node with the tunnel", run: far },
@@ -46,8 +46,8 @@ fn far(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     Ok(format!("tunnel on {holder}, 200 from {}", seen.join(" and ")))
 }
 
-/// Asks every node but one for the page of an endpoint, which is to come by way of one of these
-/// agents. Returns who was asked.
+/// Requests an endpoint's home page from every node except `but`, and checks that one of `agents`
+/// served it. Returns the names of the nodes queried.
 fn pages(
     caller: &mut Caller,
     setup: &Setup,
@@ -70,7 +70,8 @@ fn pages(
     Ok(seen)
 }
 
-/// What comes back as soon as the node has learned who serves the endpoint that is asked for.
+/// Retries a request while it fails with `no_upstream`, until the node has a route to the endpoint
+/// or the timeout expires.
 fn learned(mut ask: impl FnMut() -> Result<Reply, String>) -> Result<Reply, String> {
     let clock = Clock::start();
     loop {
@@ -83,7 +84,8 @@ fn learned(mut ask: impl FnMut() -> Result<Reply, String>) -> Result<Reply, Stri
     }
 }
 
-/// Turns to a node that has to ask another one for what this agent serves by one tunnel.
+/// Points the client at a node that does not hold the agent's only tunnel, so that requests cross a
+/// link. Returns a description of the route.
 fn turn_away(caller: &mut Caller, setup: &mut Setup, agent: usize) -> Result<String, String> {
     let holder = holder(setup, agent);
     let node = setup.nodes.iter().find(|node| node.name != holder).ok_or("no node is left")?;
@@ -159,7 +161,7 @@ fn upgrade(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
 
 fn grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let way = turn_away(caller, setup, 3)?;
-    // A message that is not compressed, and how long it is.
+    // A gRPC frame: the compression flag (0), a four-byte length, and the message.
     let message = b"\0\0\0\0\x05hello";
     let reply = learned(|| caller.ask("grpc", Method::POST, GRPC, Some(message)))?;
     let (status, why) = (reply.field("grpc-status"), reply.field("grpc-message"));
@@ -174,7 +176,7 @@ fn nobody(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
     Ok("502 no_upstream".into())
 }
 
-/// Kills the node of the second agent while requests go through the others.
+/// Kills one of the second agent's nodes while sending requests through the other nodes.
 fn kill(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let name = holder(setup, 1);
     let others = setup.nodes.iter().filter(|node| node.name != name);
@@ -191,8 +193,8 @@ fn kill(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     Ok(format!("{name} killed, 300 of 300 requests"))
 }
 
-/// Sends requests by these nodes in turn, no more than 30 at once, and has something happen
-/// meanwhile. Looks at each reply.
+/// Sends 300 requests round-robin to `proxies`, at most 30 at a time, and runs `disrupt` after the
+/// first 50. Verifies each response with `verify`.
 fn under_load(
     caller: &mut Caller,
     proxies: &[SocketAddr],
@@ -216,8 +218,8 @@ fn under_load(
     sent.into_iter().try_for_each(|exchange| look(exchange, &caller.finish(exchange)?))
 }
 
-/// Waits until the agent of the killed node has two tunnels again, without ever being offline, and
-/// for a request to reach it.
+/// Checks that the killed node's agent stays online, returns to two tunnels, and receives a
+/// request.
 fn back(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let old = holder(setup, 1);
     let agent = setup.agent(1).ok_or("there is no second agent")?;
@@ -242,12 +244,12 @@ fn back(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     }
 }
 
-/// The node that has held a tunnel of an agent for longest.
+/// Returns the name of the node that holds the agent's oldest tunnel.
 fn holder(setup: &mut Setup, agent: usize) -> String {
     setup.agent(agent).and_then(|agent| agent.nodes.first().cloned()).unwrap_or_default()
 }
 
-/// Has the first agent leave while requests go through all nodes.
+/// Drains the first agent while sending requests through all nodes.
 fn leave(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let body = pattern(100_000, 3);
     let proxies: Vec<_> = setup.nodes.iter().map(|node| node.backend.proxy).collect();
@@ -263,7 +265,7 @@ fn leave(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     Ok("300 of 300 requests, 100 kB each way".into())
 }
 
-/// Bytes that differ from place to place and from salt to salt.
+/// Generates `len` pseudorandom bytes with a linear congruential generator seeded by `salt`.
 fn pattern(len: usize, salt: u8) -> Vec<u8> {
     let mut state = u32::from(salt).wrapping_add(1);
     std::iter::repeat_with(|| {
@@ -278,5 +280,5 @@ fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String>
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
-/// The longest wait for something to come about: far beyond what a busy machine needs.
+/// Timeout for a condition to become true, with a wide margin for busy machines.
 const PATIENCE: Duration = Duration::from_secs(20);

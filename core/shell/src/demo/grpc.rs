@@ -1,4 +1,4 @@
-//! The demonstration's other service: it speaks HTTP/2 alone, as servers of gRPC do.
+//! The demo's gRPC service. Like other gRPC servers, it supports only HTTP/2.
 
 use http::StatusCode;
 use pico_core::head::{Fields, ResponseHead};
@@ -8,7 +8,7 @@ use pico_core::id::ConnId;
 use pico_core::{Limits, Seed};
 use std::sync::Arc;
 
-/// Answers each message with the same, whatever it is called by. A letter ends it.
+/// A gRPC service that echoes every message, for any method. Any message in its mailbox stops it.
 #[derive(Default)]
 pub(super) struct Grpc {
     io: Io<Self>,
@@ -48,7 +48,7 @@ impl App for Grpc {
     fn react(&mut self, input: Input<()>) {
         if let Input::Accepted { conn, .. } = input {
             let (now, limits) = (self.io.clock.now(), Arc::clone(&self.limits));
-            // Nothing is drawn for calls.
+            // A fixed seed is sufficient: this service needs no randomness for its calls.
             let http = http2::Machine::new(now, limits, Seed::new([0; 32]));
             self.io.accept(conn, http, ());
         } else if let Input::Letter(()) = input {

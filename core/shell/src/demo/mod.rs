@@ -1,5 +1,5 @@
-//! The demonstration: three nodes, a load balancer, agents, services and a caller in one
-//! process, over real sockets. Every line that it prints was found out.
+//! `pico demo`: runs three nodes, a load balancer, agents, services and a client in one process,
+//! over real sockets. Every printed result comes from real requests.
 
 mod caller;
 mod checks;
@@ -18,7 +18,8 @@ use pico_core::Instant;
 use setup::Setup;
 use std::io::{self, IsTerminal as _};
 
-/// Runs the demonstration. On a terminal it stays up until a signal, unless `once` is set.
+/// Runs the demo. On a terminal, the cluster then keeps running until a signal arrives, unless
+/// `once` is set.
 pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
     log::start(logs);
     let mut setup = Setup::build::<P>()?;
@@ -64,5 +65,5 @@ pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
     }
 }
 
-/// So many columns hold a check with all that it found; narrower terminals get it on two lines.
+/// Minimum terminal width for printing a check and its result on one line instead of two.
 const WIDE: u16 = 120;

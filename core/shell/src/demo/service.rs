@@ -1,4 +1,4 @@
-//! The demonstration's own service: a small web server on the machines of core.
+//! The demo's HTTP service: a small web server built on the state machines of `pico-core`.
 
 use bytes::BytesMut;
 use http::{Method, StatusCode};
@@ -9,20 +9,21 @@ use pico_core::http1::server as http1;
 use pico_core::id::ConnId;
 use std::sync::Arc;
 
-/// A web server with a page, an echo, a stream of two events and an upgrade. A letter ends it.
+/// A web server with a home page, an echo route, a stream of two server-sent events, and a protocol
+/// upgrade. Any message in its mailbox stops it.
 #[derive(Default)]
 pub(super) struct Service {
     io: Io<Self>,
     limits: Arc<Limits>,
 }
 
-/// What a connection is in the middle of.
+/// The response in progress on a connection.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Task {
     None,
-    /// Sends back what it receives.
+    /// The connection is echoing the data that it receives.
     Echo,
-    /// Has sent its first event and waits for `/release`.
+    /// The connection has sent the first event and is waiting for a request to `/release`.
     Events,
 }
 
@@ -31,7 +32,8 @@ impl Service {
         let head = &request.head;
         match (head.method.clone(), head.target()) {
             (Method::GET | Method::HEAD, b"/") => {
-                // Each agent sends a host name of its own, which tells them apart.
+                // Each agent sets the `Host` header to its own name, which identifies it in the
+                // response.
                 let host = String::from_utf8_lossy(head.fields.get("host").unwrap_or_default());
                 let text = format!("hello via {host}\n");
                 self.answer(id, 200, &text);
@@ -63,7 +65,7 @@ impl Service {
         self.io.say(id, http1::Input::Credit(self.limits.window_bytes));
     }
 
-    /// Sends the second event to all who wait for it.
+    /// Sends the second event on every waiting event stream.
     fn release(&mut self) {
         let waits = |(id, held): (ConnId, &Held<Self>)| (held.own == Task::Events).then_some(id);
         let waiting: Vec<ConnId> = self.io.conns.iter().filter_map(waits).collect();
@@ -136,7 +138,7 @@ impl App for Service {
             http1::Action::Data { bytes, end } if task == Task::Echo => {
                 self.io.say(id, http1::Input::Data { bytes, end });
             }
-            // What is not echoed is thrown away.
+            // Discard request bodies that are not echoed, and return their flow-control credit.
             http1::Action::Data { bytes, .. } => {
                 self.io.say(id, http1::Input::Credit(bytes.len()));
             }

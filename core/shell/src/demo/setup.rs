@@ -1,4 +1,4 @@
-//! Everything that runs in the demonstration.
+//! Starts and stops the demo's nodes, agents, services and load balancer.
 
 use super::grpc::Grpc;
 use super::service::Service;
@@ -21,9 +21,9 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// Three nodes, a load balancer before them, four agents and two services.
+/// The running demo: three nodes behind a load balancer, four agents and two services.
 pub(super) struct Setup {
-    /// Those that were not killed.
+    /// The nodes that have not been killed.
     pub(super) nodes: Vec<Node>,
     agents: Vec<Agent>,
     pub(super) balancer: Stand,
@@ -33,7 +33,7 @@ pub(super) struct Setup {
 
 type Thread = JoinHandle<Result<(), Failure>>;
 
-/// A node of the cluster.
+/// A node of the demo cluster.
 pub(super) struct Node {
     pub(super) name: String,
     pub(super) backend: Backend,
@@ -41,19 +41,20 @@ pub(super) struct Node {
     post: Post<Letter>,
 }
 
-/// An agent, wherever it is.
+/// A running agent.
 pub(super) struct Agent {
     pub(super) name: &'static str,
     endpoint: &'static str,
     service: SocketAddr,
-    /// The nodes that hold its tunnels, as far as was heard; the oldest first.
+    /// The nodes that hold the agent's tunnels, oldest first, according to the events received so
+    /// far.
     pub(super) nodes: Vec<String>,
     notes: Receiver<Note>,
     drain: Box<dyn Fn()>,
 }
 
 impl Setup {
-    /// Starts everything, and waits until each node is ready and each agent is online.
+    /// Starts all components and waits until every node is ready and every agent is online.
     pub(super) fn build<P: Platform>() -> Result<Self, Failure> {
         let (web, web_service) = serve::<P, Service>("demo-service")?;
         let (grpc, grpc_service) = serve::<P, Grpc>("demo-grpc")?;
@@ -96,17 +97,17 @@ impl Setup {
         log::print("");
     }
 
-    /// An agent by its number.
+    /// Returns the agent at a zero-based index.
     pub(super) fn agent(&mut self, number: usize) -> Option<&mut Agent> {
         self.agents.get_mut(number)
     }
 
-    /// Kills a node: it has no chance to say anything to anybody.
+    /// Kills a node as a crash would, without notifying its peers.
     pub(super) fn kill(&mut self, name: &str) {
         self.nodes.extract_if(.., |node| node.name == name).for_each(|node| node.post.cut());
     }
 
-    /// Ends everything in good order.
+    /// Shuts down all components gracefully.
     pub(super) fn stop(self) -> Result<(), Failure> {
         for agent in &self.agents {
             agent.leave();
@@ -128,7 +129,7 @@ impl Setup {
 }
 
 impl Node {
-    /// Starts a node of two workers, which joins the one at `join`, and waits until it is ready.
+    /// Starts a node with two workers that joins the node at `join`, and waits until it is ready.
     fn start<P: Platform>(
         number: usize,
         join: Option<SocketAddr>,
@@ -145,7 +146,7 @@ impl Node {
         let log = log::events();
         let notes: Notes = Arc::new(move |note| {
             if matches!(note, Note::Joined { .. }) {
-                // Nobody waits for it twice.
+                // The receiver is dropped after the first `Joined` event, so ignore send errors.
                 let _ = sender.send(());
             }
             log(note);
@@ -164,7 +165,7 @@ impl Node {
 }
 
 impl Agent {
-    /// Starts an agent towards the nodes' balancer.
+    /// Starts an agent that connects to the load balancer at `server`.
     fn start<P: Platform>(
         name: &'static str,
         endpoint: &'static str,
@@ -183,7 +184,7 @@ impl Agent {
         settings.settings.tunnels = tunnels;
         let (sender, heard) = channel();
         let notes: Notes = Arc::new(move |note| {
-            // Nobody may be waiting for it any more.
+            // The receiver may have been dropped, so ignore send errors.
             let _ = sender.send(note);
         });
         let plan = agent::Plan::new(settings, notes)?;
@@ -192,7 +193,7 @@ impl Agent {
         Ok((Self { name, endpoint, service, nodes: Vec::new(), notes: heard, drain }, thread))
     }
 
-    /// Waits until it has so many tunnels, and learns where.
+    /// Processes the agent's events until it has `count` tunnels.
     pub(super) fn await_tunnels(&mut self, count: usize) -> io::Result<()> {
         while self.nodes.len() != count {
             let note = self.notes.recv_timeout(PATIENCE);
@@ -201,7 +202,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Waits until it says that its tunnel to a node is down.
+    /// Processes the agent's events until it has no tunnel to `node`.
     pub(super) fn await_loss(&mut self, node: &str) -> io::Result<()> {
         while self.nodes.iter().any(|at| at == node) {
             let note = self.notes.recv_timeout(PATIENCE);
@@ -225,13 +226,13 @@ impl Agent {
         }
     }
 
-    /// Asks it to drain.
+    /// Starts a graceful shutdown of the agent.
     pub(super) fn leave(&self) {
         (self.drain)();
     }
 }
 
-/// Starts a service, and says where it is.
+/// Starts a service and returns its address and handle.
 fn serve<P: Platform, S: App<Letter = ()> + Default + 'static>(
     name: &str,
 ) -> io::Result<(SocketAddr, Alone<()>)> {
@@ -248,16 +249,17 @@ fn start(
     thread::Builder::new().name(name.into()).spawn(run)
 }
 
-/// A port of this machine that the system chooses.
+/// Returns a loopback address with port 0, so that the operating system picks a free port.
 fn any() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 0).into()
 }
 
 const NODES: usize = 3;
 
-/// The agents, what they serve, and by how many nodes. The balancer sends each to another one.
+/// Each agent's name, endpoint and number of tunnels. The load balancer sends successive tunnels to
+/// different nodes.
 const AGENTS: [(&str, &str, usize); 4] =
     [("agent-1", "demo", 2), ("agent-2", "demo", 2), ("agent-3", "far", 1), ("agent-4", "grpc", 1)];
 
-/// The longest wait for something to start: far beyond what a busy machine needs.
+/// Timeout for a node or tunnel to start, with a wide margin for busy machines.
 const PATIENCE: Duration = Duration::from_secs(20);

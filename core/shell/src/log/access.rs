@@ -1,4 +1,4 @@
-//! A log of requests, in a file of its own.
+//! The access log: a separate file with one line per request.
 
 use super::pending::{LONG_REST, Pending};
 use std::fs::{File, OpenOptions};
@@ -6,23 +6,24 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-/// Where the requests of this process are logged.
+/// The writer for this process's access log.
 ///
-/// It is opened for each write: whoever renames it to begin another has nothing to tell us.
+/// The file is reopened for each write, so log rotation only needs to rename it and sends no
+/// signal.
 pub(crate) struct AccessFile {
     path: PathBuf,
     failed: bool,
 }
 
 impl AccessFile {
-    /// Takes requests from now on, or says why it cannot. A process has one.
+    /// Enables the access log, or fails if the file cannot be opened. A process has one access log.
     pub(crate) fn start(path: PathBuf) -> io::Result<()> {
         open(&path)?;
         let _ = PATH.set(path);
         Ok(())
     }
 
-    /// Adds a line.
+    /// Queues a line for the access log.
     pub(crate) fn add(line: &str) {
         LINES.add(line);
     }
@@ -47,7 +48,7 @@ impl Write for AccessFile {
                 "requests cannot be logged there"
             );
         }
-        // What could not be written is lost: the next requests want to be logged, too.
+        // Report success even if the lines were lost, so that later requests are still logged.
         Ok(text.len())
     }
 
@@ -58,18 +59,18 @@ impl Write for AccessFile {
 
 fn open(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    // Queries may hold secrets.
+    // The file is not world-readable, because query strings may contain secrets.
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o640);
     options.append(true).create(true).open(path)
 }
 
-/// Lets what was added be written.
+/// Wakes the writer thread to write the queued lines.
 pub(super) fn flush() {
     LINES.flush(AccessFile::again);
 }
 
-/// Waits until all is written, but not for ever.
+/// Waits, with a timeout, until all queued lines are written.
 pub(super) fn finish() {
     LINES.finish(AccessFile::again);
 }

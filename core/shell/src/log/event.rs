@@ -1,4 +1,4 @@
-//! Notes as events of the log.
+//! Converts the state machines' events ([`Note`]) to `tracing` events.
 
 use crate::config::Part;
 use crate::screen::{millis, refusal, told};
@@ -9,7 +9,7 @@ use pico_core::routing::Place;
 use std::net::SocketAddr;
 use tracing::{error, field, info, warn};
 
-/// An event of the log. Nothing is formatted that is not logged.
+/// Logs an event. Fields are formatted only if the event's level is enabled.
 pub(crate) fn event(note: &Note) {
     match note {
         Note::Request(request) => request_event(request),
@@ -17,7 +17,8 @@ pub(crate) fn event(note: &Note) {
             info!(target: UPSTREAM, %endpoint, %peer, "upstream registered");
         }
         Note::RegisteredBy { endpoint, peer, subject } => {
-            // Somebody else has chosen it: as a text it is written so that it stays one line.
+            // The token's issuer controls the subject. Log it as a string, which is escaped, so
+            // that it cannot break the line.
             let subject = subject.as_str();
             info!(target: UPSTREAM, %endpoint, %peer, subject, "upstream registered");
         }
@@ -138,7 +139,7 @@ fn rejected(endpoint: &str, service: &str, status: u16, code: &str) {
     error!(target: TUNNEL, %endpoint, %service, status, %code, why, hint, "refused for good");
 }
 
-/// One tunnel of a listener is down, or cannot be had.
+/// Logs that a listener lost a tunnel or could not open an additional one.
 fn tunnel_down(note: &Note) {
     let Note::TunnelDown { endpoint, service, node, server, why, retry } = note else { return };
     let (why, retry_ms) = (told(*why, endpoint), millis(*retry));
@@ -155,7 +156,7 @@ fn tunnel_down(note: &Note) {
     }
 }
 
-/// An agent was refused that wanted to serve an endpoint.
+/// Logs that an agent was not allowed to register an endpoint.
 fn agent_refused(note: &Note) {
     let Note::AgentRefused { endpoint, subject, peer, reason, suppressed } = note else { return };
     let suppressed = Some(*suppressed).filter(|count| *count > 0);
@@ -167,7 +168,7 @@ fn agent_refused(note: &Note) {
     );
 }
 
-/// A rule for endpoints has refused a request.
+/// Logs that an endpoint rule denied a request.
 fn denied(note: &Note) {
     let Note::Denied { endpoint, rule, client, reason, suppressed } = note else { return };
     let suppressed = Some(*suppressed).filter(|count| *count > 0);
@@ -178,10 +179,10 @@ fn denied(note: &Note) {
     );
 }
 
-/// A refusal, in the part of the log to which its port belongs.
+/// Logs a refused peer under the log target that corresponds to the port.
 fn refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>) {
     let (code, reason) = (reason.told().code, refusal_at(port, reason));
-    // `tracing` takes only constants as targets, so that there is an event for each.
+    // `tracing` requires constant targets, so each port needs its own macro call.
     macro_rules! refused {
         ($target:ident, $port:literal) => {
             warn!(target: $target, port = $port, %peer, code, reason, suppressed, "refused")
@@ -196,7 +197,8 @@ fn refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>
     }
 }
 
-/// Why a port refuses somebody: only clients are ever asked for a password.
+/// Describes why a port refused a peer. Only the proxy port supports passwords, so on other ports
+/// the text mentions only tokens.
 fn refusal_at(port: Port, reason: Reason) -> String {
     if reason == Reason::Unauthenticated && port != Port::Proxy {
         return "a valid token is required".into();
@@ -204,7 +206,7 @@ fn refusal_at(port: Port, reason: Reason) -> String {
     reason.to_string()
 }
 
-/// What strangers cause, as scanners of a public port do, is no reason to warn.
+/// Logs a TLS failure. The level is `info` because scanners cause such failures on any public port.
 fn tls_failed(port: Port, peer: SocketAddr, why: TlsError, suppressed: Option<u64>) {
     macro_rules! failed {
         ($target:ident, $port:literal) => {
@@ -242,7 +244,7 @@ fn request_event(request: &Request) {
     );
 }
 
-/// What broke between two nodes, in words.
+/// Describes why a link between two nodes failed.
 fn broken(why: Why) -> String {
     match why {
         Why::Status(status) => format!("the peer returned {status}"),
@@ -251,8 +253,8 @@ fn broken(why: Why) -> String {
     }
 }
 
-/// A place as the status API names it: a tunnel by its ID, another node by its name; by its boot
-/// if it is gone.
+/// Formats a request's target as the status API does: a tunnel by its ID, and a node by its name
+/// or, if the node is gone, by its instance ID.
 fn place(place: Place, node: Option<&str>) -> String {
     match (place, node) {
         (Place::Tunnel { worker, conn }, _) => format!("tunnel {}-{}", worker.0, conn.number()),

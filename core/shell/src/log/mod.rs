@@ -1,4 +1,8 @@
-//! What people read: events on standard error, and an agent's plain lines on standard output.
+//! Logging and console output: log events go to standard error, and an agent's plain lines go to
+//! standard output.
+//!
+//! The message and the field names of a log event are a stable interface. Do not reword a message;
+//! explain it in the free-text `hint` field instead.
 
 mod access;
 mod event;
@@ -23,7 +27,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, fmt, registry};
 
-/// Begins to log.
+/// Installs the global `tracing` subscriber with the configured format and levels.
 pub fn start(logs: Logs) {
     let levels = Part::ALL.map(|part| (part.name(), filter(logs.levels.of(part))));
     let wanted = Targets::new().with_default(filter(logs.levels.rest())).with_targets(levels);
@@ -36,7 +40,7 @@ pub fn start(logs: Logs) {
     let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let lines = fmt::layer().with_writer(|| &ERRORS).with_ansi(colour);
     let lines = if json { lines.json().flatten_event(true).boxed() } else { lines.boxed() };
-    // Where the process logs already, that log stays.
+    // If the process already has a subscriber, keep that subscriber.
     let _ = registry().with(lines.with_filter(wanted)).try_init();
 }
 
@@ -50,13 +54,13 @@ fn filter(level: Level) -> LevelFilter {
     }
 }
 
-/// Says that a port is open, and whether it speaks TLS.
+/// Logs that a port is listening, and whether it uses TLS.
 pub(crate) fn listening(port: &str, address: SocketAddr, tls: bool) {
     let tls = tls.then_some(true);
     tracing::info!(target: PROCESS, port, %address, tls, "listening");
 }
 
-/// Says that connections have to wait to be accepted.
+/// Logs that `accept` failed, so new connections wait in the listen backlog.
 pub(crate) fn crowded(fault: Fault) {
     let (what, hint) = if fault == Fault::Exhausted {
         (
@@ -72,7 +76,8 @@ pub(crate) fn crowded(fault: Fault) {
     tracing::warn!(target: PROCESS, why = %fault, hint, "{what}");
 }
 
-/// Says that each endpoint of an agent has so many tunnels only.
+/// Logs that the file descriptor limit restricts each of the agent's endpoints to `tunnels`
+/// tunnels.
 pub(crate) fn few_descriptors(descriptors: usize, tunnels: usize) {
     let hint = "the file descriptor limit is too low for connect.tunnels, so each endpoint uses \
         fewer tunnels; raise ulimit -n, or split the endpoints across more agents";
@@ -83,7 +88,7 @@ pub(crate) fn few_descriptors(descriptors: usize, tunnels: usize) {
     );
 }
 
-/// Says that an agent's endpoints may be too many for the ports that this system has.
+/// Logs that the agent's tunnels may exhaust the system's ephemeral ports.
 pub(crate) fn few_ports(endpoints: usize, ports: u64) {
     let hint = "the agent may run out of ephemeral ports; widen net.ipv4.ip_local_port_range, or \
         split the endpoints across more agents";
@@ -94,7 +99,7 @@ pub(crate) fn few_ports(endpoints: usize, ports: u64) {
     );
 }
 
-/// Says that a port shows new certificates from now on.
+/// Logs that a port reloaded its certificates.
 pub(crate) fn certificates_taken(port: &str) {
     let hint = "reloaded the TLS certificates; new connections use them";
     tracing::info!(
@@ -103,7 +108,7 @@ pub(crate) fn certificates_taken(port: &str) {
     );
 }
 
-/// Says that a port shows the certificates that it had.
+/// Logs that a port's new certificates are invalid and the previous ones remain in use.
 pub(crate) fn certificates_unusable(port: &str, why: &str) {
     let what = "its certificates have changed and cannot be used: it keeps the old ones";
     let hint = "cannot reload the TLS certificates, so the previous ones remain in use; fix the \
@@ -111,10 +116,11 @@ pub(crate) fn certificates_unusable(port: &str, why: &str) {
     tracing::warn!(target: PROCESS, port, why, hint, "{what}");
 }
 
-/// Says whose certificate was shown in place of the one that was expected; once, until it is another.
+/// Logs that a peer's certificate is not valid for the expected host name. Consecutive identical
+/// mismatches are logged once.
 pub(crate) fn wrong_name(expected: &str, presented: &[String]) {
     static TOLD: Mutex<String> = Mutex::new(String::new());
-    // They come as such as `DnsName("example.com")`.
+    // rustls formats each name like `DnsName("example.com")`.
     let names = presented.iter().map(|name| name.split('"').nth(1).unwrap_or(name));
     let names = names.collect::<Vec<_>>().join(", ");
     let news = format!("{expected} {names}");
@@ -127,7 +133,7 @@ pub(crate) fn wrong_name(expected: &str, presented: &[String]) {
     }
 }
 
-/// Says that a certificate ends in so many days, or has ended.
+/// Logs that a certificate expires in `days` days or, for `None`, that it has expired.
 pub(crate) fn certificate_ends(port: &str, file: &Path, days: Option<u64>) {
     let file = file.display();
     if let Some(days) = days {
@@ -140,13 +146,13 @@ pub(crate) fn certificate_ends(port: &str, file: &Path, days: Option<u64>) {
     }
 }
 
-/// Says why a token was refused, and how often that was not said before.
+/// Logs why a token was refused. `suppressed` counts the similar refusals that were not logged.
 pub(crate) fn token_refused(port: Port, why: &Refusal, suppressed: u64) {
     let port = format!("{port:?}").to_lowercase();
     tracing::warn!(target: PROCESS, port, %why, suppressed, "a token was refused");
 }
 
-/// Says that the keys by which tokens are verified are not there, or are those of before.
+/// Logs that an issuer's JWKS could not be fetched and any cached keys remain in use.
 pub(crate) fn keys_unavailable(url: &str, why: &str) {
     let what = "keys for tokens cannot be fetched: those of before are used, if there are any";
     let hint = "cannot fetch the issuer's JWKS, so any cached keys remain in use; check that this \
@@ -154,7 +160,7 @@ pub(crate) fn keys_unavailable(url: &str, why: &str) {
     tracing::warn!(target: PROCESS, url, why, hint, "{what}");
 }
 
-/// Says that a port takes other tokens from now on.
+/// Logs that a port reloaded its token keys or rules.
 pub(crate) fn tokens_changed(port: &str) {
     let hint = "reloaded the port's token keys and rules";
     tracing::info!(
@@ -163,7 +169,7 @@ pub(crate) fn tokens_changed(port: &str) {
     );
 }
 
-/// Says that a port takes the tokens that it took.
+/// Logs that a port's new token keys or rules are invalid and the previous ones remain in effect.
 pub(crate) fn tokens_unusable(port: &str, why: &str) {
     let what =
         "its keys or rules for tokens have changed and cannot be used: it keeps the old ones";
@@ -172,27 +178,27 @@ pub(crate) fn tokens_unusable(port: &str, why: &str) {
     tracing::warn!(target: PROCESS, port, why, hint, "{what}");
 }
 
-/// Says that what was revoked will not be known after a restart.
+/// Logs that the revocations file could not be written, so a restart may lose revocations.
 pub(crate) fn revocations_unsaved(why: &str) {
     let hint = "cannot save revocations, so a restart may lose them; make sure that \
         cluster.revocations-file is writable and the disk has free space";
     tracing::warn!(target: PROCESS, why, hint, "what was revoked is not kept for the next start");
 }
 
-/// Says that other rules for endpoints hold from now on.
+/// Logs that the endpoints file was reloaded.
 pub(crate) fn endpoints_changed() {
     let hint = "reloaded the endpoint rules";
     tracing::info!(target: PROCESS, hint, "proxy.endpoints-file has changed: its rules hold");
 }
 
-/// Says by whom clients of an agent's services may ask.
+/// Logs that an agent reloaded its users file for HTTP Basic authentication.
 pub(crate) fn users_changed(file: &Path) {
     let (file, what) = (file.display(), "users-file has changed: its names and passwords hold");
     let hint = "reloaded the users for HTTP Basic authentication";
     tracing::info!(target: PROCESS, %file, hint, "{what}");
 }
 
-/// Says that those of before do.
+/// Logs that the users file is invalid and the previous users remain in effect.
 pub(crate) fn users_unusable(why: &str) {
     let what = "users-file has changed and cannot be used: the old names and passwords hold";
     let hint = "cannot reload the users for HTTP Basic authentication, so the previous users \
@@ -200,7 +206,7 @@ pub(crate) fn users_unusable(why: &str) {
     tracing::warn!(target: PROCESS, why, hint, "{what}");
 }
 
-/// Says that those of before hold.
+/// Logs that the endpoints file is invalid and the previous rules remain in effect.
 pub(crate) fn endpoints_unusable(why: &str) {
     let what = "proxy.endpoints-file has changed and cannot be used: the old rules hold";
     let hint = "cannot reload the endpoint rules, so the previous rules remain in effect; fix the \
@@ -208,12 +214,12 @@ pub(crate) fn endpoints_unusable(why: &str) {
     tracing::warn!(target: PROCESS, why, hint, "{what}");
 }
 
-/// Says that something in the configuration can hardly be meant.
+/// Logs a warning about a setting that is valid but probably a mistake.
 pub(crate) fn doubtful(what: &str) {
     tracing::warn!(target: PROCESS, "{what}");
 }
 
-/// Says that whoever answers in a service's place will not be noticed.
+/// Logs that certificate verification is disabled for a service.
 pub(crate) fn trusts_anybody(service: &str) {
     let what = "tls.insecure-skip-verify: whoever answers in this service's place is believed";
     let hint = "the service's certificate is not verified, so an attacker could impersonate the \
@@ -221,12 +227,13 @@ pub(crate) fn trusts_anybody(service: &str) {
     tracing::warn!(target: PROCESS, service, hint, "{what}");
 }
 
-/// Says that not all who connect to a port do so by TLS.
+/// Logs that a TLS port also accepts plain HTTP.
 pub(crate) fn accepts_plain(port: &str) {
     tracing::warn!(target: PROCESS, port, "tls.accept-plain: plain HTTP is served here too");
 }
 
-/// Says that tokens do not keep out who comes by the port for nodes.
+/// Logs that token authentication can be bypassed through the gossip port because the cluster has
+/// no keys.
 pub(crate) fn tokens_without_keys() {
     let what = "tokens are asked for, but without cluster.keys whoever reaches the gossip port sends \
                 requests to any endpoint, and needs none";
@@ -235,12 +242,12 @@ pub(crate) fn tokens_without_keys() {
     tracing::warn!(target: PROCESS, hint, "{what}");
 }
 
-/// Says by which proxy an agent reaches its server, and who said so.
+/// Logs the HTTP proxy that the agent connects through, and the setting or variable that named it.
 pub(crate) fn by_proxy(proxy: &str, from: &str) {
     tracing::info!(target: PROCESS, proxy, from, "reaches its server by a proxy");
 }
 
-/// Says that a variable names a proxy that cannot be used.
+/// Logs that an environment variable contains an unusable proxy URL.
 pub(crate) fn proxy_unusable(variable: &str, why: &str) {
     let what = "this variable names no usable proxy: the agent connects without one \
                 (connect.proxy-url says otherwise, or off)";
@@ -249,7 +256,7 @@ pub(crate) fn proxy_unusable(variable: &str, why: &str) {
     tracing::warn!(target: PROCESS, variable, why, hint, "{what}");
 }
 
-/// Says that an agent's token ends soon, or has ended, and that there is no other.
+/// Logs that the agent's token expires soon or has expired, and that no replacement is available.
 pub(crate) fn token_ends(file: Option<&Path>, ends: &str, ended: bool) {
     let file = file.map(|file| file.display().to_string());
     let file = file.as_deref().unwrap_or("connect.token");
@@ -270,13 +277,13 @@ pub(crate) fn token_ends(file: Option<&Path>, ends: &str, ended: bool) {
     }
 }
 
-/// Says that an agent's owner lets no requests through, or does again.
+/// Logs that the agent was paused or resumed.
 pub(crate) fn paused(paused: bool) {
     let what = if paused { "paused: requests are refused" } else { "resumed" };
     tracing::info!(target: PROCESS, "{what}");
 }
 
-/// Says that the process ends at once, whatever is under way.
+/// Logs that a second signal makes the process exit without finishing its drain.
 pub(crate) fn hurried() {
     let hint = "exiting immediately and aborting the requests in flight";
     tracing::warn!(
@@ -285,26 +292,28 @@ pub(crate) fn hurried() {
     );
 }
 
-/// Notes as events of the log.
+/// Returns an event handler that writes each [`Note`](pico_core::note::Note) to the log.
 pub fn events() -> Notes {
     Arc::new(|note| event(&note))
 }
 
-/// Prints a plain line.
+/// Queues a line for standard output. Call [`flush`] to write it.
 pub(crate) fn print(line: &str) {
     LINES.add(line);
 }
 
-/// Lets what was logged and printed since the last time be written. Every turn of a driver ends
-/// with it, so that a turn that answers many requests makes one call for their lines.
+/// Wakes the writer threads to write all queued output. A driver calls this at the end of each
+/// turn, so the lines of all requests in a turn share one system call.
 pub(crate) fn flush() {
     ERRORS.flush(errors);
     LINES.flush(io::stdout);
     access::flush();
 }
 
-/// Prints what a command has to say, all of it, however slowly it is read: for commands that do
-/// nothing else. Whoever has read enough and closes the pipe is no error; then it returns false.
+/// Writes a command's result to standard output, blocking for as long as the reader needs. Use this
+/// only in commands that do no other work.
+///
+/// Returns `false` if the reader closed the pipe, which is not an error.
 pub(crate) fn say(text: &str) -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let written = writeln!(out, "{}", text.trim_end()).and_then(|()| out.flush());
@@ -315,7 +324,7 @@ pub(crate) fn say(text: &str) -> io::Result<bool> {
     }
 }
 
-/// Says why a command failed. If nobody reads it, that is no further failure.
+/// Writes a command's error message to standard error, ignoring write errors.
 pub(crate) fn complain(text: &str) {
     let mut out = io::stderr().lock();
     for line in text.lines() {
@@ -323,19 +332,20 @@ pub(crate) fn complain(text: &str) {
     }
 }
 
-/// Calls `told` once, when whoever reads what is [`print`]ed has closed the pipe. It does not watch
-/// a terminal: the system tells by a signal when that is gone.
+/// Calls `callback` once, when a write of [`print`]ed lines finds that the reader closed the pipe.
+/// A closed terminal is not detected here: the operating system reports that with a signal.
 pub(crate) fn when_nobody_reads(told: impl FnOnce() + Send + 'static) {
     LINES.when_gone(Box::new(told));
 }
 
-/// Whether a write failed because the other end of a pipe is closed.
+/// Returns whether a write failed because the reader closed the pipe.
 fn is_gone(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::BrokenPipe
 }
 
-/// Waits until all is written, before the process ends; not for ever, if nobody reads it. What the
-/// log says may go to the screen, which is the last to end.
+/// Waits, with a timeout, until all queued output is written. Call this before the process exits.
+///
+/// Log lines may go to the live screen, so the screen finishes after the log.
 pub(crate) fn finish() {
     access::finish();
     ERRORS.finish(errors);
@@ -343,12 +353,14 @@ pub(crate) fn finish() {
     LINES.finish(io::stdout);
 }
 
-/// What waits to be written to standard error. A live screen takes only so many lines at once.
+/// The queue for standard error. Its batch delay is short because a live screen shows only a
+/// limited number of lines per frame.
 static ERRORS: Pending = Pending::new(pending::REST);
-/// What waits to be written to standard output.
+/// The queue for standard output.
 static LINES: Pending = Pending::new(pending::LONG_REST);
 
-/// Standard error; or the screen, if both are a terminal, so that a line does not tear it.
+/// Returns the writer for log lines. If standard error is a terminal and a live screen is active,
+/// the lines go through the screen so that they do not corrupt it.
 fn errors() -> Errors {
     Errors { terminal: io::stderr().is_terminal() }
 }

@@ -1,4 +1,4 @@
-//! Text that waits to be written.
+//! A bounded output queue with a background writer thread.
 
 use super::is_gone;
 use std::io::{self, Write};
@@ -8,32 +8,32 @@ use std::sync::{Condvar, Mutex, MutexGuard, Once, PoisonError};
 use std::thread::Builder;
 use std::time::Duration;
 
-/// Text that waits to be written, by a thread of its own: whoever does not read what we write
-/// must not stop a worker.
+/// Queued output. A dedicated thread writes it, so that a slow or stalled reader never blocks a
+/// worker.
 pub(super) struct Pending {
     state: Mutex<State>,
     any: AtomicBool,
-    /// Whether the writer sleeps until there is something.
+    /// Whether the writer thread is blocked waiting for output.
     sleeps: AtomicBool,
     started: Once,
-    /// There is something to write.
+    /// Signaled when there is output to write.
     fill: Condvar,
-    /// All is written.
+    /// Signaled when all output has been written.
     empty: Condvar,
-    /// How long the writer rests when lines come faster than people read.
+    /// How long the writer waits between batches when lines arrive faster than a person can read.
     long_rest: Duration,
 }
 
 struct State {
     text: Vec<u8>,
-    /// Times that there was no room.
+    /// Number of lines dropped because the queue was full.
     dropped: u64,
     writing: bool,
-    /// Whether somebody waits for the last lines.
+    /// Whether `finish` is waiting for the remaining lines.
     ending: bool,
-    /// Whether a write has found the pipe closed.
+    /// Whether a write failed because the reader closed the pipe.
     gone: bool,
-    /// Who wants to know of that.
+    /// Callback to run when the pipe is closed.
     watch: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -62,7 +62,7 @@ impl Pending {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a line, if there is room for it.
+    /// Queues a line, or drops it if the queue is full.
     pub(super) fn add(&self, line: &str) {
         self.add_all(&[line.as_bytes(), b"\n"]);
     }
@@ -77,7 +77,8 @@ impl Pending {
         self.any.store(true, Ordering::Release);
     }
 
-    /// Tells somebody, once, when a write finds the pipe closed; at once if one has.
+    /// Calls `callback` once when a write finds the pipe closed, or immediately if a write already
+    /// did.
     pub(super) fn when_gone(&self, told: Box<dyn FnOnce() + Send>) {
         let mut state = self.lock();
         if state.gone {
@@ -91,7 +92,8 @@ impl Pending {
         if self.any.load(Ordering::Relaxed) && self.any.swap(false, Ordering::Acquire) {
             self.started.call_once(|| {
                 let writer = Builder::new().name("pico-log".into());
-                // Without a thread, what there is fills up and is dropped.
+                // If the thread cannot be spawned, the queue fills up and further lines are
+                // dropped.
                 let _ = writer.spawn(move || self.write_on(&mut to()));
             });
             if self.sleeps.swap(false, Ordering::Relaxed) {
@@ -100,7 +102,7 @@ impl Pending {
         }
     }
 
-    /// Writes whatever comes, as long as the process lives.
+    /// Runs the writer loop for the lifetime of the process.
     fn write_on(&self, to: &mut impl Write) {
         let mut text = Vec::new();
         let mut state = self.lock();
@@ -114,7 +116,7 @@ impl Pending {
             mem::swap(&mut state.text, &mut text);
             let dropped = mem::take(&mut state.dropped);
             drop(state);
-            // What cannot be written is no reason to stop, unless somebody wants to know of it.
+            // A write error does not stop the writer. A closed pipe is reported to the callback.
             let written = to.write_all(&text).and_then(|()| to.flush());
             let gone = written.is_err_and(|error| is_gone(&error));
             let rest = if text.len() < SCREENFUL { REST } else { self.long_rest };
@@ -140,7 +142,7 @@ impl Pending {
                 state.writing = false;
                 self.empty.notify_all();
             }
-            // To be woken for each line costs more than the line: what comes now is written together.
+            // Waking up for each line costs more than writing it, so wait and write a batch.
             if state.text.len() < MUCH && !state.ending {
                 let rested = self.fill.wait_timeout(state, rest);
                 state = rested.unwrap_or_else(PoisonError::into_inner).0;
@@ -149,7 +151,7 @@ impl Pending {
     }
 
     pub(super) fn finish<W: Write + 'static>(&'static self, to: fn() -> W) {
-        // Another thread may have begun to start the writer: then this waits for it to be there.
+        // Another thread may be starting the writer. Setting the flag makes `flush` wait for that.
         if !self.lock().text.is_empty() {
             self.any.store(true, Ordering::Relaxed);
         }
@@ -188,17 +190,17 @@ impl Write for &Pending {
     }
 }
 
-/// Bytes that may wait.
+/// Maximum number of queued bytes.
 const MOST: usize = 4 * 1024 * 1024;
-/// Bytes of buffer that are kept when nothing waits.
+/// Buffer capacity, in bytes, that is retained after a write.
 const KEPT: usize = 128 * 1024;
-/// How long the writer rests when it has written: less than a screenful, or more.
+/// Delay between batches: the short one after less than a screenful, the long one otherwise.
 pub(super) const REST: Duration = Duration::from_millis(50);
 pub(super) const LONG_REST: Duration = Duration::from_millis(250);
 const SCREENFUL: usize = 2 * 1024;
-/// Bytes for which it gives up its rest.
+/// Number of queued bytes at which the writer is woken before its delay ends.
 const MUCH: usize = KEPT / 2;
-/// How long the end of the process waits for the last lines.
+/// Maximum time to wait for the remaining lines when the process exits.
 const LAST: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
@@ -207,7 +209,7 @@ mod tests {
     use std::sync::mpsc::{Sender, channel};
     use std::thread;
 
-    /// Tells how many bytes each write has.
+    /// A writer that reports the size of each write on a channel.
     struct Counted(Sender<usize>);
 
     impl Write for Counted {

@@ -1,5 +1,5 @@
-//! What a live screen shows: lines that scroll by, and below them a block that always says how
-//! things are.
+//! The content of the live screen: scrolling lines, and below them a status block that is redrawn
+//! in place.
 
 #[cfg(test)]
 mod tests;
@@ -12,32 +12,32 @@ use pico_core::Reason;
 use pico_core::note::{Note, Request};
 use std::time::Duration;
 
-/// The block: the state of each listener, and how many requests there were.
+/// The status block: the state of each listener, and request counts.
 #[derive(Debug)]
 pub(super) struct Block {
     rows: Vec<Row>,
     shared: Shared,
-    /// Where clients may reach the endpoints.
+    /// The URL of the server's proxy port, for the example `curl` command.
     clients: Option<String>,
     served: u64,
     failed: u64,
     stopping: bool,
-    /// Whether requests are refused for a while.
+    /// Whether the agent is paused and refuses requests.
     pub(super) paused: bool,
-    /// Whether a key changes that.
+    /// Whether keyboard input is available to pause and resume the agent.
     keys: bool,
 }
 
-/// One listener.
+/// The state of one listener.
 #[derive(Debug)]
 struct Row {
     listed: Listed,
-    /// By which URLs clients reach it, as its node says.
+    /// The listener's public URLs, as reported by its node.
     urls: Vec<String>,
     status: Status,
 }
 
-/// How its tunnel is. In the order in which it deserves to be seen.
+/// A listener's connection status. Variants are in display order, with the most serious first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Status {
     Refused(String),
@@ -46,13 +46,13 @@ enum Status {
         due: Instant,
     },
     Connecting,
-    /// At these nodes, each so far away.
+    /// Connected to these nodes, each with its round-trip time.
     Online {
         nodes: Vec<(String, Duration)>,
     },
 }
 
-/// The terminal, as far as it matters.
+/// The terminal's size and color support.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Shape {
     pub(super) width: usize,
@@ -61,7 +61,7 @@ pub(super) struct Shape {
 }
 
 impl Block {
-    /// A block for these listeners, none of which is connected yet.
+    /// Creates a status block in which all listeners are still connecting.
     pub(super) fn new(listed: Vec<Listed>, clients: Option<String>) -> Self {
         let shared = Shared::of(&listed);
         let row = |listed| Row { listed, urls: Vec::new(), status: Status::Connecting };
@@ -70,12 +70,12 @@ impl Block {
         Self { rows, shared, clients, served: 0, failed: 0, stopping, paused, keys }
     }
 
-    /// The same, on a terminal that has keys or not.
+    /// Sets whether keyboard input is available.
     pub(super) fn with_keys(self, keys: bool) -> Self {
         Self { keys, ..self }
     }
 
-    /// Takes in what happened, and says what scrolls by, if anything.
+    /// Updates the block for an event and returns the scrolling line to print, if any.
     pub(super) fn note(&mut self, now: Instant, note: &Note, shape: Shape) -> Option<String> {
         match note {
             Note::Request(request) => {
@@ -96,7 +96,7 @@ impl Block {
             }
             Note::TunnelDown { endpoint, service, node, .. } => {
                 self.leave(endpoint, service, node);
-                // Further failed attempts change nothing.
+                // An empty node name means a failed reconnection attempt, which gets no line.
                 if node.is_empty() { None } else { plain::line(note, &self.shared) }
             }
             Note::Offline { endpoint, service, server, why, retry } => {
@@ -105,14 +105,15 @@ impl Block {
                 let line = format!("Status     {name} offline  {why}");
                 let due = now + *retry;
                 let before = self.set(endpoint, service, Status::Offline { why, due });
-                // Further failed attempts are shown in the block only.
+                // Print a line only for the transition to offline. Later failures just update the
+                // block.
                 matches!(before, Some(Status::Online { .. })).then_some(line)
             }
             Note::PublicUrls { endpoint, service, urls } => {
                 if let Some(row) = self.row(endpoint, service) {
                     row.urls.clone_from(urls);
                 }
-                // Where there are many, there is no room for them in the block.
+                // With several listeners the block has no space for URLs, so print them as a line.
                 if self.rows.len() > 1 { plain::line(note, &self.shared) } else { None }
             }
             Note::Rejected { endpoint, service, status, code } => {
@@ -134,13 +135,14 @@ impl Block {
         }
     }
 
-    /// Whether the block changes as time passes.
+    /// Returns whether the block shows a reconnection countdown and so needs periodic redraws.
     pub(super) fn counts_down(&self) -> bool {
         self.rows.iter().any(|row| matches!(row.status, Status::Offline { .. }))
     }
 
-    /// The lines of the block, none wider than the terminal, and fewer than it has rows: what is
-    /// drawn anew must not have scrolled away. Where there is room, half of it is left free.
+    /// Renders the block. No line is wider than the terminal, and there are fewer lines than rows,
+    /// because lines that scroll off the screen cannot be redrawn. If possible, half of the
+    /// terminal is left for scrolling lines.
     pub(super) fn lines(&self, now: Instant, shape: Shape) -> Vec<String> {
         let mut lines = match self.rows.as_slice() {
             [row] => self.one(row, now, shape),
@@ -179,7 +181,7 @@ impl Block {
         lines.extend(status_lines);
         if let (Some(clients), Status::Online { .. }) = (&self.clients, &row.status) {
             let asks = format!("Try it     curl -H 'x-pico-endpoint: {endpoint}'");
-            // It is there to be copied whole.
+            // Split the command instead of truncating it, so that the user can copy it.
             if asks.len() + clients.len() + 3 <= shape.width {
                 lines.push(format!("{asks} {clients}"));
             } else {
@@ -193,7 +195,7 @@ impl Block {
         let Request { endpoint, method, path, status, reason, bytes_out, took, .. } = request;
         let of = if self.rows.len() > 1 { format!("{endpoint}  ") } else { String::new() };
         let most = shape.width.saturating_sub(PATH_ROOM - END_ROOM + PATH_LEAST + of.len());
-        // On a narrow screen, its path says more of a request than its size.
+        // On a narrow screen, omit the response size to leave more space for the path.
         let size = || {
             if shape.width < ROOMY { String::new() } else { with_size(String::new(), *bytes_out) }
         };
@@ -203,10 +205,10 @@ impl Block {
             400..=499 => Style::new().yellow(),
             _ => Style::new().red(),
         };
-        // A request without an answer has no status.
+        // Status 0 means that the request got no response.
         let status = if *status == 0 { "-  ".into() } else { status.to_string() };
         let status = paint(&colour, &status, shape);
-        // Why it failed matters more than all of its path.
+        // Truncate the path if necessary to make space for the failure reason.
         let taken = if end.is_empty() { 0 } else { measure_text_width(&end).max(END_ROOM) };
         let room = (shape.width + END_ROOM).saturating_sub(PATH_ROOM + of.len() + taken);
         let room = room.clamp(PATH_LEAST, 40);
@@ -217,7 +219,7 @@ impl Block {
         line.trim_end().to_owned()
     }
 
-    /// The nodes at which a listener is online.
+    /// Returns the nodes that a listener is connected to, or `None` if it is not online.
     fn nodes(&mut self, endpoint: &str, service: &str) -> Option<&mut Vec<(String, Duration)>> {
         match &mut self.row(endpoint, service)?.status {
             Status::Online { nodes } => Some(nodes),
@@ -225,8 +227,8 @@ impl Block {
         }
     }
 
-    /// A listener has one tunnel less to a node. If it was the last, it serves until there is
-    /// another.
+    /// Removes one tunnel to `node` from a listener's list. The last tunnel stays listed, because
+    /// it serves requests until it is replaced.
     fn leave(&mut self, endpoint: &str, service: &str, node: &str) {
         let node = clean(node);
         if let Some(nodes) = self.nodes(endpoint, service).filter(|nodes| nodes.len() > 1)
@@ -236,7 +238,7 @@ impl Block {
         }
     }
 
-    /// Sets the status of a listener, and returns what it was.
+    /// Sets a listener's status and returns the previous status.
     fn set(&mut self, endpoint: &str, service: &str, status: Status) -> Option<Status> {
         Some(std::mem::replace(&mut self.row(endpoint, service)?.status, status))
     }
@@ -247,28 +249,29 @@ impl Block {
     }
 }
 
-/// A line of the block that is not cut, but goes on below itself.
+/// Wraps a line of the block instead of truncating it.
 fn whole(line: &str, shape: Shape) -> Vec<String> {
     let text = wrapped(line, LABEL, shape.width.saturating_sub(2));
     text.lines().map(str::to_owned).collect()
 }
 
-/// Why a request failed: in words, or by its code if there is no room for them.
+/// Describes why a request failed, or returns the error code if the description does not fit.
 fn why(reason: Reason, most: usize) -> String {
     let words = super::failed(reason);
     if measure_text_width(&words) <= most { words } else { reason.told().code.into() }
 }
 
-/// Those that are worst off come first if not all can be seen.
+/// Renders one row per listener. If not all rows fit, those with the most serious status come
+/// first.
 fn many(rows: &[Row], now: Instant, shape: Shape) -> Vec<String> {
-    // Below them stand how many more there are, the requests, and the cursor.
+    // Reserve three rows: the count of hidden listeners, the request counts, and the cursor.
     let room = (shape.height / 2).max(3).min(shape.height.saturating_sub(3)).max(1);
     let mut seen: Vec<&Row> = rows.iter().collect();
     if seen.len() > room {
         seen.sort_by(|a, b| a.status.cmp(&b.status));
     }
     let hidden = seen.split_off(seen.len().min(room));
-    // Names leave room for how things are.
+    // Limit the width of names to leave space for the status.
     let most = (shape.width / 4).max(8);
     let widest = |text: fn(&Listed) -> &str| {
         seen.iter().map(|row| text(&row.listed).len()).max().unwrap_or(0).min(most)
@@ -290,8 +293,8 @@ fn many(rows: &[Row], now: Instant, shape: Shape) -> Vec<String> {
     lines
 }
 
-/// Why those are offline that are: each reason once, and no more than fit. Mostly there is one,
-/// because all are at one server.
+/// Returns the distinct reasons why listeners are offline, up to `REASONS_MAX`. There is usually
+/// only one, because all listeners connect to the same server.
 fn reasons(rows: &[Row]) -> Vec<String> {
     let mut reasons: Vec<String> = Vec::new();
     for row in rows {
@@ -331,17 +334,17 @@ fn paint(style: &Style, text: &str, shape: Shape) -> String {
     style.clone().force_styling(shape.colour).apply_to(text).to_string()
 }
 
-/// Columns of what stands before each value.
+/// Width of the label before each value.
 const LABEL: usize = 11;
-/// Columns of `http://`.
+/// Width of `http://`.
 const SCHEME: usize = 7;
-/// Columns of a request's line besides its path and endpoint.
+/// Width of a request line, excluding its path and endpoint.
 const PATH_ROOM: usize = 50;
-/// From so many columns on, the size of a response is shown.
+/// Minimum terminal width at which response sizes are shown.
 const ROOMY: usize = 72;
-/// So much of a path is shown in any case.
+/// Minimum width of the path column.
 const PATH_LEAST: usize = 8;
-/// Columns of those for how it ended.
+/// Width reserved within a request line for the response size or failure reason.
 const END_ROOM: usize = 10;
-/// Lines of the block that say why.
+/// Maximum number of offline reasons in the block.
 const REASONS_MAX: usize = 2;

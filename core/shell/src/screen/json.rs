@@ -1,27 +1,27 @@
-//! JSON, an object for each thing that happens.
+//! JSON output, with one object per event.
 
 use super::{Listed, millis, of_a_node, refusal, told, url};
 use crate::clock::Clock;
 use pico_core::note::{Note, Request};
 use serde_json::{Value, json};
 
-/// The line of a listener.
+/// Formats the `endpoint` event, which announces a listener.
 pub(super) fn listed(listed: &Listed) -> String {
     let Listed { endpoint, service } = listed;
     stamped(json!({ "event": "endpoint", "endpoint": endpoint, "service": url(service) }))
 }
 
-/// The line of a proxy by which the server is reached.
+/// Formats the `proxy` event, which names the HTTP proxy that the agent connects through.
 pub(super) fn by_proxy(proxy: &str, from: &str) -> String {
     stamped(json!({ "event": "proxy", "proxy": proxy, "from": from }))
 }
 
-/// The line that says that requests are refused, or taken again.
+/// Formats the `paused` or `resumed` event.
 pub(super) fn paused(paused: bool) -> String {
     stamped(json!({ "event": if paused { "paused" } else { "resumed" } }))
 }
 
-/// The line of a note, if it has one.
+/// Formats an event, or returns `None` if the agent does not display it.
 pub(super) fn line(note: &Note) -> Option<String> {
     Some(stamped(match note {
         Note::Request(request) => self::request(request),
@@ -94,7 +94,7 @@ pub(super) fn line(note: &Note) -> Option<String> {
     }))
 }
 
-/// A request.
+/// Builds the `request` event.
 pub(super) fn request(request: &Request) -> Value {
     let Request { id, endpoint, method, path, status, reason, refused_by, http2, .. } = request;
     let Request { bytes_in, bytes_out, took, .. } = request;
@@ -114,7 +114,7 @@ pub(super) fn request(request: &Request) -> Value {
     })
 }
 
-/// The line of an event, with the time at which it is written.
+/// Adds the current time to an event and serializes it.
 pub(super) fn stamped(mut event: Value) -> String {
     event["time_ms"] = Clock::milliseconds_since_1970().into();
     event.to_string()

@@ -1,4 +1,4 @@
-//! Keys that are pressed while a screen is shown.
+//! Keyboard input for the live screen.
 
 #[cfg(unix)]
 pub(super) use unix::{heed, restore};
@@ -17,13 +17,13 @@ mod unix {
     use std::sync::{Mutex, MutexGuard, PoisonError};
     use std::thread::Builder;
 
-    /// How the terminal is to be left.
+    /// Tracks whether the terminal modes must be restored on exit.
     enum Modes {
-        /// As it is.
+        /// The modes have not been changed.
         Untouched,
-        /// As it was before keys came one by one.
+        /// Line buffering and echo are disabled. Holds the original modes.
         Changed(Termios),
-        /// As it is: the process ends.
+        /// The modes were restored for exit and must not be changed again.
         Restored,
     }
 
@@ -33,17 +33,17 @@ mod unix {
         MODES.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Calls `pressed` for each key, on a thread of its own, as long as the terminal is there.
+    /// Calls `pressed` for each key press, on a dedicated thread, until the terminal is closed.
     pub(in crate::screen) fn heed(pressed: impl Fn(char) + Send + 'static) {
         if stdin().is_terminal() {
             restore_at_a_bad_end();
-            // Without a thread there are no keys.
+            // If the thread cannot be spawned, the agent runs without keyboard input.
             let _ = Builder::new().name("pico-keys".into()).spawn(move || listen(&pressed));
         }
     }
 
-    /// Leaves the terminal as it was also where the process does not come to its end: by `Ctrl-\`, or
-    /// because of a defect in it.
+    /// Installs handlers that restore the terminal on an abnormal exit: a panic or `SIGQUIT`
+    /// (`Ctrl-\`).
     fn restore_at_a_bad_end() {
         let before = panic::take_hook();
         panic::set_hook(Box::new(move |defect| {
@@ -54,7 +54,7 @@ mod unix {
         let heed = move || {
             for signal in signals.forever() {
                 restore();
-                // It ends here, as if nobody had heeded the signal.
+                // Terminate the process as the signal's default action would.
                 let _ = emulate_default_handler(signal);
             }
         };
@@ -64,7 +64,7 @@ mod unix {
     fn listen(pressed: &impl Fn(char)) {
         let stdin = stdin();
         loop {
-            // In the background the system would stop whoever reads.
+            // Reading from the terminal in the background would stop the process with `SIGTTIN`.
             let front = is_in_front();
             if front {
                 one_by_one();
@@ -85,8 +85,8 @@ mod unix {
         }
     }
 
-    /// Has the terminal pass on each key at once, and not show it. Signals still come by keys. Whoever
-    /// had the terminal meanwhile may have changed that.
+    /// Disables line buffering and echo. Keys such as Ctrl-C still send signals. This is called
+    /// repeatedly, because another foreground program may have reset the modes.
     fn one_by_one() {
         let (mut modes, stdin) = (modes(), stdin());
         let lines = LocalModes::ICANON | LocalModes::ECHO;
@@ -102,7 +102,7 @@ mod unix {
         }
     }
 
-    /// Leaves the terminal as it was.
+    /// Restores the original terminal modes.
     pub(in crate::screen) fn restore() {
         let before = std::mem::replace(&mut *modes(), Modes::Restored);
         if let Modes::Changed(before) = before
@@ -112,11 +112,11 @@ mod unix {
         }
     }
 
-    /// How long it may take to see that the terminal is somebody else's.
+    /// How often to check whether the process has moved to the foreground or background.
     const EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
 }
 
-/// Calls `pressed` for each key, on a thread of its own.
+/// Calls `pressed` for each key press, on a dedicated thread.
 #[cfg(not(unix))]
 pub(super) fn heed(pressed: impl Fn(char) + Send + 'static) {
     let listen = move || {
@@ -126,10 +126,10 @@ pub(super) fn heed(pressed: impl Fn(char) + Send + 'static) {
             }
         }
     };
-    // Without a thread there are no keys.
+    // If the thread cannot be spawned, the agent runs without keyboard input.
     let _ = std::thread::Builder::new().name("pico-keys".into()).spawn(listen);
 }
 
-/// Nothing was changed.
+/// Does nothing: terminal modes are changed only on Unix.
 #[cfg(not(unix))]
 pub(super) const fn restore() {}

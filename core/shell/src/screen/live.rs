@@ -1,5 +1,5 @@
-//! A terminal that is kept up to date, by a thread of its own: a terminal that is stopped must
-//! not stop a worker.
+//! The live terminal screen. A dedicated thread draws it, so that a suspended terminal never blocks
+//! a worker.
 
 use super::block::{Block, Shape};
 use super::{is_in_front, keys};
@@ -13,27 +13,27 @@ use std::sync::{Arc, OnceLock};
 use std::thread::Builder;
 use std::time::Duration;
 
-/// The thread's other end.
+/// A handle for sending updates to the drawing thread.
 #[derive(Clone)]
 pub(crate) struct Live {
     events: SyncSender<Event>,
     dropped: Arc<AtomicU64>,
 }
 
-/// What the thread is told.
+/// A message to the drawing thread.
 enum Event {
-    /// Something happened.
+    /// An event from the agent.
     Note(Box<Note>),
-    /// Requests are refused, or taken again.
+    /// The agent was paused (`true`) or resumed (`false`).
     Paused(bool),
-    /// A line of the log.
+    /// A log line to print above the status block.
     Line(String),
-    /// The process ends: answer once all is drawn.
+    /// The process is exiting. The thread replies after drawing everything.
     End(SyncSender<()>),
 }
 
 impl Live {
-    /// Begins to draw.
+    /// Starts the drawing thread.
     pub(super) fn start(block: Block) -> io::Result<Self> {
         let (events, inbox) = sync_channel(EVENTS_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
@@ -45,28 +45,29 @@ impl Live {
             dropped: Arc::clone(&dropped),
         };
         Builder::new().name("pico-screen".into()).spawn(move || painter.run(&inbox))?;
-        // A second screen in one process does not get the log.
+        // Only the first screen in a process receives log lines.
         let live = Self { events, dropped };
         let _ = SCREEN.set(live.clone());
         Ok(live)
     }
 
-    /// Shows what happened.
+    /// Displays an event.
     pub(super) fn show(&self, note: &Note) {
         self.tell(Event::Note(Box::new(note.clone())));
     }
 
-    /// Shows that requests are refused, or taken again.
+    /// Shows that the agent was paused or resumed.
     pub(super) fn paused(&self, paused: bool) {
         self.tell(Event::Paused(paused));
     }
 
-    /// Has a line scroll by.
+    /// Prints a timestamped line above the status block.
     pub(super) fn say(&self, line: &str) {
         self.tell(Event::Line(format!("  {}   {line}", Clock::time_of_day())));
     }
 
-    /// A terminal that does not keep up misses something, and is told so.
+    /// Queues a message for the drawing thread. If the queue is full, the message is dropped and
+    /// counted, and the screen shows the count.
     fn tell(&self, event: Event) {
         if self.events.try_send(event).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
@@ -74,24 +75,24 @@ impl Live {
     }
 }
 
-/// The screen of this process, if it has one.
+/// This process's live screen, if any.
 static SCREEN: OnceLock<Live> = OnceLock::new();
 
-/// Shows lines of the log above the block, if there is a screen. Says whether there is.
+/// Prints log lines above the status block. Returns `false` if there is no live screen.
 pub(crate) fn scroll(text: &str) -> bool {
     let Some(screen) = SCREEN.get() else { return false };
     text.lines().for_each(|line| screen.tell(Event::Line(line.to_owned())));
     true
 }
 
-/// Waits until all is drawn, but not for ever.
+/// Restores the terminal and waits, with a timeout, until everything is drawn.
 pub(crate) fn finish() {
     let Some(screen) = SCREEN.get() else { return };
     keys::restore();
     let (done, answer) = sync_channel(1);
     let clock = Clock::start();
     let end = clock.now() + LAST;
-    // The queue may be full of what the terminal has not taken yet.
+    // Retry, because the queue may be full if the terminal is slow.
     while screen.events.try_send(Event::End(done.clone())).is_err() && clock.now() < end {
         let _ = answer.recv_timeout(FRAME);
     }
@@ -102,7 +103,7 @@ struct Painter {
     term: Term,
     block: Block,
     clock: Clock,
-    /// The lines of the block that stand at the end of what was written.
+    /// The status block as last drawn, which the next frame erases.
     drawn: Vec<String>,
     dropped: Arc<AtomicU64>,
 }
@@ -116,11 +117,12 @@ impl Painter {
             let mut done = None;
             match inbox.recv_timeout(patience) {
                 Ok(event) => done = self.take(event, &mut lines),
-                // The window may have another size, or a second has passed.
+                // Redraw on timeout: the window may have been resized, or a countdown may have
+                // advanced.
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            // What comes in quick succession is drawn together.
+            // Batch the events that arrive within one frame.
             let end = self.clock.now() + FRAME;
             while done.is_none()
                 && self.clock.now() < end
@@ -151,14 +153,14 @@ impl Painter {
                 }
             }
             Event::Paused(paused) => self.block.paused = paused,
-            // Nothing of the log is cut: it has no other copy.
+            // Never truncate log lines: the screen has the only copy.
             Event::Line(line) => self.scroll(line, lines),
             Event::End(done) => return Some(done),
         }
         None
     }
 
-    /// Has a line scroll by, unless nobody could read it in passing.
+    /// Adds a scrolling line to this frame, or drops it if the frame already has too many to read.
     fn scroll(&self, line: String, lines: &mut Vec<String>) {
         if lines.len() < LINES_MAX {
             lines.push(line);
@@ -167,22 +169,22 @@ impl Painter {
         }
     }
 
-    /// Writes the lines where the block stood, and the block below them.
+    /// Erases the previous status block, prints `lines`, and draws the new block below them.
     fn draw(&mut self, lines: &[String]) {
         let shape = self.shape();
         let mut block = self.block.lines(self.clock.now(), shape);
-        // It stands apart from what scrolls by, where there is room.
+        // Separate the block from the scrolling lines with a blank line, if there is space.
         if block.len() + 2 < shape.height {
             block.insert(0, String::new());
         }
         if lines.is_empty() && block == self.drawn {
             return;
         }
-        // In a window that has become narrower, a line takes several rows.
+        // A line wraps onto several rows if the window has become narrower since the last frame.
         let rows = |line: &String| measure_text_width(line).div_ceil(shape.width.max(1)).max(1);
         let front = is_in_front();
         if !front {
-            // What stands there may be somebody else's by now.
+            // Do not erase the old block: another program may have written to the terminal since.
             self.drawn.clear();
         }
         let above: usize = self.drawn.iter().map(rows).sum();
@@ -192,7 +194,7 @@ impl Painter {
             text.push_str(line);
             text.push('\n');
         }
-        // A terminal that is gone is no reason to stop serving.
+        // Ignore write errors: the agent keeps serving if the terminal is closed.
         let _ = (&self.term).write_all(text.as_bytes()).and_then(|()| self.term.flush());
         self.drawn = block;
     }
@@ -204,14 +206,14 @@ impl Painter {
     }
 }
 
-/// Events that may wait for the terminal.
+/// Capacity of the drawing thread's queue.
 const EVENTS_MAX: usize = 4096;
-/// Lines that scroll by at once.
+/// Maximum number of scrolling lines per frame.
 const LINES_MAX: usize = 50;
-/// How long what comes is gathered before it is drawn.
+/// How long events are batched before a frame is drawn.
 const FRAME: Duration = Duration::from_millis(50);
 const SECOND: Duration = Duration::from_secs(1);
-/// How long a screen on which nothing happens is left alone.
+/// Redraw interval when there are no events and no countdown.
 const LONG: Duration = Duration::from_secs(5);
-/// How long the end of the process waits for the last lines.
+/// Maximum time to wait for the last frame when the process exits.
 const LAST: Duration = Duration::from_secs(2);

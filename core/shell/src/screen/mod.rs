@@ -1,5 +1,5 @@
-//! What an agent shows of itself on standard output: a live screen on a terminal, plain lines or
-//! JSON elsewhere, or nothing.
+//! The agent's status display on standard output: a live screen on a terminal, plain lines or JSON
+//! otherwise, or nothing.
 
 mod block;
 mod json;
@@ -24,8 +24,8 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
-/// What only a node says, as a pattern: an agent's screen has no line for it. A new note that is
-/// neither here nor in the formats of the screen does not compile.
+/// A pattern for the events that only a node emits, which the agent's screen ignores. It keeps the
+/// matches exhaustive: a new event must be added either here or to each output format.
 macro_rules! of_a_node {
     () => {
         Note::Registered { .. }
@@ -51,31 +51,32 @@ macro_rules! of_a_node {
 }
 use of_a_node;
 
-/// What is wanted of the screen.
+/// The output mode that the user selected.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Show {
-    /// Live on a terminal, plain lines elsewhere.
+    /// A live screen on a terminal, and plain lines otherwise.
     Auto,
-    /// A JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// Nothing.
+    /// No output.
     Nothing,
 }
 
-/// Where an agent shows what it hears.
+/// The destination for an agent's events.
 pub(crate) enum Screen {
-    /// A terminal.
+    /// A live screen on a terminal.
     Live(Live),
-    /// Plain lines.
+    /// Plain text, one line per event.
     Plain(Shared, Outages),
-    /// A JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// Nowhere.
+    /// No output.
     Nothing,
 }
 
 impl Screen {
-    /// A screen for these listeners, which the node at `clients` may serve to clients.
+    /// Opens a screen for the agent's listeners. `clients` is the likely URL of the server's proxy
+    /// port, for the example `curl` command.
     pub(crate) fn open(show: Show, agent: &Settings, clients: Option<String>) -> Self {
         let wires = agent.service_wires.iter().copied().chain(std::iter::repeat(Wire::Plain));
         let listed: Vec<Listed> =
@@ -92,7 +93,8 @@ impl Screen {
                 {
                     return Self::Live(live);
                 }
-                // No terminal, or no thread to keep it up to date.
+                // Fall back to plain lines without a suitable terminal, or if the drawing thread
+                // did not start.
                 print(listed.iter().map(|one| stamped(&plain::listed(one))));
                 Self::Plain(Shared::of(&listed), Outages::default())
             }
@@ -104,7 +106,8 @@ impl Screen {
         }
     }
 
-    /// Shows by which proxy the server is reached, and who said so.
+    /// Shows the HTTP proxy that the agent connects through, and the setting or variable that named
+    /// it.
     pub(crate) fn by_proxy(&self, proxy: &str, from: &str) {
         let line = format!("Proxy      {proxy} (from {from})");
         match self {
@@ -115,7 +118,7 @@ impl Screen {
         }
     }
 
-    /// Calls `pressed` for each key that is pressed on a live screen.
+    /// Calls `pressed` for each key press. Does nothing unless the screen is live.
     pub(crate) fn heed_keys(&self, pressed: impl Fn(char) + Send + 'static) {
         match self {
             Self::Live(_) => keys::heed(pressed),
@@ -123,7 +126,7 @@ impl Screen {
         }
     }
 
-    /// Shows that requests are refused, or taken again.
+    /// Shows that the agent was paused or resumed.
     pub(crate) fn paused(&self, paused: bool) {
         let words = if paused { "Paused     clients receive 503" } else { "Resumed" };
         match self {
@@ -134,7 +137,7 @@ impl Screen {
         }
     }
 
-    /// Shows what happened.
+    /// Displays an event.
     pub(crate) fn show(&self, note: &Note) {
         match self {
             Self::Live(live) => live.show(note),
@@ -153,7 +156,7 @@ impl Screen {
     }
 }
 
-/// The line of a request in a log of requests.
+/// Formats a request as an access log line.
 pub(crate) fn access_line(request: &Request, json: bool) -> String {
     if json {
         json::stamped(json::request(request))
@@ -162,8 +165,8 @@ pub(crate) fn access_line(request: &Request, json: bool) -> String {
     }
 }
 
-/// Whether what this process shows is what its user looks at. In the background (`&`, `bg`) the
-/// terminal belongs to somebody else, whose lines must stay.
+/// Returns whether this process is in the terminal's foreground process group. In the background
+/// (`&`, `bg`), redrawing would erase another program's output.
 pub(super) fn is_in_front() -> bool {
     #[cfg(unix)]
     {
@@ -174,12 +177,12 @@ pub(super) fn is_in_front() -> bool {
     true
 }
 
-/// Whether the terminal can move its cursor.
+/// Returns whether the terminal supports cursor movement.
 fn moves() -> bool {
     cfg!(windows) || std::env::var_os("TERM").is_some_and(|term| !term.is_empty() && term != "dumb")
 }
 
-/// A plain line behind the time at which it is written.
+/// Prefixes a plain line with the current date and time.
 fn stamped(line: &str) -> String {
     Clock::date_and_time() + "   " + line
 }
@@ -191,11 +194,11 @@ fn print(lines: impl Iterator<Item = String>) {
     log::flush();
 }
 
-/// One listener, as it is shown. Two may share an endpoint.
+/// A listener as the screen displays it. Several listeners may share an endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Listed {
     endpoint: String,
-    /// What notes call the service.
+    /// The service's name as it appears in events.
     service: String,
 }
 
@@ -206,17 +209,17 @@ impl Listed {
     }
 }
 
-/// A service as an address that can be asked.
+/// Formats a service address as a URL.
 fn url(service: &str) -> String {
     if service.starts_with("https://") { service.into() } else { format!("http://{service}") }
 }
 
-/// Which listeners need more than their endpoint to be told apart.
+/// Tracks which listeners cannot be identified by their endpoint alone.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Shared {
-    /// Endpoints with more than one service, which name a listener only together with it.
+    /// Endpoints that have more than one service. Their display names include the service.
     endpoints: BTreeSet<String>,
-    /// Whether there is more than one listener.
+    /// Whether the agent has more than one listener.
     many: bool,
 }
 
@@ -231,7 +234,7 @@ impl Shared {
         Self { endpoints: shared, many: listed.len() > 1 }
     }
 
-    /// What a listener is called.
+    /// Returns a listener's display name.
     fn name(&self, endpoint: &str, service: &str) -> String {
         if self.endpoints.contains(endpoint) {
             format!("{endpoint} -> {service}")
@@ -241,7 +244,7 @@ impl Shared {
     }
 }
 
-/// How a request failed, in words: what is late here is the service.
+/// Describes why a request failed. On an agent, body and write timeouts refer to the service.
 fn failed(reason: Reason) -> String {
     if reason == Reason::BodyTimeout {
         "the response body timed out (service.timeout.body)".into()
@@ -256,12 +259,12 @@ pub(crate) fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What a peer says, without what would move a terminal's cursor.
+/// Replaces control characters in text from a peer, so that the text cannot control the terminal.
 fn clean(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
-/// Puts bytes behind a `text` for people, to a tenth of the largest unit that fits.
+/// Appends a byte count to `text`, in the largest unit that fits and with one decimal place.
 fn with_size(text: String, bytes: u64) -> String {
     let mut digits = itoa::Buffer::new();
     let (unit, name) = match bytes {

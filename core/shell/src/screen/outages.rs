@@ -1,16 +1,18 @@
-//! Outages that go on. At first an agent tries again at once and often, which is one line.
+//! Deduplicates "offline" lines. An agent retries quickly at the start of an outage, and those
+//! attempts should produce one line.
 
 use pico_core::note::{Note, Why};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// Why each listener is offline, as it was told last.
+/// The most recent failure of each offline listener, by endpoint and service.
 #[derive(Default)]
 pub(crate) struct Outages(Mutex<BTreeMap<(String, String), Why>>);
 
 impl Outages {
-    /// Whether people are to read this.
+    /// Returns whether to print an event. A repeated "offline" event is printed only if its cause
+    /// changed or the retry delay is long.
     pub(super) fn is_news(&self, note: &Note) -> bool {
         let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Note::Offline { endpoint, service, why, retry, .. } = note {
@@ -24,7 +26,8 @@ impl Outages {
     }
 }
 
-/// A wait that people may wonder about.
+/// Retry delays of at least this length are always printed, so that the agent does not appear
+/// stuck.
 const LONG: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

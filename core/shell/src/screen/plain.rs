@@ -1,14 +1,14 @@
-//! Plain lines, one for each thing that happens.
+//! Plain text output, with one line per event.
 
 use super::{Listed, Shared, by_tls, clean, millis, of_a_node, refusal, told, url, with_size};
 use pico_core::note::{Note, Request};
 
-/// The line of a listener.
+/// Formats the line that announces a listener.
 pub(super) fn listed(listed: &Listed) -> String {
     format!("Endpoint   {}  ->  {}", listed.endpoint, url(&listed.service))
 }
 
-/// The line of a note, if it has one.
+/// Formats an event, or returns `None` if the agent does not display it.
 pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
     Some(match note {
         Note::Request(request) => self::request(String::new(), request, shared.many),
@@ -56,14 +56,14 @@ pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
     })
 }
 
-/// Where clients reach a service.
+/// Formats a service's public URLs.
 pub(super) fn public(urls: &[String], service: &str) -> String {
     format!("Public     {}  ->  {}", urls.join(", "), url(service))
 }
 
-/// Puts a request behind the beginning of its `line`, and its endpoint if there are `many`.
+/// Appends a request to `line`, including its endpoint if the agent has `many` listeners.
 ///
-/// It is said for each request, and `format!` takes five times as long.
+/// This runs for every request, so it avoids `format!`, which takes five times as long.
 pub(super) fn request(mut line: String, request: &Request, many: bool) -> String {
     let Request { endpoint, method, path, status, reason, bytes_out, took, http2, .. } = request;
     let mut digits = itoa::Buffer::new();
@@ -74,7 +74,7 @@ pub(super) fn request(mut line: String, request: &Request, many: bool) -> String
     line += &"       "[method.len().min(6)..];
     line += path;
     line += "  ";
-    // A request without an answer has no status.
+    // Status 0 means that the request got no response.
     line += if *status == 0 { "-" } else { digits.format(*status) };
     line += "  ";
     line += digits.format(millis(*took));

@@ -1,4 +1,4 @@
-//! Why an agent has no tunnel, in words, and what to do about it if that can be told.
+//! Explains why an agent has no tunnel and, where possible, how to fix the problem.
 
 use super::clean;
 use crate::auth::token;
@@ -10,11 +10,11 @@ use pico_core::note::{ProxyError, TlsError, Why};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-/// Why a tunnel for this endpoint is down.
+/// Describes why a tunnel for `endpoint` is down.
 pub(crate) fn told(why: Why, endpoint: &str) -> String {
     match why {
         Why::Fault(fault) => by_tls(fault, "connect"),
-        // What has no tunnel yet ends so where something else than a port for agents answers.
+        // A handshake usually ends this way when the address is not an upstream port.
         Why::Reason(Reason::UpstreamLost) => {
             format!("the connection closed without a response; {WHERE}")
         }
@@ -23,7 +23,7 @@ pub(crate) fn told(why: Why, endpoint: &str) -> String {
             format!("the server no longer accepts the token{}", of_token(401, endpoint))
         }
         Why::Reason(reason) => reason.to_string(),
-        // A port for agents never answers that.
+        // An upstream port never returns these statuses.
         Why::Status(status @ (200..=399 | 400 | 404 | 405 | 501 | 502)) => {
             format!("the server returned {status}; {WHERE}")
         }
@@ -39,7 +39,8 @@ pub(crate) fn told(why: Why, endpoint: &str) -> String {
     }
 }
 
-/// A fault, with the key by which it can be mended if it is one of trust.
+/// Describes an I/O error. For a certificate error, appends the configuration key under `prefix`
+/// that can fix it.
 pub(super) fn by_tls(fault: Fault, whose: &str) -> String {
     let keys = [
         (Fault::Tls(TlsError::UnknownIssuer), "root-cas"),
@@ -53,13 +54,13 @@ pub(super) fn by_tls(fault: Fault, whose: &str) -> String {
     }
 }
 
-/// How this endpoint was refused for good.
+/// Describes the server's permanent rejection of `endpoint`.
 pub(crate) fn refusal(status: u16, code: &str, endpoint: &str) -> String {
     let code = clean(code);
     let is = |reason: Reason| code == reason.told().code;
     let hint = match () {
         () if is(Reason::MissingEndpoint) => CLIENTS_PORT.into(),
-        // Pico's agents ask well, so it is TLS that the port wants.
+        // Pico's agent sends valid requests, so a bad request means that the port expects TLS.
         () if is(Reason::BadRequest) => TLS_PORT.into(),
         () if is(Reason::Unauthenticated) => of_token(401, endpoint),
         () if is(Reason::Forbidden) => of_token(403, endpoint),
@@ -68,18 +69,18 @@ pub(crate) fn refusal(status: u16, code: &str, endpoint: &str) -> String {
     format!("{status} {code}{hint}")
 }
 
-/// The token that an agent shows.
+/// The token that the agent presents, kept to diagnose authentication failures.
 pub(crate) struct ShownToken {
-    /// That with which it began, if it has one.
+    /// The token at startup, if any.
     pub(crate) first: Option<String>,
-    /// Where others are put.
+    /// The file from which the agent reloads its token.
     pub(crate) file: Option<PathBuf>,
 }
 
 impl ShownToken {
-    /// Has people told what is wrong with it, if the server does not take it.
+    /// Registers this token, so that messages about a refused token can explain the cause.
     pub(crate) fn explain(self) {
-        // There is one agent for people in a process.
+        // Only the first call has an effect: a process runs at most one agent with a screen.
         let _ = TOKEN.set(self);
     }
 
@@ -89,11 +90,12 @@ impl ShownToken {
     }
 }
 
-/// What is wrong with the agent's token that the server answers so, as far as the token tells.
+/// Inspects the agent's token to explain a 401 or 403 response. Returns a suffix for the message,
+/// which may be empty.
 fn of_token(status: u16, endpoint: &str) -> String {
     let Some(shown) = TOKEN.get() else { return String::new() };
     let Some(token) = shown.now() else {
-        // To whoever shows none, a server says 401.
+        // A server that requires a token returns 401 to an agent that has none.
         let asks =
             if status == 401 { ": this port requires a token; set connect.token-file" } else { "" };
         return asks.into();
@@ -114,7 +116,7 @@ fn of_token(status: u16, endpoint: &str) -> String {
 
 static TOKEN: OnceLock<ShownToken> = OnceLock::new();
 
-/// The alert of who has asked for a certificate in vain (RFC 8446, section 6.2).
+/// The TLS `certificate_required` alert (RFC 8446, section 6.2).
 const CERTIFICATE_REQUIRED: u8 = 116;
 const WHERE: &str = "check that connect.url points to the upstream port of a Pico server";
 const TLS_PORT: &str = ": if this port uses TLS, connect.url must start with https://";

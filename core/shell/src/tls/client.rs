@@ -1,4 +1,4 @@
-//! How an agent speaks TLS with its server and with services: whom it trusts, and what it shows.
+//! TLS for an agent's connections to its server and services: trusted CAs and client certificates.
 
 use super::files::told;
 use super::pair;
@@ -19,24 +19,25 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What was configured of it.
+/// TLS settings for outgoing connections.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub struct ClientTls {
-    /// Who else may issue the other's certificate, besides those whom the system trusts.
+    /// A file of CA certificates to trust in addition to the system's.
     pub root_cas: Option<PathBuf>,
-    /// The certificate that is shown if one is asked for, with its chain.
+    /// The client certificate and its chain, presented if the peer requests one (mTLS).
     pub cert: Option<PathBuf>,
-    /// Its key, if it is not in the same file.
+    /// The private key of the client certificate, unless the certificate's file contains it.
     pub key: Option<PathBuf>,
-    /// The name in the other's certificate, if it is not the one that is dialled.
+    /// The name to send in SNI and verify in the peer's certificate. Defaults to the host being
+    /// dialed.
     pub server_name: Option<String>,
-    /// Whether anybody's certificate will do.
+    /// Whether to skip verification of the peer's certificate.
     pub insecure: bool,
-    /// Whether HTTP/2 is spoken there, and not HTTP/1.
+    /// Whether to offer HTTP/2 instead of HTTP/1.1 in ALPN.
     pub http2: bool,
 }
 
-/// What connections to one name begin with.
+/// The TLS configuration and server name for connections to one host.
 #[derive(Clone)]
 pub struct Profile {
     pub(crate) config: Arc<ReloadedConfig>,
@@ -44,42 +45,43 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Connections to who is called so begin with this.
+    /// Creates a profile from an existing rustls configuration and a server name.
     pub fn ready(config: Arc<ClientConfig>, name: ServerName<'static>) -> Self {
         Self { config: ReloadedConfig::fixed(config), name }
     }
 
-    /// The end of a connection that dials.
+    /// Creates the client side of a new TLS connection.
     pub(crate) fn dial(&self) -> Tls {
         let tls = Tls::dial(self.config.now(), self.name.clone());
         tls.expect("the TLS configuration was validated when it was loaded")
     }
 }
 
-/// Says nothing of the keys.
+/// Omits the private keys.
 impl fmt::Debug for Profile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Profile").field(&self.name).finish()
     }
 }
 
-/// What connections begin with, which changes when its files do.
+/// A rustls client configuration that is reloaded when its files change.
 pub(crate) struct ReloadedConfig {
     pub(crate) tls: ClientTls,
     config: Reloaded<Arc<ClientConfig>>,
-    /// When the files were looked at last, in milliseconds since 1970.
+    /// When the files were last checked for changes, in Unix milliseconds.
     looked: AtomicU64,
 }
 
 impl ReloadedConfig {
-    /// From the files; or all that is wrong, by the last part of its key.
+    /// Loads the configuration, or returns all errors. Each error starts with the last segment of
+    /// its configuration key.
     pub(crate) fn open(tls: &ClientTls) -> Result<Arc<Self>, Vec<String>> {
         let files = [&tls.root_cas, &tls.cert, &tls.key].into_iter().flatten().cloned().collect();
         let own = tls.clone();
         Ok(Self::new(tls.clone(), Reloaded::open(files, move || own.open())?))
     }
 
-    /// One that no file changes.
+    /// Wraps a configuration that is never reloaded.
     fn fixed(config: Arc<ClientConfig>) -> Arc<Self> {
         Self::new(ClientTls::default(), Reloaded::fixed(config))
     }
@@ -88,7 +90,8 @@ impl ReloadedConfig {
         Arc::new(Self { tls, config, looked: AtomicU64::new(Clock::milliseconds_since_1970()) })
     }
 
-    /// What a new connection begins with. The files are looked at now and then.
+    /// Returns the configuration for a new connection, first checking the files for changes if the
+    /// reload interval has passed.
     fn now(&self) -> Arc<ClientConfig> {
         let now = Clock::milliseconds_since_1970();
         if u128::from(now.abs_diff(self.looked.load(Ordering::Relaxed))) >= EVERY.as_millis() {
@@ -104,7 +107,8 @@ impl ReloadedConfig {
 }
 
 impl ClientTls {
-    /// What connections begin with; or all that is wrong, by the last part of its key.
+    /// Builds a rustls client configuration, or returns all errors. Each error starts with the last
+    /// segment of its configuration key.
     pub fn open(&self) -> Result<Arc<ClientConfig>, Vec<String>> {
         let mut wrong = Vec::new();
         let mut take = |key, file: &Option<PathBuf>| {
@@ -121,7 +125,7 @@ impl ClientTls {
         self.build(roots, cert, key).map_err(|why| vec![why])
     }
 
-    /// The name that the other's certificate has to have, where `host` is dialled.
+    /// Returns the name that the peer's certificate must contain when connecting to `host`.
     pub fn name(&self, host: &str) -> Result<ServerName<'static>, String> {
         let name = self.server_name.as_deref().unwrap_or(host);
         ServerName::try_from(name.to_owned()).map_err(|_| {
@@ -165,10 +169,10 @@ impl ClientTls {
         Ok(Arc::new(config))
     }
 
-    /// Those whom the system trusts, and those of the file.
+    /// Returns the system's CA certificates plus those from `root-cas`.
     fn roots(&self, more: Option<Pem>) -> Result<RootCertStore, String> {
         let mut roots = RootCertStore::empty();
-        // Some systems hold a few that nobody can read.
+        // Some system stores contain certificates that cannot be parsed. Skip them.
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         if let (Some(pem), Some(file)) = (more, &self.root_cas) {
             if pem.certificates.is_empty() {
@@ -186,7 +190,7 @@ impl ClientTls {
     }
 }
 
-/// The certificate that is shown, with the key that fits it.
+/// Pairs the client certificate with its matching private key.
 fn shown(
     cert: Pem,
     key: Option<Pem>,

@@ -1,4 +1,4 @@
-//! Where the certificates of one port lie, and what they come to be.
+//! Loads a port's certificate files into a rustls server configuration.
 
 use super::choice::Choice;
 use super::pair::{self, Pair};
@@ -14,50 +14,50 @@ use rustls::{RootCertStore, ServerConfig};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The files of one port.
+/// The TLS files and settings of one port.
 #[derive(Clone, Default, Debug)]
 pub struct Files {
-    /// Certificates, each with its chain. The port speaks TLS if there is any.
+    /// Certificate files, each with its chain. TLS is enabled if there is at least one.
     pub cert: Vec<PathBuf>,
-    /// Their keys, in any order; those of a certificate's own file count too.
+    /// Private key files, in any order. Keys inside the certificate files are also used.
     pub key: Vec<PathBuf>,
-    /// Who issues certificates to clients.
+    /// The CA certificates for verifying client certificates (mTLS).
     pub client_ca: Option<PathBuf>,
-    /// Whether a client must have one.
+    /// Whether a client certificate is required. With `client_ca`, it is required by default.
     pub client_auth: Option<ClientAuth>,
-    /// What was revoked of them.
+    /// Certificate revocation lists (CRLs) for client certificates.
     pub crl: Option<PathBuf>,
-    /// Whether who speaks plain HTTP is served too.
+    /// Whether the port also accepts plain HTTP.
     pub accept_plain: bool,
-    /// Whether clients may choose to speak HTTP/2.
+    /// Whether to offer HTTP/2 in ALPN.
     pub http2: bool,
 }
 
-/// Whether a client must show a certificate.
+/// Whether clients must present a certificate (mTLS).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClientAuth {
-    /// One that it shows must be good.
+    /// A client certificate is optional, but must be valid if presented.
     Optional,
-    /// It must show one.
+    /// A valid client certificate is required.
     Required,
 }
 
-/// What the files came to be.
+/// The result of loading a port's TLS files.
 pub(super) struct Loaded {
     pub(super) config: Arc<ServerConfig>,
-    /// When each certificate ends, in seconds since 1970.
+    /// Each certificate's file and expiry time, in Unix seconds.
     pub(super) ends: Vec<(PathBuf, u64)>,
 }
 
 impl Loaded {
-    /// One that came of no file.
+    /// Wraps a configuration that was not loaded from files.
     pub(super) fn of(config: Arc<ServerConfig>) -> Arc<Self> {
         Arc::new(Self { config, ends: Vec::new() })
     }
 }
 
 impl Files {
-    /// Whether the port is to speak TLS; or what is missing, if only a part was configured.
+    /// Returns whether TLS is enabled, or an error if the settings are incomplete or inconsistent.
     pub(super) fn wanted(&self) -> Result<bool, &'static str> {
         let clients = self.client_auth.is_some() || self.crl.is_some();
         if clients && self.client_ca.is_none() {
@@ -78,7 +78,7 @@ impl Files {
         Ok(!self.cert.is_empty())
     }
 
-    /// Those of its certificates that have ended at this time, in seconds since 1970.
+    /// Returns the certificate files that contain a certificate expired at `now`, in Unix seconds.
     pub fn expired(&self, now: u64) -> impl Iterator<Item = &PathBuf> {
         self.cert.iter().filter(move |file| {
             let bytes = read(file).unwrap_or_default();
@@ -87,7 +87,7 @@ impl Files {
         })
     }
 
-    /// Each of them, with the last part of the key that names it.
+    /// Iterates over all files, each with the last segment of its configuration key.
     fn all(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
         let all = self.cert.iter().map(|file| (CERT, file));
         let all = all.chain(self.key.iter().map(|file| (KEY, file)));
@@ -95,7 +95,7 @@ impl Files {
         all.chain(self.crl.iter().map(|file| (CRL, file)))
     }
 
-    /// What a port needs of them, which changes when they do; or all that is wrong.
+    /// Loads the files into a reloadable configuration, or returns all errors.
     pub(super) fn open(&self) -> Result<Reloaded<Arc<Loaded>>, Vec<String>> {
         let (files, all) = (self.clone(), self.all().map(|(_, file)| file.clone()));
         Reloaded::open(all.collect(), move || files.load().map(Arc::new))
@@ -152,7 +152,8 @@ impl Files {
                 _ => revoked.extend(pem.revoked),
             }
         }
-        // Whether a key fits is no question while one cannot be read.
+        // Do not match keys to certificates while a file is unreadable: the errors would be
+        // misleading.
         if !wrong.is_empty() {
             return Err(wrong);
         }
@@ -193,7 +194,8 @@ impl Files {
         let known = self.http2.then_some("h2").into_iter().chain(["http/1.1", "http/1.0"]);
         config.alpn_protocols = known.map(Vec::from).collect();
         if clients {
-            // Who resumes a session is not looked at again, whatever was revoked since.
+            // Disable session resumption with mTLS: a resumed session skips certificate
+            // verification, so it would bypass revocation.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         } else {
@@ -202,7 +204,7 @@ impl Files {
         Ok(config)
     }
 
-    /// Who looks at clients' certificates, if anybody is to.
+    /// Builds the client certificate verifier, or returns `None` if mTLS is not configured.
     fn clients(
         &self,
         roots: RootCertStore,
@@ -212,7 +214,7 @@ impl Files {
             return Ok(None);
         }
         let provider = provider();
-        // Lists are of some issuers, and say nothing of the certificates of others.
+        // A CRL covers only its own issuer, so accept certificates from CAs that have no CRL.
         let mut verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider)
             .with_crls(revoked)
             .allow_unknown_revocation_status();

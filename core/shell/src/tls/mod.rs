@@ -1,5 +1,5 @@
-//! What the ports with TLS show their clients, and whom they let in (`spec/tls.md`): as the files
-//! said last.
+//! TLS configuration (`spec/tls.md`): server certificates, client certificate verification (mTLS),
+//! outgoing connections, and reloading when files change.
 
 mod choice;
 mod client;
@@ -24,18 +24,18 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The cryptography of all connections. What a message is encrypted by is *ring*'s, which takes half
-/// the time for it where a processor has AVX2 and not AVX-512.
+/// Returns the crypto provider for all connections. It uses the cipher suites of *ring*, which
+/// encrypts twice as fast as aws-lc-rs on CPUs with AVX2 but without AVX-512.
 fn provider() -> Arc<CryptoProvider> {
     let cipher_suites = ring::DEFAULT_CIPHER_SUITES.to_vec();
     Arc::new(CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() })
 }
 
-/// What [`TlsPort`] was called.
-#[deprecated(note = "it is a `TlsPort`")]
+/// The former name of [`TlsPort`].
+#[deprecated(note = "renamed to `TlsPort`")]
 pub type Secured = TlsPort;
 
-/// A port with TLS. All its workers share it, and connections keep what they began with.
+/// A port's TLS configuration, shared by all workers. A reload affects only new connections.
 pub struct TlsPort {
     name: &'static str,
     port: Port,
@@ -44,7 +44,9 @@ pub struct TlsPort {
 }
 
 impl TlsPort {
-    /// The port, whose keys begin so, if its files are configured; or all that is wrong with them.
+    /// Loads a port's TLS files. `name` is the prefix of the port's configuration keys.
+    ///
+    /// Returns `None` if TLS is not configured, or all errors found in the files.
     pub fn open(
         name: &'static str,
         port: Port,
@@ -57,54 +59,54 @@ impl TlsPort {
         Ok(Some(Arc::new(Self { name, port, accept_plain, loaded })))
     }
 
-    /// The port, of which somebody else says what its connections begin with.
+    /// Creates a TLS port from an existing rustls configuration instead of files.
     pub fn ready(port: Port, config: Arc<ServerConfig>) -> Arc<Self> {
         let loaded = Reloaded::fixed(Loaded::of(config));
         Arc::new(Self { name: "", port, accept_plain: false, loaded })
     }
 
-    /// New connections begin with this.
+    /// Replaces the configuration used for new connections.
     pub fn renew(&self, config: Arc<ServerConfig>) {
         self.loaded.set(Loaded::of(config));
     }
 
-    /// Which port it is.
+    /// Returns the port that this configuration applies to.
     pub const fn port(&self) -> Port {
         self.port
     }
 
-    /// How its keys begin.
+    /// Returns the prefix of the port's configuration keys, such as `proxy`.
     pub const fn name(&self) -> &'static str {
         self.name
     }
 
-    /// Whether who speaks plain HTTP is served too.
+    /// Returns whether the port also accepts plain HTTP.
     pub const fn accepts_plain(&self) -> bool {
         self.accept_plain
     }
 
-    /// What a new connection begins with.
+    /// Returns the rustls configuration for a new connection.
     pub fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.loaded.get().config)
     }
 
-    /// Looks whether the files have changed, and takes them if they can be used.
+    /// Reloads the files if they have changed and are valid.
     fn look(&self) -> Option<Change> {
         self.loaded.look()
     }
 
-    /// Whether there are files that it cannot take.
+    /// Returns whether the files were invalid at the last reload.
     fn is_unusable(&self) -> bool {
         self.loaded.is_unusable()
     }
 
-    /// When each certificate that is shown ends, in seconds since 1970.
+    /// Returns each certificate's file and expiry time, in Unix seconds.
     fn ends(&self) -> Vec<(PathBuf, u64)> {
         self.loaded.get().ends.clone()
     }
 }
 
-/// Says nothing of the keys.
+/// Omits the private keys.
 impl fmt::Debug for TlsPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("TlsPort").field(&self.port).finish()

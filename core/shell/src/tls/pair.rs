@@ -1,4 +1,4 @@
-//! A certificate and its key.
+//! A certificate chain paired with its private key.
 
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -7,18 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use webpki::{EndEntityCert, KeyUsage};
 
-/// What a client is shown.
+/// A server certificate chain with its private key, names and expiry time.
 #[derive(Debug)]
 pub(super) struct Pair {
     pub(super) shown: Arc<CertifiedKey>,
-    /// For whom it is, in lower case: names, some of which begin with `*.`.
+    /// The certificate's DNS names in lowercase, including wildcards that start with `*.`.
     pub(super) names: Vec<String>,
-    /// When the first of the chain ends, in seconds since 1970.
+    /// The earliest expiry time in the chain, in Unix seconds.
     pub(super) ends: u64,
 }
 
 impl Pair {
-    /// The certificate with that of the keys that fits.
+    /// Pairs a certificate chain with the matching key from `keys`.
     pub(super) fn new(
         chain: &[CertificateDer<'static>],
         keys: &[Arc<dyn SigningKey>],
@@ -36,8 +36,8 @@ impl Pair {
         Ok(Self { shown: Arc::new(shown), names, ends })
     }
 
-    /// How well it fits a client that asks for this name: by the name itself, by a `*` in its first
-    /// label, or not at all.
+    /// Returns how the certificate matches an SNI name: exactly, by a wildcard in the first label,
+    /// or not at all.
     pub(super) fn fits(&self, name: &str) -> Fit {
         let rest = name.split_once('.').map(|(_, rest)| rest);
         let wild = |own: &&String| own.strip_prefix("*.").is_some_and(|own| Some(own) == rest);
@@ -58,7 +58,7 @@ pub(super) enum Fit {
     No,
 }
 
-/// A key that can sign.
+/// Loads a private key for signing.
 pub(super) fn key(
     key: PrivateKeyDer<'static>,
     provider: &CryptoProvider,
@@ -68,7 +68,8 @@ pub(super) fn key(
     provider.key_provider.load_private_key(key).map_err(|_| unusable)
 }
 
-/// When a certificate ends. It is asked for far from now, because only a refusal tells.
+/// Returns a certificate's expiry time in Unix seconds. webpki exposes it only in an error, so this
+/// verifies the certificate at a time in the far future.
 pub(crate) fn end(certificate: &CertificateDer<'static>) -> Option<u64> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
     let never = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
@@ -79,7 +80,7 @@ pub(crate) fn end(certificate: &CertificateDer<'static>) -> Option<u64> {
     }
 }
 
-/// Why a certificate cannot be shown that was given no key, or those of others.
+/// Errors for a certificate with no private key, and for one that matches none of the given keys.
 pub(super) const NO_KEY: &str =
     "the private key is missing: set tls.key, or add the key to this file";
 pub(super) const NO_KEY_FITS: &str = "no private key matches the first certificate in the file: \

@@ -1,10 +1,10 @@
-//! PEM files (RFC 7468), as people and their tools leave them. Nothing that is said about one
-//! repeats a byte of it: it may hold a key.
+//! A lenient parser for PEM files (RFC 7468). Error messages never quote the file, because it may
+//! contain a private key.
 
 use data_encoding::BASE64;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 
-/// What a file holds, in its order.
+/// The certificates, keys and CRLs of a PEM file, in file order.
 #[derive(Default)]
 pub(super) struct Pem {
     pub(super) certificates: Vec<CertificateDer<'static>>,
@@ -13,7 +13,7 @@ pub(super) struct Pem {
 }
 
 impl Pem {
-    /// Reads a file, or says what is wrong with it.
+    /// Parses a PEM file, or describes what is wrong with it.
     pub(super) fn read(bytes: &[u8]) -> Result<Self, &'static str> {
         let mut pem = Self::default();
         let mut section = None;
@@ -36,7 +36,7 @@ impl Pem {
     }
 
     fn add(&mut self, label: &[u8], text: &[&[u8]]) -> Result<(), &'static str> {
-        // What openssl wrote before there was PKCS #8 says so in a header.
+        // OpenSSL's legacy format (before PKCS #8) marks encryption with a `Proc-Type:` header.
         if label == b"ENCRYPTED PRIVATE KEY" || text.iter().any(|line| line.contains(&b':')) {
             return Err(
                 "the private key is encrypted: remove the passphrase with openssl pkey -in OLD \
@@ -56,14 +56,14 @@ impl Pem {
             b"RSA PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs1(der()?.into())),
             b"EC PRIVATE KEY" => self.keys.push(PrivateKeyDer::Sec1(der()?.into())),
             b"X509 CRL" => self.revoked.push(der()?.into()),
-            // Parameters and public keys stand beside what is wanted, and say nothing new.
+            // Ignore other sections, such as EC parameters and public keys, which are redundant.
             _ => {}
         }
         Ok(())
     }
 }
 
-/// The lines of a file that has any of PEM, without the blanks around them.
+/// Checks that the file looks like PEM and returns its trimmed, non-empty lines.
 fn lines(bytes: &[u8]) -> Result<impl Iterator<Item = &[u8]>, &'static str> {
     let text = match bytes {
         [] => return Err("the file is empty"),
@@ -89,7 +89,7 @@ enum Mark<'a> {
     End(&'a [u8]),
 }
 
-/// Whether a line begins or ends a section, and which.
+/// Parses a BEGIN or END line. Returns `None` for any other line.
 fn mark(line: &[u8]) -> Result<Option<Mark<'_>>, &'static str> {
     let (rest, make): (_, fn(_) -> _) = if let Some(rest) = line.strip_prefix(BEGIN) {
         (rest, Mark::Begin)

@@ -1,4 +1,4 @@
-//! Whose certificates an agent takes.
+//! Server certificate verification for outgoing connections.
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -10,18 +10,20 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 use std::sync::Arc;
 use webpki::{EndEntityCert, KeyUsage};
 
-/// Takes certificates that somebody trusted has issued, and those that were named themselves: what
-/// `openssl req -x509` makes is its own authority, which the rules of issuers have no place for.
+/// Accepts certificates issued by a trusted CA, and certificates listed directly in `root-cas`.
+///
+/// Direct trust is needed because `openssl req -x509` creates self-signed CA certificates, which
+/// path validation rejects as server certificates.
 #[derive(Debug)]
 pub(super) struct Verifier {
     provider: Arc<CryptoProvider>,
     named: Vec<CertificateDer<'static>>,
-    /// Nobody, if anybody's certificate will do.
+    /// The verifier for CA-issued certificates, or `None` if verification is disabled.
     issued: Option<Arc<WebPkiServerVerifier>>,
 }
 
 impl Verifier {
-    /// Those of these authorities, and these themselves.
+    /// Creates a verifier that trusts the CAs in `roots` and the exact certificates in `pinned`.
     pub(super) fn new(
         provider: Arc<CryptoProvider>,
         roots: RootCertStore,
@@ -33,7 +35,8 @@ impl Verifier {
         Ok(Self { provider, named, issued: Some(issued) })
     }
 
-    /// Any, if the other only has its key.
+    /// Creates a verifier that accepts any certificate. The peer must still prove that it has the
+    /// private key.
     pub(super) const fn of_anybody(provider: Arc<CryptoProvider>) -> Self {
         Self { provider, named: Vec::new(), issued: None }
     }
@@ -86,8 +89,8 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// Whether a certificate was refused because it is an authority's. What is self-signed often is its
-/// own, and people are told that nobody knows it.
+/// Returns whether verification failed because the peer presented a CA certificate. That is common
+/// for self-signed certificates, so the caller reports it as an unknown issuer.
 fn is_authority(error: &Error) -> bool {
     let Error::InvalidCertificate(CertificateError::Other(other)) = error else { return false };
     matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
@@ -95,7 +98,8 @@ fn is_authority(error: &Error) -> bool {
 
 const UNKNOWN: Error = Error::InvalidCertificate(CertificateError::UnknownIssuer);
 
-/// Whether a certificate holds now. Nobody has issued it here, which is looked at after its time.
+/// Returns whether `now` is within the certificate's validity period. Verification always fails
+/// here because no CAs are given, but webpki checks the dates before the issuer.
 fn is_valid(certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
     let Ok(certificate) = EndEntityCert::try_from(certificate) else { return false };
     let usage = KeyUsage::server_auth();

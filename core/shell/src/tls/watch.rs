@@ -1,4 +1,4 @@
-//! Looks at the files of certificates again and again.
+//! Polls certificate files and other reloadable files for changes.
 
 use super::TlsPort;
 use crate::clock::Clock;
@@ -11,10 +11,11 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::Builder;
 use std::time::Duration;
 
-/// Looks at the files of these ports on a thread of its own, until what it returns is dropped, and at
-/// once whenever something is sent by that: who does so has written them all. `also` looks at others, if
-/// there are any, and says how many cannot be used. `tell` hears what an operator is to know of all: at
-/// once, and whenever that changes.
+/// Polls the ports' TLS files on a dedicated thread until the returned sender is dropped.
+///
+/// Sending on the sender triggers an immediate reload and implies that all files are completely
+/// written. `also` polls any other files and returns how many are invalid. `notify` receives the
+/// certificate expiry times and the number of invalid files, at startup and whenever they change.
 pub(crate) fn watch(
     ports: Vec<Arc<TlsPort>>,
     also: Option<impl Fn() -> u64 + Send + 'static>,
@@ -58,7 +59,7 @@ pub(crate) fn watch(
             if looks > 0 {
                 continue;
             }
-            // What cannot be used is told when it is seen twice.
+            // An invalid file is logged only when it is seen twice, so check it again soon.
             let wait = if found > before { AGAIN } else { EVERY };
             looks = match holds.recv_timeout(wait) {
                 Ok(()) => 2,
@@ -71,7 +72,7 @@ pub(crate) fn watch(
     Ok(Some(held))
 }
 
-/// Tells which certificates end soon, or have ended.
+/// Logs the port's certificates that expire soon or have expired.
 fn warn(port: &TlsPort) {
     let now = now();
     for (file, at) in port.ends() {
@@ -85,8 +86,8 @@ fn now() -> u64 {
     Clock::milliseconds_since_1970() / 1_000
 }
 
-/// How long after the first look what cannot be used is looked at again.
+/// Delay before a newly invalid file is checked a second time.
 const AGAIN: Duration = Duration::from_secs(1);
 const DAY: u64 = 24 * 60 * 60;
-/// How long before its end people are told of a certificate.
+/// How many seconds before a certificate expires to start logging warnings.
 const SOON: u64 = 14 * DAY;

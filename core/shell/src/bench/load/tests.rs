@@ -1,4 +1,4 @@
-//! The machine by itself, with answers that come when a test says so.
+//! Tests for the load generator, without sockets and with scripted responses.
 
 use super::*;
 use bytes::BytesMut;
@@ -18,15 +18,15 @@ fn load(rate: Option<u64>) -> (Load, Receiver<Report>) {
     (Load::new(share, sender), reports)
 }
 
-/// Connects, and returns the connection.
+/// Starts the load generator, completes its connection attempt, and returns the connection.
 fn connected(load: &mut Load) -> ConnId {
     load.handle(at(0), Input::Letter(Word::Start));
-    let Some(Action::Dial { conn, to, .. }) = load.poll() else { panic!("it does not dial") };
+    let Some(Action::Dial { conn, to, .. }) = load.poll() else { panic!("expected a dial") };
     load.handle(at(0), Input::Connected { conn, peer: to });
     conn
 }
 
-/// Takes what waits to be sent, and says whether it was anything.
+/// Drains the connection's outgoing bytes and returns whether there were any.
 fn sent(load: &mut Load, conn: ConnId, now: Instant) -> bool {
     let count = load.outbox(conn).map_or(0, Outbox::len);
     load.handle(now, Input::Sent { conn, count });
@@ -53,7 +53,7 @@ fn a_request_that_waits_for_a_connection_is_as_late_as_it_was_due() {
     let (mut load, reports) = load(Some(10));
     let conn = connected(&mut load);
     assert!(sent(&mut load, conn, at(0)));
-    // The first answer keeps those waiting that are due at 100, 200, 300, 400 and 500 ms.
+    // The slow first response delays the requests scheduled at 100, 200, 300, 400 and 500 ms.
     for _ in 0..6 {
         answer(&mut load, conn, at(550));
         sent(&mut load, conn, at(550));
@@ -78,7 +78,7 @@ fn without_a_rate_the_next_request_follows_its_answer() {
     }
     let mut total = total(&mut load, &reports);
     assert_eq!((total.answers(), total.unsent, total.failures()), (5, 0, 0));
-    // The last one is never answered.
+    // The last request never gets a response.
     load.handle(at(1001), Input::Letter(Word::Stop));
     total.add(&reports.try_recv().unwrap().tally);
     assert_eq!(total.errors[UNANSWERED], 1);
@@ -88,7 +88,7 @@ fn without_a_rate_the_next_request_follows_its_answer() {
 fn where_nobody_is_reached_it_goes_on_trying_and_counts() {
     let (mut load, reports) = load(None);
     load.handle(at(0), Input::Letter(Word::Start));
-    let Some(Action::Dial { conn, .. }) = load.poll() else { panic!("it does not dial") };
+    let Some(Action::Dial { conn, .. }) = load.poll() else { panic!("expected a dial") };
     let fault = pico_core::host::Fault::Refused;
     load.handle(at(0), Input::Unreachable { conn, fault });
     assert_eq!(load.deadline(), Some(at(100)));

@@ -1,4 +1,4 @@
-//! What a terminal shows.
+//! Tests for the rendering of the live screen.
 
 use super::*;
 use pico_core::note::Why;
@@ -11,7 +11,7 @@ fn listed(endpoint: &str, service: &str) -> Listed {
     Listed { endpoint: endpoint.into(), service: service.into() }
 }
 
-/// So many endpoints, from `shop-0` on.
+/// Returns `count` listeners with the endpoints `shop-0`, `shop-1` and so on.
 fn shops(count: usize) -> Vec<Listed> {
     (0..count).map(|number| listed(&format!("shop-{number}"), SERVICE)).collect()
 }
@@ -26,7 +26,7 @@ fn online(listed: &Listed) -> Note {
     Note::Online { endpoint, service, node, rtt }
 }
 
-/// Word that the connection to this server was lost, and when it is dialled again.
+/// Returns an event for a lost connection to `server`, with a retry after `secs` seconds.
 fn offline(listed: &Listed, server: &str, secs: u64) -> Note {
     let Listed { endpoint, service } = listed.clone();
     let (why, retry) = (Why::Reason(Reason::ConnectionLost), Duration::from_secs(secs));
@@ -119,7 +119,7 @@ fn why_a_request_failed_is_told_whole_where_its_path_is_not() {
             node: None,
         };
         let line = block.note(at(0), &Note::Request(request), Shape { width, ..WIDE }).unwrap();
-        // The time of day, and blanks on both sides of it, stand before it.
+        // The screen prefixes the line with a padded timestamp of 13 columns.
         assert!(measure_text_width(&line) + 13 <= width, "{line}");
         line
     };
@@ -138,7 +138,7 @@ fn an_endpoint_that_is_offline_counts_down_to_the_next_attempt() {
     let note = offline(&shops[0], "192.0.2.7:8002", 3);
     block.note(at(0), &online(&shops[0]), WIDE);
     assert!(block.note(at(10), &note, WIDE).is_some());
-    // The next failed attempt is in the block only.
+    // A second failed attempt updates the block but prints no line.
     assert_eq!(block.note(at(10), &note, WIDE), None);
     assert!(block.counts_down());
     let status = |now| block.lines(at(now), WIDE)[1].clone();
