@@ -24,18 +24,18 @@ pub(crate) struct EndpointsFile(Reloaded<Arc<EndpointRules>>);
 impl EndpointsFile {
     /// Loads the file, or returns all errors in it. `requires_tokens` is whether the proxy port
     /// verifies tokens.
-    pub(crate) fn open(file: PathBuf, asks_for_tokens: bool) -> Result<Arc<Self>, Vec<String>> {
+    pub(crate) fn open(file: PathBuf, requires_tokens: bool) -> Result<Arc<Self>, Vec<String>> {
         let all = file.clone();
         let files = move || {
             let text = text_of(&all).unwrap_or_default();
-            let rules: Vec<Spanned<Written>> = list(&text, FORM, &mut Flaws::default());
+            let rules: Vec<Spanned<RawRule>> = list(&text, FORM, &mut Flaws::default());
             let users = rules.iter().filter_map(|rule| rule.value.users_file.as_ref());
-            let users = users.map(|users| beside(&all, &users.value));
+            let users = users.map(|users| resolve_relative(&all, &users.value));
             [all.clone()].into_iter().chain(users).collect()
         };
         let make = move || {
             let text = text_of(&file).map_err(|why| vec![why])?;
-            parse(&file, &text, asks_for_tokens).map(Arc::new)
+            parse(&file, &text, requires_tokens).map(Arc::new)
         };
         Ok(Arc::new(Self(Reloaded::open_with(files, make)?)))
     }
@@ -53,7 +53,7 @@ impl EndpointsFile {
                 for worker in (0..workers).map(WorkerId) {
                     post.send(Address::Worker(worker), Letter::Endpoints(self.rules()));
                 }
-                log::endpoints_changed();
+                log::endpoints_reloaded();
             }
             Some(Change::Unusable(why)) => log::endpoints_unusable(&why),
             None => {}
@@ -73,12 +73,12 @@ impl fmt::Debug for EndpointsFile {
 /// errors, because treating them as absent would silently remove a restriction.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-struct Written {
+struct RawRule {
     endpoint: Spanned<String>,
     #[serde(default, deserialize_with = "given")]
     hosts: Option<Spanned<Items>>,
     #[serde(default, deserialize_with = "given")]
-    access: Option<Spanned<Wanted>>,
+    access: Option<Spanned<AccessMode>>,
     #[serde(default, deserialize_with = "given")]
     users_file: Option<Spanned<PathBuf>>,
     #[serde(default, deserialize_with = "given")]
@@ -91,7 +91,7 @@ struct Written {
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum Wanted {
+enum AccessMode {
     Token,
     Public,
     Basic,
@@ -102,13 +102,13 @@ fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Opti
 }
 
 /// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
-fn parse(file: &Path, text: &str, asks_for_tokens: bool) -> Result<EndpointRules, Vec<String>> {
+fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<EndpointRules, Vec<String>> {
     let (mut rules, mut hosts) = (Vec::<EndpointRule>::new(), Hosts::default());
     let mut flaws = Flaws::default();
-    for Spanned { value, referenced, .. } in list::<Written>(text, FORM, &mut flaws) {
+    for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
         let only_hosts = value.only_has_hosts();
-        let Some(rule) = value.read(line, file, asks_for_tokens, &mut hosts, &mut flaws) else {
+        let Some(rule) = value.read(line, file, requires_tokens, &mut hosts, &mut flaws) else {
             continue;
         };
         if only_hosts {
@@ -129,12 +129,12 @@ fn parse(file: &Path, text: &str, asks_for_tokens: bool) -> Result<EndpointRules
     Ok(EndpointRules::new(rules, hosts))
 }
 
-impl Written {
+impl RawRule {
     const fn only_has_hosts(&self) -> bool {
         let Self { access, methods, paths, networks, .. } = self;
-        let says_more =
+        let restricts =
             access.is_some() || methods.is_some() || paths.is_some() || networks.is_some();
-        self.hosts.is_some() && !says_more
+        self.hosts.is_some() && !restricts
     }
 
     /// Validates the rule that starts at `line`. Returns `None` if its endpoint or access mode is
@@ -143,7 +143,7 @@ impl Written {
         mut self,
         line: u64,
         file: &Path,
-        asks_for_tokens: bool,
+        requires_tokens: bool,
         hosts: &mut Hosts,
         flaws: &mut Flaws,
     ) -> Option<EndpointRule> {
@@ -159,7 +159,7 @@ impl Written {
         });
         let (access, users) = (self.access.as_ref(), self.users_file.as_ref());
         let at = users.map(|it| it.referenced).or(access.map(|it| it.referenced));
-        let access = self.access(file, asks_for_tokens);
+        let access = self.access(file, requires_tokens);
         let access = flaws.take(at.map_or(line, |at| at.line()), access)?;
         let mut rule = EndpointRule { access, ..unrestricted(endpoint) };
         each("methods", self.methods, flaws, |text| add_method(&mut rule.methods, text));
@@ -169,24 +169,24 @@ impl Written {
     }
 
     /// Returns the authentication that the rule requires of clients.
-    fn access(&self, file: &Path, asks_for_tokens: bool) -> Result<Access, String> {
+    fn access(&self, file: &Path, requires_tokens: bool) -> Result<Access, String> {
         let wanted = self.access.as_ref().map(|access| access.value);
         match (wanted, &self.users_file) {
-            (Some(Wanted::Basic), Some(users)) => {
-                let found = users_in(&beside(file, &users.value));
+            (Some(AccessMode::Basic), Some(users)) => {
+                let found = users_in(&resolve_relative(file, &users.value));
                 found.map(Access::Basic).map_err(|why| format!("users-file: {why}"))
             }
-            (Some(Wanted::Basic), None) => {
+            (Some(AccessMode::Basic), None) => {
                 Err("users-file is missing: access: basic requires it".into())
             }
             (_, Some(_)) => Err("users-file has no effect without access: basic".into()),
-            (Some(Wanted::Token), None) if !asks_for_tokens => {
+            (Some(AccessMode::Token), None) if !requires_tokens => {
                 Err("access: the proxy port does not verify tokens: set proxy.auth.keys-file or \
                     proxy.auth.rules-file"
                     .into())
             }
-            (Some(Wanted::Public), None) => Ok(Access::Public),
-            (Some(Wanted::Token) | None, None) => Ok(Access::Token),
+            (Some(AccessMode::Public), None) => Ok(Access::Public),
+            (Some(AccessMode::Token) | None, None) => Ok(Access::Token),
         }
     }
 }
@@ -277,7 +277,7 @@ fn text_of(file: &Path) -> Result<String, String> {
 }
 
 /// Resolves the path `named` relative to the directory of `file`.
-fn beside(file: &Path, named: &Path) -> PathBuf {
+fn resolve_relative(file: &Path, named: &Path) -> PathBuf {
     file.parent().unwrap_or(Path::new("")).join(named)
 }
 

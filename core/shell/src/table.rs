@@ -42,7 +42,7 @@ impl Table {
             };
             let (empty, full): (Vec<&&str>, Vec<&&str>) = self.spare.iter().partition(is_empty);
             for least in empty.into_iter().chain(full) {
-                if width_of(&columns, LEGIBLE) > most {
+                if width_of(&columns, LEGIBLE_WIDTH) > most {
                     columns.retain(|column| column.title != *least);
                 }
             }
@@ -94,7 +94,7 @@ fn line(cells: &[String], columns: &[Column]) -> String {
 
 /// Returns the terminal's width, or `None` if standard output is not a terminal.
 pub(crate) fn width() -> Option<usize> {
-    let columns = || usize::from(Term::stdout().size().1).max(NARROWEST);
+    let columns = || usize::from(Term::stdout().size().1).max(MIN_WIDTH);
     io::stdout().is_terminal().then(columns)
 }
 
@@ -111,8 +111,8 @@ fn title(head: &str) -> &str {
 /// Formats name-value pairs, one per line, wrapping the values at `width`.
 pub(crate) fn entries(lines: &[(&str, String)], width: Option<usize>) -> String {
     let line = |(name, value): &(&str, String)| {
-        let line = format!("{name:<0$}{1}", NAMES, shown(value));
-        wrapped(&line, NAMES, width.unwrap_or(usize::MAX)) + "\n"
+        let line = format!("{name:<0$}{1}", NAME_WIDTH, shown(value));
+        wrapped(&line, NAME_WIDTH, width.unwrap_or(usize::MAX)) + "\n"
     };
     lines.iter().map(line).collect()
 }
@@ -138,11 +138,11 @@ pub(crate) fn wrapped(line: &str, indent: usize, most: usize) -> String {
 
 const GAP: &str = "  ";
 /// Optional columns are omitted before any column is truncated to less than this width.
-const LEGIBLE: usize = 20;
+const LEGIBLE_WIDTH: usize = 20;
 /// Minimum layout width, even on a narrower terminal.
-const NARROWEST: usize = 40;
+const MIN_WIDTH: usize = 40;
 /// Width of the name column in [`entries`].
-const NAMES: usize = 13;
+const NAME_WIDTH: usize = 13;
 
 #[cfg(test)]
 mod tests {

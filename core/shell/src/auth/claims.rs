@@ -35,9 +35,9 @@ impl Claim {
     pub(super) fn is(&self, pattern: &str, claims: &Claims) -> bool {
         match self.of(claims) {
             Some(Value::Array(items)) => {
-                items.iter().filter_map(text).any(|item| fits(pattern, &item))
+                items.iter().filter_map(text).any(|item| glob_matches(pattern, &item))
             }
-            Some(value) => text(value).is_some_and(|value| fits(pattern, &value)),
+            Some(value) => text(value).is_some_and(|value| glob_matches(pattern, &value)),
             None => false,
         }
     }
@@ -103,7 +103,7 @@ fn text(value: &Value) -> Option<String> {
 }
 
 /// Returns whether `text` matches a glob pattern in which each `*` matches any characters.
-fn fits(pattern: &str, text: &str) -> bool {
+fn glob_matches(pattern: &str, text: &str) -> bool {
     let Some((front, rest)) = pattern.split_once('*') else { return pattern == text };
     let Some(text) = text.strip_prefix(front) else { return false };
     let Some((middle, back)) = rest.rsplit_once('*') else { return text.ends_with(rest) };

@@ -1,6 +1,6 @@
 //! Fetches JWKS documents. Each fetch runs on its own thread, so a slow issuer blocks nothing else.
 
-use super::source::{Place, Remote, Source};
+use super::source::{Location, Remote, Source};
 use crate::client::{Event, Handle};
 use crate::clock::Clock;
 use crate::config::{secret_line, split_tls};
@@ -25,20 +25,20 @@ pub(crate) type Fetch = Arc<dyn Fn(&Arc<Source>) + Send + Sync>;
 /// Returns a [`Fetch`] that runs in the background and notifies the verifier when it finishes.
 pub(crate) fn fetcher<P: Platform>(post: Post<Letter>) -> Fetch {
     Arc::new(move |source| {
-        let Place::Url(remote) = source.at.clone() else { return };
+        let Location::Url(remote) = source.at.clone() else { return };
         let (unfetched, source, post) = (source, Arc::clone(source), post.clone());
         let fetch = move || {
             if let Err(why) = keys::<P>(&remote).and_then(|text| source.take(text)) {
                 log::keys_unavailable(&remote.url, &why);
                 log::flush();
             }
-            source.fetched();
+            source.finish_fetch();
             post.send(Address::Verifier, Letter::VerifyAgain);
         };
         // If the thread cannot be spawned, mark the fetch as finished so that it can be retried
         // later.
         if Builder::new().name("pico-keys".into()).spawn(fetch).is_err() {
-            unfetched.fetched();
+            unfetched.finish_fetch();
         }
     })
 }
@@ -46,8 +46,8 @@ pub(crate) fn fetcher<P: Platform>(post: Post<Letter>) -> Fetch {
 /// Fetches a source's keys synchronously. Does nothing for a file source.
 pub(super) fn fetch_now<P: Platform>(source: &Source) -> Result<(), String> {
     match &source.at {
-        Place::Url(remote) => keys::<P>(remote).and_then(|text| source.take(text)),
-        Place::File(_) => Ok(()),
+        Location::Url(remote) => keys::<P>(remote).and_then(|text| source.take(text)),
+        Location::File(_) => Ok(()),
     }
 }
 
@@ -95,12 +95,12 @@ fn get<P: Platform>(url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
     let mut client = Handle::start::<P>("pico-keys", tls).map_err(|error| error.to_string())?;
     let mut why = "no such host".to_owned();
     // Divide the timeout among the addresses, because the first may be unreachable.
-    let share = PATIENCE / u32::try_from(places.len().max(1)).unwrap_or(u32::MAX);
+    let share = FETCH_TIMEOUT / u32::try_from(places.len().max(1)).unwrap_or(u32::MAX);
     for place in places {
         let path = if path.is_empty() { "/" } else { path };
         let head = RequestHead::new(Method::GET, path.as_bytes(), fields.clone());
         let exchange = client.send(place, head, None);
-        match answer(&client, exchange, share) {
+        match read_response(&client, exchange, share) {
             Ok(body) => return Ok(body),
             Err(found) => why = found,
         }
@@ -108,10 +108,10 @@ fn get<P: Platform>(url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
     Err(format!("{url}: {why}"))
 }
 
-fn answer(client: &Handle, exchange: u64, patience: Duration) -> Result<Vec<u8>, String> {
+fn read_response(client: &Handle, exchange: u64, timeout: Duration) -> Result<Vec<u8>, String> {
     let (mut body, clock) = (Vec::new(), Clock::start());
     loop {
-        match client.hear(patience.saturating_sub(clock.now() - Instant::ZERO)) {
+        match client.hear(timeout.saturating_sub(clock.now() - Instant::ZERO)) {
             None => return Err("timed out waiting for a response".into()),
             Some((of, _)) if of != exchange => {}
             Some((_, Event::Response(head))) if head.status.as_u16() != 200 => {
@@ -130,6 +130,6 @@ fn answer(client: &Handle, exchange: u64, patience: Duration) -> Result<Vec<u8>,
 }
 
 /// Timeout for a complete response, shared by all of the host's addresses.
-const PATIENCE: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a JWKS or discovery document, in bytes.
 const KEYS_MAX: usize = 1 << 20;

@@ -81,17 +81,17 @@ impl AuthPort {
     }
 
     /// Reloads the files if they changed. Returns whether the set of valid tokens may have changed.
-    fn look(&self) -> bool {
+    fn reload(&self) -> bool {
         let change = self.policy.look();
         match &change {
-            Some(Change::Taken) => log::tokens_changed(self.name),
+            Some(Change::Taken) => log::tokens_reloaded(self.name),
             Some(Change::Unusable(why)) => log::tokens_unusable(self.name, why),
             None => {}
         }
         let sources = &self.policy.get().sources;
         let taken = change == Some(Change::Taken);
         sources.iter().fold(taken, |any, source| {
-            let changed = source.look().map_err(|why| log::tokens_unusable(self.name, &why));
+            let changed = source.reload().map_err(|why| log::tokens_unusable(self.name, &why));
             changed.unwrap_or(false) | any
         })
     }
@@ -135,7 +135,7 @@ pub(crate) fn explain<P: Platform>(
 /// Reloads the files of all ports and notifies the verifier of changes. Returns the number of
 /// invalid files.
 pub(crate) fn look(ports: &[Arc<AuthPort>], post: &Post<Letter>) -> u64 {
-    if ports.iter().fold(false, |any, port| port.look() | any) {
+    if ports.iter().fold(false, |any, port| port.reload() | any) {
         post.send(Address::Verifier, Letter::VerifyAgain);
     }
     ports.iter().map(|port| port.unusable()).sum()
@@ -171,7 +171,9 @@ impl Files {
             // If loading failed, keep the previous key sources, because the previous policy stays
             // in effect.
             if wrong.is_empty() {
-                policy.sources.retain(|one| policy.rules.iter().any(|rule| rule.keys.are_of(one)));
+                policy
+                    .sources
+                    .retain(|one| policy.rules.iter().any(|rule| rule.keys.come_from(one)));
                 *known = policy.sources.iter().map(Arc::downgrade).collect();
             }
         }

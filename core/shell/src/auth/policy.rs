@@ -39,7 +39,7 @@ pub(crate) enum Refusal {
     /// The token has expired or has no `exp` claim. Holds the token's subject.
     Expired(String),
     /// The token is not valid yet (`nbf`).
-    Early,
+    NotYetValid,
     /// An operator revoked the token or its subject.
     Revoked(Revoked),
     /// A claim does not match a rule. Holds the rule's name and the claim's name.
@@ -64,7 +64,7 @@ impl Refusal {
             | Self::Algorithm(_)
             | Self::Audience(_)
             | Self::Expired(_)
-            | Self::Early
+            | Self::NotYetValid
             | Self::Revoked(_)
             | Self::Rule(..) => Reason::Unauthenticated,
         }
@@ -99,7 +99,7 @@ impl fmt::Display for Refusal {
                     "the token for {subject:?} has expired or has no expiration time (exp)"
                 );
             }
-            Self::Early => "the token is not valid yet (nbf)",
+            Self::NotYetValid => "the token is not valid yet (nbf)",
             Self::Revoked(Revoked::Token) => "this token was revoked (jti)",
             Self::Revoked(_) => "the tokens of this subject were revoked (sub)",
             Self::Rule(name, claim) => {
@@ -230,10 +230,10 @@ impl Rule {
 
     /// Checks verified claims against this rule and returns what they allow.
     fn grant(&self, claims: &Claims, now: u64) -> Result<Grant, Refusal> {
-        if !self.audience.iter().any(|audience| is_for(claims, audience)) {
+        if !self.audience.iter().any(|audience| has_audience(claims, audience)) {
             return Err(Refusal::Audience(self.audience.join(" or ")));
         }
-        let grant = timed(claims, now)?;
+        let grant = check_validity(claims, now)?;
         if let Some((claim, _)) = self.claims.iter().find(|(claim, is)| !claim.is(is, claims)) {
             return Err(Refusal::Rule(self.name.clone(), claim.name().to_owned()));
         }
@@ -244,16 +244,16 @@ impl Rule {
 
 /// Checks the claims of a cluster-signed token and returns what they allow.
 pub(super) fn own(claims: &Claims, audience: &str, now: u64) -> Result<Grant, Refusal> {
-    if !is_for(claims, audience) {
+    if !has_audience(claims, audience) {
         return Err(Refusal::Audience(audience.to_owned()));
     }
-    let grant = timed(claims, now)?;
+    let grant = check_validity(claims, now)?;
     let listed = claims.get("endpoints").and_then(Value::as_array).into_iter().flatten();
     let endpoints = listed.filter_map(|one| EndpointPattern::parse(one.as_str()?).ok());
     Ok(Grant { endpoints: endpoints.collect(), ..grant })
 }
 
-pub(super) fn is_for(claims: &Claims, audience: &str) -> bool {
+pub(super) fn has_audience(claims: &Claims, audience: &str) -> bool {
     match claims.get("aud") {
         Some(Value::String(one)) => one == audience,
         Some(Value::Array(all)) => all.iter().any(|one| one.as_str() == Some(audience)),
@@ -262,7 +262,7 @@ pub(super) fn is_for(claims: &Claims, audience: &str) -> bool {
 }
 
 /// Checks `exp` and `nbf`, and returns a grant with the token's identity and remaining lifetime.
-fn timed(claims: &Claims, now: u64) -> Result<Grant, Refusal> {
+fn check_validity(claims: &Claims, now: u64) -> Result<Grant, Refusal> {
     let name = claims.get("sub").and_then(Value::as_str).unwrap_or_default();
     let name: String = name.chars().take(NAME_MAX).collect();
     let expired = || Refusal::Expired(name.clone());
@@ -274,7 +274,7 @@ fn timed(claims: &Claims, now: u64) -> Result<Grant, Refusal> {
     if claims.contains_key("nbf")
         && date(claims, "nbf").is_none_or(|begins| begins > now.saturating_add(LEEWAY))
     {
-        return Err(Refusal::Early);
+        return Err(Refusal::NotYetValid);
     }
     Ok(Grant {
         id: claims.get("jti").and_then(Value::as_str).map(RevokedName::new),

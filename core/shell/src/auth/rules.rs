@@ -3,7 +3,7 @@
 
 use super::claims::{Claim, Template};
 use super::keys::KeySet;
-use super::source::{Keys, Place, Remote, Source};
+use super::source::{Keys, Location, Remote, Source};
 use crate::config::{Flaws, Items, list, read_each, split_tls};
 use crate::reload::read;
 use crate::tls::ClientTls;
@@ -33,11 +33,11 @@ pub(super) struct Rule {
 /// A rule as deserialized from YAML, before validation.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-struct Written {
+struct RawRule {
     name: Option<String>,
     issuer: String,
     audience: Spanned<Items>,
-    keys: Option<Spanned<WrittenKeys>>,
+    keys: Option<Spanned<RawKeys>>,
     keys_ca: Option<PathBuf>,
     keys_token_file: Option<PathBuf>,
     algorithms: Option<Spanned<Items>>,
@@ -48,7 +48,7 @@ struct Written {
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum WrittenKeys {
+enum RawKeys {
     /// A URL or a file path.
     At(String),
     /// An inline JWKS.
@@ -67,7 +67,7 @@ pub(super) fn parse(
 ) -> Result<Vec<Rule>, Vec<String>> {
     let folder = file.parent().unwrap_or(Path::new(""));
     let (mut rules, mut flaws) = (Vec::new(), Flaws::default());
-    for Spanned { value, referenced, .. } in list::<Written>(text, FORM, &mut flaws) {
+    for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
         if for_endpoints && value.endpoints.as_ref().is_none_or(|given| given.value.is_empty()) {
             flaws.add(line, "endpoints is missing: list the endpoints that the rule allows".into());
@@ -81,7 +81,7 @@ pub(super) fn parse(
 /// Text for error messages: an example first line of a rule, and the meaning of an empty list.
 const FORM: (&str, &str) = ("issuer: https://accounts.example.com", "allows nothing");
 
-impl Written {
+impl RawRule {
     /// Validates the rule that starts at `line`. The result is usable only if no errors were added
     /// to `flaws`.
     fn read(
@@ -122,17 +122,17 @@ impl Written {
     fn keys(&self, folder: &Path, sources: &mut Vec<Arc<Source>>) -> Result<Keys, String> {
         let (url, discover) = match self.keys.as_ref().map(|keys| &keys.value) {
             None => (&self.issuer, true),
-            Some(WrittenKeys::Set(set)) => {
+            Some(RawKeys::Set(set)) => {
                 let set = KeySet::from_jwks(set.to_string().as_bytes(), false)?;
                 return Ok(Keys::Fixed(Arc::new(set)));
             }
-            Some(WrittenKeys::At(at)) if at.contains("://") => (at, false),
-            Some(WrittenKeys::At(file)) => {
+            Some(RawKeys::At(at)) if at.contains("://") => (at, false),
+            Some(RawKeys::At(file)) => {
                 let file = folder.join(file);
-                let told = |why| format!("{}: {why}", file.display());
-                let source = find(Place::File(file.clone()), sources);
-                read(&file).and_then(|text| source.take(text)).map_err(told)?;
-                return Ok(Keys::Of(source));
+                let with_file = |why| format!("{}: {why}", file.display());
+                let source = find(Location::File(file.clone()), sources);
+                read(&file).and_then(|text| source.take(text)).map_err(with_file)?;
+                return Ok(Keys::Loaded(source));
             }
         };
         if discover && !url.contains("://") {
@@ -147,12 +147,12 @@ impl Written {
         tls.open().map_err(|wrong| wrong.join("; ").replace("root-cas", "keys-ca"))?;
         let token_file = self.keys_token_file.as_ref().map(|file| folder.join(file));
         let remote = Remote { url: url.clone(), discover, tls, token_file };
-        Ok(Keys::Of(find(Place::Url(remote), sources)))
+        Ok(Keys::Loaded(find(Location::Url(remote), sources)))
     }
 }
 
 /// Returns the key source for a location, creating it if `sources` has none.
-fn find(at: Place, sources: &mut Vec<Arc<Source>>) -> Arc<Source> {
+fn find(at: Location, sources: &mut Vec<Arc<Source>>) -> Arc<Source> {
     if let Some(known) = sources.iter().find(|source| source.at == at) {
         return Arc::clone(known);
     }
@@ -164,8 +164,8 @@ fn find(at: Place, sources: &mut Vec<Arc<Source>>) -> Arc<Source> {
 /// Rejects key URLs that an on-path attacker could spoof: only HTTPS and loopback are allowed.
 pub(super) fn check(address: &str) -> Result<(), String> {
     let ((host, _), _, tls) = split_tls(address, &["http"])?;
-    let near = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    if tls || near {
+    let loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    if tls || loopback {
         return Ok(());
     }
     Err(format!(

@@ -14,18 +14,18 @@ pub(super) enum Keys {
     /// Keys written inline in the rule.
     Fixed(Arc<KeySet>),
     /// Keys loaded from a file or URL, which may change.
-    Of(Arc<Source>),
+    Loaded(Arc<Source>),
 }
 
 /// A reloadable set of an issuer's keys.
 pub(crate) struct Source {
-    pub(super) at: Place,
+    pub(super) at: Location,
     state: Mutex<State>,
 }
 
 /// The location of an issuer's keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Place {
+pub(super) enum Location {
     /// A local file.
     File(PathBuf),
     /// An HTTP or HTTPS URL.
@@ -55,9 +55,9 @@ struct State {
     /// Whether a fetch is in progress.
     fetching: bool,
     /// The start times of the latest fetch and of the latest successful fetch.
-    begun: [Option<Instant>; 2],
+    fetch_starts: [Option<Instant>; 2],
     /// Whether the key file is invalid and the error has been reported.
-    told: bool,
+    error_reported: bool,
 }
 
 impl Keys {
@@ -65,44 +65,44 @@ impl Keys {
     pub(super) fn now(&self) -> Option<Arc<KeySet>> {
         match self {
             Self::Fixed(keys) => Some(Arc::clone(keys)),
-            Self::Of(source) => source.state().keys.clone(),
+            Self::Loaded(source) => source.state().keys.clone(),
         }
     }
 
     /// Returns the source if it is a URL, where another fetch may find newer keys.
     pub(super) fn remote(&self) -> Option<&Arc<Source>> {
         match self {
-            Self::Of(source) if matches!(source.at, Place::Url(_)) => Some(source),
-            Self::Fixed(_) | Self::Of(_) => None,
+            Self::Loaded(source) if matches!(source.at, Location::Url(_)) => Some(source),
+            Self::Fixed(_) | Self::Loaded(_) => None,
         }
     }
 
     /// Returns whether these keys come from `source`.
-    pub(super) fn are_of(&self, source: &Arc<Source>) -> bool {
-        matches!(self, Self::Of(own) if Arc::ptr_eq(own, source))
+    pub(super) fn come_from(&self, source: &Arc<Source>) -> bool {
+        matches!(self, Self::Loaded(own) if Arc::ptr_eq(own, source))
     }
 }
 
 impl Source {
-    pub(super) fn new(at: Place) -> Self {
+    pub(super) fn new(at: Location) -> Self {
         Self { at, state: Mutex::default() }
     }
 
     /// Marks a fetch as started. Returns `false` if one is in progress or the source is not a URL.
-    pub(super) fn fetch(&self, now: Instant) -> bool {
+    pub(super) fn begin_fetch(&self, now: Instant) -> bool {
         let mut state = self.state();
-        if state.fetching || !matches!(self.at, Place::Url(_)) {
+        if state.fetching || !matches!(self.at, Location::Url(_)) {
             return false;
         }
-        (state.fetching, state.begun[0]) = (true, Some(now));
+        (state.fetching, state.fetch_starts[0]) = (true, Some(now));
         true
     }
 
     /// Marks a fetch as started because a token names an unknown key. Anyone can send such a token,
     /// so these fetches are rate limited. Returns whether the caller should fetch.
-    pub(super) fn miss(&self, now: Instant) -> bool {
-        let lately = self.state().missed.is_some_and(|missed| now - missed < AGAIN);
-        if lately || !self.fetch(now) {
+    pub(super) fn begin_fetch_on_miss(&self, now: Instant) -> bool {
+        let recently = self.state().missed.is_some_and(|missed| now - missed < MISS_INTERVAL);
+        if recently || !self.begin_fetch(now) {
             return false;
         }
         self.state().missed = Some(now);
@@ -110,8 +110,8 @@ impl Source {
     }
 
     /// Returns whether the fetch of the current keys started at or after the given time.
-    pub(super) fn is_newer_than(&self, shown: Instant) -> bool {
-        self.state().begun[1].is_some_and(|begun| begun >= shown)
+    pub(super) fn is_newer_than(&self, presented: Instant) -> bool {
+        self.state().fetch_starts[1].is_some_and(|fetch_starts| fetch_starts >= presented)
     }
 
     /// Returns whether a fetch is in progress.
@@ -120,41 +120,41 @@ impl Source {
     }
 
     /// Marks the fetch as finished, whether or not it succeeded.
-    pub(super) fn fetched(&self) {
+    pub(super) fn finish_fetch(&self) {
         self.state().fetching = false;
     }
 
     /// Reloads the keys if the source is a file, and returns whether they changed. An invalid file
     /// produces an error only once, until it becomes valid again.
-    pub(super) fn look(&self) -> Result<bool, String> {
-        let Place::File(file) = &self.at else { return Ok(false) };
+    pub(super) fn reload(&self) -> Result<bool, String> {
+        let Location::File(file) = &self.at else { return Ok(false) };
         let taken = read(file).and_then(|text| self.take(text));
         let mut state = self.state();
         match taken {
             Ok(()) => {
-                state.told = false;
+                state.error_reported = false;
                 Ok(state.changed)
             }
-            Err(_) if std::mem::replace(&mut state.told, true) => Ok(false),
+            Err(_) if std::mem::replace(&mut state.error_reported, true) => Ok(false),
             Err(why) => Err(format!("{}: {why}", file.display())),
         }
     }
 
     /// Returns whether the key file was invalid at the last reload.
     pub(super) fn is_unusable(&self) -> bool {
-        self.state().told
+        self.state().error_reported
     }
 
     /// Parses and stores keys that were read or fetched.
     pub(super) fn take(&self, text: Vec<u8>) -> Result<(), String> {
         if self.state().text != text {
-            let public = matches!(self.at, Place::Url(_));
+            let public = matches!(self.at, Location::Url(_));
             let keys = Some(Arc::new(KeySet::read(&text, public)?));
             let mut state = self.state();
             (state.keys, state.text, state.changed) = (keys, text, true);
         }
         let mut state = self.state();
-        state.begun[1] = state.begun[0];
+        state.fetch_starts[1] = state.fetch_starts[0];
         Ok(())
     }
 
@@ -175,6 +175,6 @@ impl fmt::Debug for Source {
 }
 
 /// Maximum time that a token waits for a key fetch.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const KEY_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum interval between fetches triggered by unknown key IDs, which anyone can put in a token.
-const AGAIN: Duration = Duration::from_secs(30);
+const MISS_INTERVAL: Duration = Duration::from_secs(30);

@@ -40,7 +40,7 @@ pub(crate) fn signer(keys: &[Key], token: &str) -> Option<usize> {
 
 /// Explains why the upstream port would refuse this token for `endpoint`, judging only by the
 /// token's claims. Returns `None` if they show no problem.
-pub(crate) fn trouble(token: &str, endpoint: &str, now: u64) -> Option<String> {
+pub(crate) fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> {
     let Some(claims) = claims(token) else {
         return Some("the token is not a JWT (create one with pico token create)".into());
     };
@@ -57,7 +57,7 @@ pub(crate) fn trouble(token: &str, endpoint: &str, now: u64) -> Option<String> {
         }
         (Some(_), _) => {}
     }
-    let port = PORTS.into_iter().find(|port| policy::is_for(&claims, &audience(port)))?;
+    let port = PORTS.into_iter().find(|port| policy::has_audience(&claims, &audience(port)))?;
     if port != "upstream" {
         return Some(format!("the token is for the {port} port, not the upstream port"));
     }
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn a_token_that_is_refused_tells_why_as_far_as_it_knows() {
         let key = Key::parse(&"0f".repeat(32)).unwrap();
-        let told = |claims| trouble(&sign(&key, &claims).unwrap(), "shop", 1_000);
+        let told = |claims| diagnose(&sign(&key, &claims).unwrap(), "shop", 1_000);
         for (claims, why) in [
             (json!({"exp": 900}), "the token expired at 1970-01-01 00:15:00"),
             (json!({"aud": "pico-upstream"}), "the token has no expiration time"),
@@ -110,6 +110,6 @@ mod tests {
         }
         assert_eq!(told(json!({"exp": 2_000, "aud": "pico-upstream", "endpoints": ["sh*"]})), None);
         assert_eq!(told(json!({"exp": 2_000, "aud": "of somebody else"})), None);
-        assert!(trouble("x", "shop", 0).unwrap().contains("not a JWT"));
+        assert!(diagnose("x", "shop", 0).unwrap().contains("not a JWT"));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::policy::{Policy, Refusal};
 use super::revocations::{Revocations, Saved};
-use super::source::PATIENCE;
+use super::source::KEY_WAIT_TIMEOUT;
 use super::{AuthPort, Fetch};
 use crate::log;
 use pico_core::Instant;
@@ -27,24 +27,24 @@ pub struct Verifier {
     /// The wall-clock time, in Unix seconds.
     wall: u64,
     /// The wall-clock time at which the monotonic clock was zero. A change reveals a clock jump.
-    begun: u64,
+    wall_offset: u64,
     /// Requests that are waiting for a key fetch, with their deadlines, in arrival order.
-    waiting: VecDeque<(Instant, Question)>,
+    waiting: VecDeque<(Instant, VerifyRequest)>,
     /// The revocations currently in effect.
     revocations: Revocations,
     /// The file that revocations are saved to, if configured.
     saved: Option<Saved>,
     /// Rate limiters for logging refused tokens, one per port and reason.
-    told: BTreeMap<(Port, String), Throttle>,
+    log_throttles: BTreeMap<(Port, String), Throttle>,
 }
 
 /// A worker's request to verify a token.
-struct Question {
+struct VerifyRequest {
     worker: WorkerId,
     port: Port,
     token: Token,
     /// When the token was presented. Keys fetched after this time need not be fetched again.
-    shown: Instant,
+    presented: Instant,
 }
 
 /// The verifier's timers.
@@ -53,6 +53,7 @@ pub enum Timer {
     /// Fetches all remote keys again.
     Refresh,
     /// The timeout for tokens that are waiting for a key fetch.
+    #[doc(alias = "timeout")]
     Patience,
     /// Checks whether the wall clock has jumped.
     Clock,
@@ -71,12 +72,24 @@ impl Verifier {
         let mut io = Io::default();
         io.clock.advance(now);
         io.timers.set(Timer::Refresh, now);
-        io.timers.set(Timer::Clock, now + CLOCK);
+        io.timers.set(Timer::Clock, now + CLOCK_CHECK_INTERVAL);
         let known = ports.iter().map(|port| port.policy.get()).collect();
-        let (waiting, told) = (VecDeque::new(), BTreeMap::new());
+        let (waiting, log_throttles) = (VecDeque::new(), BTreeMap::new());
         let revocations = Revocations::default();
-        let (wall, begun) = (0, 0);
-        Self { io, ports, known, workers, fetch, wall, begun, waiting, revocations, saved, told }
+        let (wall, wall_offset) = (0, 0);
+        Self {
+            io,
+            ports,
+            known,
+            workers,
+            fetch,
+            wall,
+            wall_offset,
+            waiting,
+            revocations,
+            saved,
+            log_throttles,
+        }
     }
 
     /// Creates a verifier that neither fetches keys nor saves revocations.
@@ -86,11 +99,11 @@ impl Verifier {
 
     /// Verifies a token and replies to the worker. If a key fetch could change the result, the
     /// request waits for the fetch, up to the deadline `until`.
-    fn verify(&mut self, until: Instant, question: Question) {
+    fn verify(&mut self, until: Instant, request: VerifyRequest) {
         let now = self.io.clock.now();
-        let mut found = self.look(&question);
+        let mut found = self.evaluate(&request);
         if let Err(Refusal::Keys(source)) = &found
-            && source.is_newer_than(question.shown)
+            && source.is_newer_than(request.presented)
         {
             found = Err(Refusal::NoSuchKey);
         }
@@ -98,31 +111,30 @@ impl Verifier {
             && until > now
             && self.waiting.len() < WAITING_MAX
         {
-            if source.miss(now) {
+            if source.begin_fetch_on_miss(now) {
                 (self.fetch)(source);
             }
             if source.is_fetching() {
-                self.waiting.push_back((until, question));
+                self.waiting.push_back((until, request));
                 return self.io.timers.set(Timer::Patience, self.waiting[0].0);
             }
         }
-        self.answer(question, found);
+        self.answer(request, found);
     }
 
-    fn look(&self, question: &Question) -> Result<Grant, Refusal> {
-        let port = self.ports.iter().find(|port| port.port == question.port);
+    fn evaluate(&self, request: &VerifyRequest) -> Result<Grant, Refusal> {
+        let port = self.ports.iter().find(|port| port.port == request.port);
         port.map_or(Err(Refusal::Unknown), |port| {
-            port.policy.get().verify(&question.token, self.wall, &self.revocations)
+            port.policy.get().verify(&request.token, self.wall, &self.revocations)
         })
     }
 
-    fn answer(&mut self, question: Question, found: Result<Grant, Refusal>) {
-        let Question { worker, port, token, .. } = question;
+    fn answer(&mut self, request: VerifyRequest, found: Result<Grant, Refusal>) {
+        let VerifyRequest { worker, port, token, .. } = request;
         if let Err(why) = &found {
-            let told = self.told.entry((port, why.to_string())).or_default();
-            let told = told.tell(self.io.clock.now(), QUIET);
-            if let Some(untold) = told {
-                log::token_refused(port, why, untold);
+            let throttle = self.log_throttles.entry((port, why.to_string())).or_default();
+            if let Some(suppressed) = throttle.tell(self.io.clock.now(), LOG_INTERVAL) {
+                log::token_refused(port, why, suppressed);
             }
         }
         let found = found.map(Arc::new).map_err(|why| why.reason());
@@ -135,16 +147,16 @@ impl Verifier {
 
     /// Retries the waiting requests after a key fetch or a rule change.
     fn changed(&mut self) {
-        for (until, question) in std::mem::take(&mut self.waiting) {
-            self.verify(until, question);
+        for (until, request) in std::mem::take(&mut self.waiting) {
+            self.verify(until, request);
         }
         if self.has_changed() {
-            self.tell_workers();
+            self.notify_workers();
         }
     }
 
     /// Notifies all workers that they must verify their cached tokens again.
-    fn tell_workers(&mut self) {
+    fn notify_workers(&mut self) {
         for worker in (0..self.workers).map(WorkerId) {
             self.write(worker, Letter::VerifyAgain);
         }
@@ -167,11 +179,11 @@ impl Verifier {
     fn refresh(&mut self) {
         let now = self.io.clock.now();
         for source in self.known.iter().flat_map(|policy| &policy.sources) {
-            if source.fetch(now) {
+            if source.begin_fetch(now) {
                 (self.fetch)(source);
             }
         }
-        self.io.timers.set(Timer::Refresh, now + REFRESH);
+        self.io.timers.set(Timer::Refresh, now + REFRESH_INTERVAL);
     }
 }
 
@@ -194,26 +206,27 @@ impl App for Verifier {
             let (now, wall) = (self.io.clock.now().since(Instant::ZERO).as_secs(), wall.as_unix());
             // If the wall clock jumped, earlier results used the wrong time and must be verified
             // again.
-            let begun = wall.saturating_sub(now);
-            let jumps = self.wall > 0 && begun.abs_diff(self.begun) > JUMP;
+            let wall_offset = wall.saturating_sub(now);
+            let jumps =
+                self.wall > 0 && wall_offset.abs_diff(self.wall_offset) > CLOCK_JUMP_THRESHOLD;
             if self.wall == 0 || jumps {
-                self.begun = begun;
+                self.wall_offset = wall_offset;
             }
             self.wall = wall;
             if jumps {
-                self.tell_workers();
+                self.notify_workers();
             }
         } else if let Input::Letter(Letter::Verify { worker, port, token, again }) = input {
             let now = self.io.clock.now();
             // A token that is verified again was valid under earlier keys. If its key is missing
             // now, the key was withdrawn, so no fetch is needed.
-            let shown = if again { Instant::ZERO } else { now };
-            self.verify(now + PATIENCE, Question { worker, port, token, shown });
+            let presented = if again { Instant::ZERO } else { now };
+            self.verify(now + KEY_WAIT_TIMEOUT, VerifyRequest { worker, port, token, presented });
         } else if let Input::Letter(Letter::VerifyAgain) = input {
             self.changed();
         } else if let Input::Letter(Letter::Revocations(all)) = input {
             self.revocations = Revocations::new(&all);
-            self.tell_workers();
+            self.notify_workers();
             if let Some(Err(why)) = self.saved.as_ref().map(|saved| saved.write(&all)) {
                 log::revocations_unsaved(&why);
             }
@@ -229,13 +242,15 @@ impl App for Verifier {
             Timer::Refresh => self.refresh(),
             // The timer only needs to fire: the driver delivers the wall-clock time when a timer is
             // due.
-            Timer::Clock => self.io.timers.set(Timer::Clock, self.io.clock.now() + CLOCK),
+            Timer::Clock => {
+                self.io.timers.set(Timer::Clock, self.io.clock.now() + CLOCK_CHECK_INTERVAL);
+            }
             Timer::Patience => {
                 let now = self.io.clock.now();
-                while let Some((until, question)) =
+                while let Some((until, request)) =
                     self.waiting.pop_front_if(|(until, _)| *until <= now)
                 {
-                    self.verify(until, question);
+                    self.verify(until, request);
                 }
                 if let Some((until, _)) = self.waiting.front() {
                     self.io.timers.set(Timer::Patience, *until);
@@ -246,12 +261,12 @@ impl App for Verifier {
 }
 
 /// How often to check for a wall-clock jump.
-const CLOCK: Duration = Duration::from_secs(5);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Wall-clock drift, in seconds, above which the clock is considered to have jumped.
-const JUMP: u64 = 60;
+const CLOCK_JUMP_THRESHOLD: u64 = 60;
 /// Maximum number of tokens waiting for a key fetch.
 const WAITING_MAX: usize = 1_024;
 /// How often remote keys are refreshed. HTTP cache headers are ignored.
-const REFRESH: Duration = Duration::from_mins(5);
+const REFRESH_INTERVAL: Duration = Duration::from_mins(5);
 /// Minimum interval between log lines for tokens refused on the same port for the same reason.
-const QUIET: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);

@@ -73,12 +73,12 @@ pub struct Load {
     idle: VecDeque<ConnId>,
     /// Number of additional requests that each connection would send if the server's stream limit
     /// allowed.
-    held_up: BTreeMap<ConnId, usize>,
+    blocked: BTreeMap<ConnId, usize>,
     /// The scheduled times of pending connection attempts.
-    absent: VecDeque<Instant>,
+    pending_dials: VecDeque<Instant>,
     dialing: usize,
     /// Connections that are established but have not finished the TLS handshake.
-    shaking: BTreeSet<ConnId>,
+    handshaking: BTreeSet<ConnId>,
     /// Number of finished connection attempts, successful or not.
     tried: usize,
     stage: Stage,
@@ -91,7 +91,7 @@ pub struct Load {
     reports: Sender<Report>,
     /// Number of failed connection attempts: in total, and since the last success.
     failures: usize,
-    in_a_row: usize,
+    consecutive_failures: usize,
 }
 
 /// The phase of a benchmark run.
@@ -131,10 +131,10 @@ impl Load {
             limits: Arc::new(limits),
             io: Io::default(),
             idle: VecDeque::new(),
-            held_up: BTreeMap::new(),
-            absent: VecDeque::new(),
+            blocked: BTreeMap::new(),
+            pending_dials: VecDeque::new(),
             dialing: 0,
-            shaking: BTreeSet::new(),
+            handshaking: BTreeSet::new(),
             tried: 0,
             stage: Stage::New,
             from: Instant::ZERO,
@@ -143,16 +143,16 @@ impl Load {
             report: Instant::ZERO,
             reports,
             failures: 0,
-            in_a_row: 0,
+            consecutive_failures: 0,
         }
     }
 
     fn start(&mut self) {
         if self.stage == Stage::New {
             let now = self.io.clock.now();
-            self.stage = Stage::Opening(now + OPENING);
+            self.stage = Stage::Opening(now + OPENING_TIMEOUT);
             self.report = now + REPORT;
-            self.absent = std::iter::repeat_n(now, self.share.connections).collect();
+            self.pending_dials = std::iter::repeat_n(now, self.share.connections).collect();
         }
     }
 
@@ -218,7 +218,7 @@ impl Load {
     }
 
     /// Does all work that is due: reporting, connecting, sending and changing phase.
-    fn go_on(&mut self) {
+    fn advance(&mut self) {
         let now = self.io.clock.now();
         if self.stage != Stage::New && self.stage != Stage::Done && self.report <= now {
             self.count();
@@ -247,10 +247,10 @@ impl Load {
 
     fn dial(&mut self, now: Instant) {
         if matches!(self.stage, Stage::Ending(_) | Stage::Done) {
-            self.absent.clear();
+            self.pending_dials.clear();
         }
-        while self.dialing < DIALS_MAX && self.absent.front().is_some_and(|at| *at <= now) {
-            self.absent.pop_front();
+        while self.dialing < DIALS_MAX && self.pending_dials.front().is_some_and(|at| *at <= now) {
+            self.pending_dials.pop_front();
             let places = &self.share.places;
             let Some(to) = places.get(self.failures % places.len().max(1)).copied() else { return };
             let wire = self.share.plan.wire();
@@ -265,7 +265,7 @@ impl Load {
     fn connected(&mut self, id: ConnId) {
         self.dialing -= 1;
         self.tried += 1;
-        self.in_a_row = 0;
+        self.consecutive_failures = 0;
         self.idle.extend(std::iter::repeat_n(id, self.share.plan.streams.max(1)));
     }
 
@@ -280,8 +280,8 @@ impl Load {
             self.tally.error(UNREACHABLE);
         }
         // Exponential backoff: the delay doubles each time all connections have failed.
-        let rounds = self.in_a_row / self.share.connections.max(1);
-        self.in_a_row += 1;
+        let rounds = self.consecutive_failures / self.share.connections.max(1);
+        self.consecutive_failures += 1;
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
         self.replace(id, RETRY.saturating_mul(2_u32.saturating_pow(rounds)).min(RETRY_MAX));
     }
@@ -297,7 +297,7 @@ impl Load {
             let Some((conn, stream)) =
                 conn.and_then(|conn| conn.machine.next_stream().map(|stream| (conn, stream)))
             else {
-                *self.held_up.entry(id).or_default() += 1;
+                *self.blocked.entry(id).or_default() += 1;
                 continue;
             };
             let asked = Asked { due, sent: now, status: 0, body: Vec::new() };
@@ -382,8 +382,8 @@ impl Load {
     /// Schedules a new connection to replace a closed or failed one.
     fn replace(&mut self, id: ConnId, after: Duration) {
         self.idle.retain(|idle| *idle != id);
-        self.held_up.remove(&id);
-        self.absent.push_back(self.io.clock.now() + after);
+        self.blocked.remove(&id);
+        self.pending_dials.push_back(self.io.clock.now() + after);
     }
 
     /// Returns the next time at which the machine has scheduled work.
@@ -394,7 +394,7 @@ impl Load {
             Stage::Sending(to) => self.due().map_or(to, |due| due.min(to)),
             Stage::Opening(until) | Stage::Ending(until) => until,
         };
-        let dial = self.absent.front().copied().filter(|_| self.dialing < DIALS_MAX);
+        let dial = self.pending_dials.front().copied().filter(|_| self.dialing < DIALS_MAX);
         Some(dial.unwrap_or(stage).min(stage).min(self.report))
     }
 }
@@ -425,10 +425,10 @@ impl App for Load {
             if self.share.plan.wire() == Wire::Plain {
                 self.connected(conn);
             } else {
-                self.shaking.insert(conn);
+                self.handshaking.insert(conn);
             }
         } else if let Input::Negotiated { conn, .. } = input {
-            self.shaking.remove(&conn);
+            self.handshaking.remove(&conn);
             self.connected(conn);
         } else if let Input::Unreachable { conn, fault } = input {
             self.io.forget(conn);
@@ -437,7 +437,7 @@ impl App for Load {
     }
 
     fn act(&mut self, id: ConnId, machine::Action(stream, action): machine::Action) {
-        let more = self.held_up.remove(&id).unwrap_or_default();
+        let more = self.blocked.remove(&id).unwrap_or_default();
         self.idle.extend(std::iter::repeat_n(id, more));
         match action {
             http1::Action::Response { head, end } => self.response(id, stream, &head, end),
@@ -457,7 +457,7 @@ impl App for Load {
             http1::Action::Trailers(_) => self.answered(id, stream),
             http1::Action::Failed { reason, .. } => self.failed(id, stream, reason),
             http1::Action::Idle => self.idle.push_back(id),
-            http1::Action::Closed(_) if self.shaking.remove(&id) => {
+            http1::Action::Closed(_) if self.handshaking.remove(&id) => {
                 let fault = self.io.conns.get(id).and_then(|conn| conn.fault);
                 self.unreachable(id, fault.unwrap_or(Fault::Reset));
             }
@@ -468,7 +468,7 @@ impl App for Load {
 
     fn settle(&mut self) {
         if self.stage != Stage::Done {
-            self.go_on();
+            self.advance();
         }
         match self.wake() {
             Some(at) => self.io.timers.set((), at),
@@ -481,7 +481,7 @@ impl App for Load {
 /// backlog.
 const DIALS_MAX: usize = 128;
 /// Maximum time to wait for the initial connections before sending starts.
-const OPENING: Duration = Duration::from_secs(5);
+const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Initial backoff after a failed connection attempt.
 const RETRY: Duration = Duration::from_millis(100);
 /// Maximum backoff between connection attempts.

@@ -71,12 +71,12 @@ impl Plan {
 
     pub(super) fn read(matches: &ArgMatches) -> Result<Self, Refusal> {
         let word = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
-        let told = |name: &'static str| move |why| Refusal(format!("--{name}: {why}"));
+        let flag_error = |name: &'static str| move |why| Refusal(format!("--{name}: {why}"));
         let ((host, port), target, secure) =
             split_tls(word(URL), &["http"]).map_err(|why| Refusal(format!("URL: {why}")))?;
         let tls = tls::profile(matches, &host, secure, "URL")?;
         let target = if target.is_empty() { "/" } else { target }.to_owned();
-        let body = size(word(BODY)).map_err(told(BODY))?;
+        let body = size(word(BODY)).map_err(flag_error(BODY))?;
         if body > BODY_MAX {
             return Err(Refusal(format!("--{BODY}: expected at most {BODY_MAX} bytes")));
         }
@@ -88,19 +88,19 @@ impl Plan {
         };
         let mut endpoints = Vec::new();
         for text in matches.get_many::<String>(ENDPOINT).into_iter().flatten() {
-            endpoints.extend(spread(text).map_err(told(ENDPOINT))?);
+            endpoints.extend(expand_range(text).map_err(flag_error(ENDPOINT))?);
         }
         let mut fields = Vec::new();
         for text in matches.get_many::<String>(HEADER).into_iter().flatten() {
-            fields.push(field(text).map_err(told(HEADER))?);
+            fields.push(field(text).map_err(flag_error(HEADER))?);
         }
         let rate = matches.get_one::<String>(RATE).map(|text| count(text, RATE_MAX));
-        let rate = rate.transpose().map_err(told(RATE))?;
-        let workers = count(word(WORKERS), 64).map_err(told(WORKERS))?;
-        let connections = count(word(CONNECTIONS), 65_536).map_err(told(CONNECTIONS))?;
+        let rate = rate.transpose().map_err(flag_error(RATE))?;
+        let workers = count(word(WORKERS), 64).map_err(flag_error(WORKERS))?;
+        let connections = count(word(CONNECTIONS), 65_536).map_err(flag_error(CONNECTIONS))?;
         let streams = match word(STREAMS) {
             "" => usize::from(matches.get_flag(tls::HTTP2)),
-            text => count(text, 1000).map_err(told(STREAMS))?,
+            text => count(text, 1000).map_err(flag_error(STREAMS))?,
         };
         Ok(Self {
             host,
@@ -114,8 +114,8 @@ impl Plan {
             connections,
             streams,
             rate: rate.map(|rate| u64::try_from(rate).unwrap_or(u64::MAX)),
-            duration: positive(word(DURATION)).map_err(told(DURATION))?,
-            timeout: positive(word(TIMEOUT)).map_err(told(TIMEOUT))?,
+            duration: positive(word(DURATION)).map_err(flag_error(DURATION))?,
+            timeout: positive(word(TIMEOUT)).map_err(flag_error(TIMEOUT))?,
             workers: u16::try_from(workers.min(connections)).unwrap_or(1),
             json: matches.get_flag(JSON),
         })
@@ -146,7 +146,7 @@ impl Plan {
 }
 
 /// Expands an endpoint range: `shop-{1..100}` yields 100 names, and `shop` yields one.
-fn spread(text: &str) -> Result<Vec<String>, String> {
+fn expand_range(text: &str) -> Result<Vec<String>, String> {
     let wrong = || format!("expected a name or a range such as shop-{{1..100}}, not {text:?}");
     let Some((before, rest)) = text.split_once('{') else { return Ok(vec![text.to_owned()]) };
     let (range, after) = rest.split_once('}').ok_or_else(wrong)?;
@@ -261,10 +261,10 @@ mod tests {
 
     #[test]
     fn a_name_may_stand_for_many() {
-        assert_eq!(spread("shop"), Ok(vec!["shop".to_owned()]));
-        assert_eq!(spread("a{1..3}b").unwrap(), ["a1b", "a2b", "a3b"]);
+        assert_eq!(expand_range("shop"), Ok(vec!["shop".to_owned()]));
+        assert_eq!(expand_range("a{1..3}b").unwrap(), ["a1b", "a2b", "a3b"]);
         for wrong in ["{", "a{1}", "a{3..1}", "a{x..y}", "a{0..1000000}"] {
-            assert!(spread(wrong).is_err(), "{wrong:?}");
+            assert!(expand_range(wrong).is_err(), "{wrong:?}");
         }
     }
 

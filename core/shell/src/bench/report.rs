@@ -13,27 +13,27 @@ use std::time::Duration;
 /// Merges the workers' reports until all workers finish. Shows live progress on a terminal.
 /// Otherwise prints at most one line, when it has to wait for late responses.
 pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> Tally {
-    let (mut tally, mut lately) = (Tally::default(), Tally::default());
+    let (mut tally, mut recent) = (Tally::default(), Tally::default());
     let mut late = BTreeMap::new();
     let began = clock.now();
     let mut shown = began;
     let terminal = io::stderr().is_terminal();
-    let mut told = false;
+    let mut announced = false;
     while let Ok(report) = reports.recv() {
         tally.add(&report.tally);
-        lately.add(&report.tally);
+        recent.add(&report.tally);
         late.insert(report.worker, report.late);
         let now = clock.now();
         let waiting = waiting(&late);
         // Ignore write errors: the benchmark continues if the terminal is closed.
         if terminal && now.since(shown) >= SECOND {
             let line = waiting
-                .unwrap_or_else(|| progress(&lately, now.since(shown), now.since(began), plan));
+                .unwrap_or_else(|| progress(&recent, now.since(shown), now.since(began), plan));
             let _ = write!(io::stderr(), "\r\u{1b}[K{line}");
-            (shown, lately) = (now, Tally::default());
-        } else if let Some(line) = waiting.filter(|_| !terminal && !told) {
+            (shown, recent) = (now, Tally::default());
+        } else if let Some(line) = waiting.filter(|_| !terminal && !announced) {
             let _ = writeln!(io::stderr(), "pico: {line}");
-            told = true;
+            announced = true;
         }
     }
     if terminal {
@@ -51,11 +51,11 @@ fn waiting(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
     (answers > 0).then(|| format!("waiting for {answers} late {word}, {patience} s at most"))
 }
 
-fn progress(lately: &Tally, span: Duration, since: Duration, plan: &Plan) -> String {
-    let rate = each_second(lately.answers(), span);
-    let quantile = |q| millis(&lately.latency, lately.latency.value_at_quantile(q));
+fn progress(recent: &Tally, span: Duration, since: Duration, plan: &Plan) -> String {
+    let rate = per_second(recent.answers(), span);
+    let quantile = |q| millis(&recent.latency, recent.latency.value_at_quantile(q));
     let (p50, p99) = (quantile(0.5), quantile(0.99));
-    let failed = lately.failures();
+    let failed = recent.failures();
     let (at, of) = (since.as_secs(), plan.duration.as_secs());
     format!("{at} of {of} s   {rate:.0} requests/s   p50 {p50}   p99 {p99}   {failed} failed")
 }
@@ -67,7 +67,7 @@ pub(super) fn text(tally: &Tally, plan: &Plan) -> String {
 
 fn plain(tally: &Tally, plan: &Plan) -> String {
     let (answers, span) = (tally.in_time(), tally.span);
-    let (seconds, rate) = (span.as_secs_f64(), each_second(answers, span));
+    let (seconds, rate) = (span.as_secs_f64(), per_second(answers, span));
     let mut text = format!("Responses  {answers} in {seconds:.1} s, {rate:.0} per second\n");
     if tally.late > 0 {
         let _ = writeln!(text, "Late       {} more arrived after sending stopped", tally.late);
@@ -80,7 +80,7 @@ fn plain(tally: &Tally, plan: &Plan) -> String {
         let unsent = tally.unsent;
         let _ = writeln!(text, "Unsent     {unsent} scheduled requests had no free connection");
     }
-    let mib = |bytes| format!("{:.1}", each_second(bytes, span) / f64::from(1 << 20));
+    let mib = |bytes| format!("{:.1}", per_second(bytes, span) / f64::from(1 << 20));
     let (sent, received) = (mib(tally.bytes_out), mib(tally.bytes_in - tally.late_bytes_in));
     let _ = writeln!(text, "Bodies     {sent} MiB/s sent, {received} MiB/s received");
     let _ = writeln!(text, "Latency    {}", quantiles(&tally.latency));
@@ -97,7 +97,7 @@ fn json(tally: &Tally, plan: &Plan) -> Value {
         "rate": plan.rate,
         "endpoints": plan.endpoints.len(),
         "answers": tally.answers(),
-        "answers_per_second": each_second(tally.in_time(), tally.span),
+        "answers_per_second": per_second(tally.in_time(), tally.span),
         "late": tally.late,
         "failures": tally.failures(),
         "unsent": tally.unsent,
@@ -134,7 +134,7 @@ fn times(histogram: &Histogram<u64>) -> Value {
     times
 }
 
-fn each_second(count: u64, span: Duration) -> f64 {
+fn per_second(count: u64, span: Duration) -> f64 {
     #[expect(clippy::cast_precision_loss, reason = "a displayed rate needs only a few digits")]
     let count = count as f64;
     count / span.as_secs_f64().max(0.001)

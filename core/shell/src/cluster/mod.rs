@@ -35,13 +35,13 @@ pub(crate) fn parent() -> clap::Arg {
 /// An input to the main loop of `pico cluster`.
 enum Event {
     /// A node's process wrote a log line.
-    Line { node: usize, life: u64, text: String },
+    Line { node: usize, generation: u64, text: String },
     /// A node's process exited.
-    Ended { node: usize, life: u64 },
+    Exited { node: usize, generation: u64 },
     /// The user typed a line.
     Typed(String),
     /// The cluster should stop: standard input or output was closed, or a signal arrived.
-    Over,
+    Stop,
 }
 
 /// Runs a cluster until the user types `quit`, standard input closes, or a signal arrives.
@@ -52,11 +52,11 @@ pub(crate) fn run<P: Platform>(settings: &Cluster) -> Result<(), Failure> {
     let proxy = bind("proxy.bind-addr", settings.proxy)?;
     let upstream = bind("upstream.bind-addr", settings.upstream)?;
     let (sender, events) = channel();
-    let mut field = Field { nodes: Vec::new(), sender: sender.clone(), settings };
-    field.start_all(&events)?;
-    let backends = field.nodes.iter().filter_map(Node::backend).collect();
+    let mut supervisor = Supervisor { nodes: Vec::new(), sender: sender.clone(), settings };
+    supervisor.start_all(&events)?;
+    let backends = supervisor.nodes.iter().filter_map(Node::backend).collect();
     let [proxy_tls, upstream_tls, admin_tls] =
-        field.nodes.first().map(Node::speaks_tls).unwrap_or_default();
+        supervisor.nodes.first().map(Node::uses_tls).unwrap_or_default();
     if admin_tls {
         let why = "admin.tls.cert: not supported by pico cluster, whose load balancer checks \
             readiness over plain HTTP; remove the setting";
@@ -64,37 +64,37 @@ pub(crate) fn run<P: Platform>(settings: &Cluster) -> Result<(), Failure> {
     }
     let balancer = Stand::start::<P>(proxy, upstream, backends)?;
     announce(settings.nodes, (balancer.proxy, proxy_tls), (balancer.upstream, upstream_tls));
-    listen_to_people::<P>(&sender)?;
+    spawn_input_threads::<P>(&sender)?;
     log::when_nobody_reads(move || {
-        let _ = sender.send(Event::Over);
+        let _ = sender.send(Event::Stop);
     });
     for event in &events {
         match event {
-            Event::Line { node, life, text } => field.line(node, life, &text),
-            Event::Ended { node, life } => field.ended(node, life),
+            Event::Line { node, generation, text } => supervisor.line(node, generation, &text),
+            Event::Exited { node, generation } => supervisor.ended(node, generation),
             Event::Typed(line) => {
-                if field.typed(&line) {
+                if supervisor.typed(&line) {
                     break;
                 }
             }
-            Event::Over => break,
+            Event::Stop => break,
         }
         log::flush();
     }
     // Dropping a node kills its process. A test cluster needs no graceful shutdown.
-    drop(field);
+    drop(supervisor);
     balancer.stop()?;
     Ok(())
 }
 
 /// Starts and controls the node processes.
-struct Field<'a> {
+struct Supervisor<'a> {
     nodes: Vec<Node>,
     sender: Sender<Event>,
     settings: &'a Cluster,
 }
 
-impl Field<'_> {
+impl Supervisor<'_> {
     /// Starts the nodes one at a time, so that each can join the earlier ones.
     fn start_all(&mut self, events: &Receiver<Event>) -> Result<(), Failure> {
         for at in 0..self.settings.nodes {
@@ -102,9 +102,9 @@ impl Field<'_> {
             self.start(at)?;
             while !self.nodes.iter().all(Node::has_been_ready) {
                 let late = |_| io::Error::other(format!("node-{} did not become ready", at + 1));
-                match events.recv_timeout(PATIENCE).map_err(late)? {
-                    Event::Line { node, life, text } => self.line(node, life, &text),
-                    Event::Ended { node, .. } => {
+                match events.recv_timeout(START_TIMEOUT).map_err(late)? {
+                    Event::Line { node, generation, text } => self.line(node, generation, &text),
+                    Event::Exited { node, .. } => {
                         let why = format!(
                             "node-{} exited before it was ready; see its log above",
                             node + 1
@@ -112,7 +112,7 @@ impl Field<'_> {
                         return Err(io::Error::other(why).into());
                     }
                     // The input and signal threads have not started yet.
-                    Event::Typed(_) | Event::Over => {}
+                    Event::Typed(_) | Event::Stop => {}
                 }
                 log::flush();
             }
@@ -124,38 +124,38 @@ impl Field<'_> {
         let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != at);
         let join: Vec<String> = others.filter_map(|(_, node)| node.gossip()).collect();
         let Some(node) = self.nodes.get_mut(at) else { return Ok(()) };
-        let (life, log) = node.start(&join, self.settings)?;
+        let (generation, log) = node.start(&join, self.settings)?;
         let sender = self.sender.clone();
         thread::Builder::new().name(format!("pico-log-{at}")).spawn(move || {
             for text in io::BufReader::new(log).lines().map_while(Result::ok) {
                 // The receiver is dropped only when the cluster is exiting, so ignore send errors.
-                let _ = sender.send(Event::Line { node: at, life, text });
+                let _ = sender.send(Event::Line { node: at, generation, text });
             }
-            let _ = sender.send(Event::Ended { node: at, life });
+            let _ = sender.send(Event::Exited { node: at, generation });
         })?;
         Ok(())
     }
 
-    fn line(&mut self, at: usize, life: u64, text: &str) {
+    fn line(&mut self, at: usize, generation: u64, text: &str) {
         let Some(node) = self.nodes.get_mut(at) else { return };
-        if let Some(told) = node.hear(life, text) {
-            say(at, &told);
+        if let Some(summary) = node.handle_log_line(generation, text) {
+            report(at, &summary);
         }
     }
 
-    fn ended(&mut self, at: usize, life: u64) {
+    fn ended(&mut self, at: usize, generation: u64) {
         let Some(node) = self.nodes.get_mut(at) else { return };
-        let Some(again) = node.ended(life) else { return };
-        say(at, node.state());
+        let Some(again) = node.ended(generation) else { return };
+        report(at, node.state());
         if again {
-            self.start_or_say(at);
+            self.start_and_report(at);
         }
     }
 
-    fn start_or_say(&mut self, at: usize) {
+    fn start_and_report(&mut self, at: usize) {
         match self.start(at) {
-            Ok(()) => say(at, "is starting"),
-            Err(error) => say(at, &format!("failed to start: {error}")),
+            Ok(()) => report(at, "is starting"),
+            Err(error) => report(at, &format!("failed to start: {error}")),
         }
     }
 
@@ -172,7 +172,7 @@ impl Field<'_> {
             Ok(Some(Command::Drain(at))) => self.order(at, |node| node.drain(false)),
             Ok(Some(Command::Restart(at))) => {
                 if self.nodes.get(at).is_some_and(Node::is_down) {
-                    self.start_or_say(at);
+                    self.start_and_report(at);
                 } else {
                     self.order(at, |node| node.drain(true));
                 }
@@ -185,7 +185,7 @@ impl Field<'_> {
     fn order(&mut self, at: usize, order: impl FnOnce(&mut Node) -> Result<&'static str, String>) {
         let Some(node) = self.nodes.get_mut(at) else { return };
         match order(node) {
-            Ok(done) => say(at, done),
+            Ok(done) => report(at, done),
             Err(why) => log::print(&format!("node-{} {why}", at + 1)),
         }
     }
@@ -200,7 +200,7 @@ impl Field<'_> {
 }
 
 /// Prints a message about the node with zero-based index `at`.
-fn say(at: usize, text: &str) {
+fn report(at: usize, text: &str) {
     log::print(&format!("  node-{:<4}  {text}", at + 1));
 }
 
@@ -237,7 +237,7 @@ fn announce(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bool
 }
 
 /// Spawns the threads that read commands from standard input and wait for a shutdown signal.
-fn listen_to_people<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
+fn spawn_input_threads<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
     let typed = sender.clone();
     thread::Builder::new().name("pico-input".into()).spawn(move || {
         for line in io::stdin().lines().map_while(Result::ok) {
@@ -245,12 +245,12 @@ fn listen_to_people<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
                 return;
             }
         }
-        let _ = typed.send(Event::Over);
+        let _ = typed.send(Event::Stop);
     })?;
     let signalled = sender.clone();
     thread::Builder::new().name("pico-signals".into()).spawn(move || {
         let _ = P::block_on(process::signal::<P>());
-        let _ = signalled.send(Event::Over);
+        let _ = signalled.send(Event::Stop);
     })?;
     if io::stdin().is_terminal() {
         log::print("Press Ctrl-C to exit.\n");
@@ -288,4 +288,4 @@ Examples:
   (echo kill 2; sleep 10; echo status) | pico cluster";
 
 /// Timeout for a node to start, with a wide margin for busy machines.
-const PATIENCE: Duration = Duration::from_mins(1);
+const START_TIMEOUT: Duration = Duration::from_mins(1);

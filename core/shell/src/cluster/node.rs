@@ -15,7 +15,7 @@ use std::time::Duration;
 /// A node of the local cluster. Dropping it kills its process.
 pub(super) struct Node {
     name: String,
-    life: u64,
+    generation: u64,
     /// The running process, or a description of how the previous one exited.
     process: Result<Process, String>,
     /// The node's addresses, in the order of [`PORTS`]. They are read from the first process's log
@@ -26,7 +26,7 @@ pub(super) struct Node {
     /// Whether each port uses TLS.
     tls: [bool; 4],
     /// Whether the node has ever been ready.
-    readied: bool,
+    was_ready: bool,
 }
 
 struct Process {
@@ -65,12 +65,12 @@ impl Node {
         let (name, process) = (format!("node-{}", at + 1), Err("not started".into()));
         Self {
             name,
-            life: 0,
+            generation: 0,
             process,
             ports: [None; 4],
             reserved: Vec::new(),
             tls: [false; 4],
-            readied: false,
+            was_ready: false,
         }
     }
 
@@ -104,9 +104,9 @@ impl Node {
             .stderr
             .take()
             .ok_or_else(|| io::Error::other("cannot capture the node's standard error"))?;
-        self.life += 1;
+        self.generation += 1;
         self.process = Ok(Process { child, state: State::Running });
-        Ok((self.life, log))
+        Ok((self.generation, log))
     }
 
     /// Reserves a port that is free for both TCP and UDP. If this fails, the node picks its own
@@ -121,8 +121,8 @@ impl Node {
 
     /// Processes a line of the node's log, recording any listening address. Returns the text to
     /// show to the user, if any.
-    pub(super) fn hear(&mut self, life: u64, text: &str) -> Option<String> {
-        if life != self.life {
+    pub(super) fn handle_log_line(&mut self, generation: u64, text: &str) -> Option<String> {
+        if generation != self.generation {
             return None;
         }
         let Ok(line) = serde_json::from_str::<Line>(text) else {
@@ -139,17 +139,17 @@ impl Node {
             return None;
         }
         // The prefix also matches the "ready" warnings after an incomplete join.
-        self.readied |= line.message.starts_with("ready");
+        self.was_ready |= line.message.starts_with("ready");
         let Line { level, message, node, endpoint, reason, why, .. } = line;
-        let told = if level == "INFO" { message } else { format!("{level} {message}") };
-        let all = [Some(told), node, endpoint, reason, why];
+        let summary = if level == "INFO" { message } else { format!("{level} {message}") };
+        let all = [Some(summary), node, endpoint, reason, why];
         Some(all.into_iter().flatten().collect::<Vec<_>>().join("  "))
     }
 
     /// Handles the exit of the node's process. Returns whether to restart the node, or `None` if
     /// the event is stale.
-    pub(super) fn ended(&mut self, life: u64) -> Option<bool> {
-        if life != self.life {
+    pub(super) fn ended(&mut self, generation: u64) -> Option<bool> {
+        if generation != self.generation {
             return None;
         }
         let mut process = std::mem::replace(&mut self.process, Err(String::new())).ok()?;
@@ -217,7 +217,7 @@ impl Node {
     }
 
     pub(super) fn has_been_ready(&self) -> bool {
-        self.readied && self.ports.iter().all(Option::is_some)
+        self.was_ready && self.ports.iter().all(Option::is_some)
     }
 
     /// Returns the node's addresses for the load balancer, once they are known.
@@ -227,7 +227,7 @@ impl Node {
     }
 
     /// Returns whether the proxy, upstream and admin ports use TLS.
-    pub(super) fn speaks_tls(&self) -> [bool; 3] {
+    pub(super) fn uses_tls(&self) -> [bool; 3] {
         let [proxy, upstream, admin, _] = self.tls;
         [proxy, upstream, admin]
     }
@@ -253,7 +253,7 @@ impl Node {
         let pid =
             self.process.as_ref().map_or("-".into(), |process| process.child.id().to_string());
         let [_, _, admin, _] = self.ports;
-        let ready = admin.filter(|_| !self.is_down()).map_or("-", ask_ready);
+        let ready = admin.filter(|_| !self.is_down()).map_or("-", check_ready);
         let at = |port: Option<SocketAddr>| port.map_or("-".into(), |port| port.to_string());
         let [proxy, upstream, admin, gossip] = self.ports.map(at);
         let (name, state) = (self.name.clone(), self.state().into());
@@ -278,10 +278,10 @@ impl Drop for Process {
 }
 
 /// Queries `/ready` on a node's admin port and describes the result.
-fn ask_ready(admin: SocketAddr) -> &'static str {
+fn check_ready(admin: SocketAddr) -> &'static str {
     let ask = || -> io::Result<bool> {
-        let mut stream = TcpStream::connect_timeout(&admin, ANSWER)?;
-        stream.set_read_timeout(Some(ANSWER))?;
+        let mut stream = TcpStream::connect_timeout(&admin, READY_TIMEOUT)?;
+        stream.set_read_timeout(Some(READY_TIMEOUT))?;
         stream.write_all(b"GET /ready HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n")?;
         let mut line = [0; 13];
         stream.read_exact(&mut line)?;
@@ -304,4 +304,4 @@ pub(super) const COLUMNS: &[&str] =
 pub(super) const SPARE: &[&str] = &["GOSSIP", "PID", "ADMIN", "UPSTREAM", "PROXY"];
 
 /// Timeout for a node's readiness check.
-const ANSWER: Duration = Duration::from_millis(300);
+const READY_TIMEOUT: Duration = Duration::from_millis(300);

@@ -44,7 +44,7 @@ impl Reply {
 pub(super) const GRPC: &str = "/demo.Echo/Say";
 
 /// Timeout for the next part of a response, with a wide margin for busy machines.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Caller {
     /// Starts a client that sends requests to the proxy port at `to`.
@@ -53,7 +53,7 @@ impl Caller {
     }
 
     /// Sends subsequent requests to a different proxy port.
-    pub(super) fn turn_to(&mut self, to: SocketAddr) {
+    pub(super) fn set_proxy(&mut self, to: SocketAddr) {
         self.to = to;
     }
 
@@ -106,7 +106,7 @@ impl Caller {
                 let (status, text) = (reply.status, reply.text());
                 return Err(format!("the response ended early: {status} {text:?}"));
             }
-            self.hear()?;
+            self.receive()?;
         }
     }
 
@@ -128,8 +128,8 @@ impl Caller {
         self.finish(exchange)
     }
 
-    fn hear(&mut self) -> Result<(), String> {
-        let next = self.client.hear(PATIENCE);
+    fn receive(&mut self) -> Result<(), String> {
+        let next = self.client.hear(TIMEOUT);
         let (exchange, event) = next.ok_or("timed out after 20 s waiting for a response")?;
         let reply = self.replies.entry(exchange).or_default();
         match event {

@@ -40,10 +40,12 @@ fn hello(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
 }
 
 fn far(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
-    let holder = holder(setup, 2);
-    let seen = pages(caller, setup, "far", &holder, &["agent-3"])?;
-    expect(seen.len() == 2, || format!("expected 2 nodes besides {holder}, found {}", seen.len()))?;
-    Ok(format!("tunnel on {holder}, 200 from {}", seen.join(" and ")))
+    let owning_node = owning_node(setup, 2);
+    let seen = pages(caller, setup, "far", &owning_node, &["agent-3"])?;
+    expect(seen.len() == 2, || {
+        format!("expected 2 nodes besides {owning_node}, found {}", seen.len())
+    })?;
+    Ok(format!("tunnel on {owning_node}, 200 from {}", seen.join(" and ")))
 }
 
 /// Requests an endpoint's home page from every node except `but`, and checks that one of `agents`
@@ -57,8 +59,8 @@ fn pages(
 ) -> Result<Vec<String>, String> {
     let mut seen = Vec::new();
     for node in setup.nodes.iter().filter(|node| node.name != but) {
-        caller.turn_to(node.backend.proxy);
-        let reply = learned(|| caller.ask(endpoint, Method::GET, "/", None))?;
+        caller.set_proxy(node.backend.proxy);
+        let reply = retry_until_routed(|| caller.ask(endpoint, Method::GET, "/", None))?;
         let text = reply.text();
         let agent = text.strip_prefix("hello via ").and_then(|rest| rest.strip_suffix('\n'));
         let known = agent.is_some_and(|agent| agents.contains(&agent));
@@ -72,12 +74,12 @@ fn pages(
 
 /// Retries a request while it fails with `no_upstream`, until the node has a route to the endpoint
 /// or the timeout expires.
-fn learned(mut ask: impl FnMut() -> Result<Reply, String>) -> Result<Reply, String> {
+fn retry_until_routed(mut ask: impl FnMut() -> Result<Reply, String>) -> Result<Reply, String> {
     let clock = Clock::start();
     loop {
         let reply = ask()?;
         let unknown = reply.text() + &reply.field("grpc-message");
-        let late = clock.now() >= Instant::ZERO + PATIENCE;
+        let late = clock.now() >= Instant::ZERO + TIMEOUT;
         if late || !unknown.contains("no_upstream") {
             return Ok(reply);
         }
@@ -86,22 +88,22 @@ fn learned(mut ask: impl FnMut() -> Result<Reply, String>) -> Result<Reply, Stri
 
 /// Points the client at a node that does not hold the agent's only tunnel, so that requests cross a
 /// link. Returns a description of the route.
-fn turn_away(caller: &mut Caller, setup: &mut Setup, agent: usize) -> Result<String, String> {
-    let holder = holder(setup, agent);
-    let node = setup.nodes.iter().find(|node| node.name != holder).ok_or("no node is left")?;
-    caller.turn_to(node.backend.proxy);
-    Ok(format!("{} to {holder}", node.name))
+fn use_other_node(caller: &mut Caller, setup: &mut Setup, agent: usize) -> Result<String, String> {
+    let owning_node = owning_node(setup, agent);
+    let node = setup.nodes.iter().find(|node| node.name != owning_node).ok_or("no node is left")?;
+    caller.set_proxy(node.backend.proxy);
+    Ok(format!("{} to {owning_node}", node.name))
 }
 
 fn echo(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
-    let way = turn_away(caller, setup, 2)?;
+    let route = use_other_node(caller, setup, 2)?;
     let body = pattern(1 << 20, 7);
     let reply = caller.ask("far", Method::POST, "/echo", Some(&body))?;
     expect(reply.status == 200, || format!("status {}", reply.status))?;
     expect(reply.body == body, || {
         format!("the echo ({} bytes) differs from the request", reply.body.len())
     })?;
-    Ok(format!("{} bytes each way, {way}", reply.body.len()))
+    Ok(format!("{} bytes each way, {route}", reply.body.len()))
 }
 
 fn many(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
@@ -122,7 +124,7 @@ fn share(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let mut seen: BTreeMap<String, u32> = BTreeMap::new();
     let mut sent = Vec::new();
     for node in setup.nodes.iter().cycle().take(300) {
-        caller.turn_to(node.backend.proxy);
+        caller.set_proxy(node.backend.proxy);
         sent.push(caller.send("demo", Method::GET, "/", None));
     }
     for exchange in sent {
@@ -130,11 +132,12 @@ fn share(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
         let agent = reply.text().trim_end().rsplit(' ').next().unwrap_or_default().to_owned();
         *seen.entry(agent).or_default() += 1;
     }
-    let told: Vec<String> = seen.iter().map(|(agent, count)| format!("{agent} {count}")).collect();
-    let told = told.join(", ");
+    let summary: Vec<String> =
+        seen.iter().map(|(agent, count)| format!("{agent} {count}")).collect();
+    let summary = summary.join(", ");
     let fair = |agent: &str| seen.get(agent).is_some_and(|count| *count >= 40);
-    expect(seen.len() == 2 && fair("agent-1") && fair("agent-2"), || told.clone())?;
-    Ok(told)
+    expect(seen.len() == 2 && fair("agent-1") && fair("agent-2"), || summary.clone())?;
+    Ok(summary)
 }
 
 fn events(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
@@ -148,7 +151,7 @@ fn events(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
 }
 
 fn upgrade(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
-    let way = turn_away(caller, setup, 2)?;
+    let route = use_other_node(caller, setup, 2)?;
     let raw = caller.send("far", Method::GET, "/upgrade", None);
     caller.wait(raw, |reply| reply.status == 101)?;
     caller.raw(raw, b"ping", false);
@@ -156,17 +159,17 @@ fn upgrade(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     caller.raw(raw, b"pong", true);
     let reply = caller.finish(raw)?;
     expect(reply.body == b"pingpong", || reply.text())?;
-    Ok(format!("101, ping, pong, FIN, {way}"))
+    Ok(format!("101, ping, pong, FIN, {route}"))
 }
 
 fn grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
-    let way = turn_away(caller, setup, 3)?;
+    let route = use_other_node(caller, setup, 3)?;
     // A gRPC frame: the compression flag (0), a four-byte length, and the message.
     let message = b"\0\0\0\0\x05hello";
-    let reply = learned(|| caller.ask("grpc", Method::POST, GRPC, Some(message)))?;
+    let reply = retry_until_routed(|| caller.ask("grpc", Method::POST, GRPC, Some(message)))?;
     let (status, why) = (reply.field("grpc-status"), reply.field("grpc-message"));
     expect(status == "0" && reply.body == message, || format!("grpc-status {status}: {why}"))?;
-    Ok(format!("hello, grpc-status 0, {way}"))
+    Ok(format!("hello, grpc-status 0, {route}"))
 }
 
 fn nobody(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
@@ -178,18 +181,18 @@ fn nobody(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
 
 /// Kills one of the second agent's nodes while sending requests through the other nodes.
 fn kill(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
-    let name = holder(setup, 1);
+    let name = owning_node(setup, 1);
     let others = setup.nodes.iter().filter(|node| node.name != name);
     let proxies: Vec<_> = others.map(|node| node.backend.proxy).collect();
     expect(proxies.len() == 2, || {
         format!("expected 2 nodes besides {name}, found {}", proxies.len())
     })?;
     let send = |caller: &mut Caller| caller.send("demo", Method::GET, "/", None);
-    let look = |exchange, reply: &Reply| {
-        let told = || format!("request {exchange}: {} {}", reply.status, reply.text());
-        expect(reply.status == 200, told)
+    let verify = |exchange, reply: &Reply| {
+        let summary = || format!("request {exchange}: {} {}", reply.status, reply.text());
+        expect(reply.status == 200, summary)
     };
-    under_load(caller, &proxies, send, || setup.kill(&name), look)?;
+    under_load(caller, &proxies, send, || setup.kill(&name), verify)?;
     Ok(format!("{name} killed, 300 of 300 requests"))
 }
 
@@ -199,29 +202,29 @@ fn under_load(
     caller: &mut Caller,
     proxies: &[SocketAddr],
     send: impl Fn(&mut Caller) -> u64,
-    mut happen: impl FnMut(),
-    look: impl Fn(u64, &Reply) -> Result<(), String>,
+    mut disrupt: impl FnMut(),
+    verify: impl Fn(u64, &Reply) -> Result<(), String>,
 ) -> Result<(), String> {
     let mut sent = VecDeque::new();
     for (at, proxy) in proxies.iter().cycle().take(300).enumerate() {
         if at == 50 {
-            happen();
+            disrupt();
         }
-        caller.turn_to(*proxy);
+        caller.set_proxy(*proxy);
         sent.push_back(send(caller));
         if sent.len() >= 30
             && let Some(exchange) = sent.pop_front()
         {
-            look(exchange, &caller.finish(exchange)?)?;
+            verify(exchange, &caller.finish(exchange)?)?;
         }
     }
-    sent.into_iter().try_for_each(|exchange| look(exchange, &caller.finish(exchange)?))
+    sent.into_iter().try_for_each(|exchange| verify(exchange, &caller.finish(exchange)?))
 }
 
 /// Checks that the killed node's agent stays online, returns to two tunnels, and receives a
 /// request.
 fn back(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
-    let old = holder(setup, 1);
+    let old = owning_node(setup, 1);
     let agent = setup.agent(1).ok_or("there is no second agent")?;
     let kept = agent.nodes.get(1).cloned().unwrap_or_default();
     let waited = agent.await_loss(&old).and_then(|()| {
@@ -231,7 +234,7 @@ fn back(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let (name, nodes) = (agent.name, agent.nodes.clone());
     expect(waited.map_err(|error| error.to_string())?, || format!("{name} was offline"))?;
     let node = setup.nodes.iter().find(|node| Some(&node.name) == nodes.last());
-    caller.turn_to(node.ok_or_else(|| format!("{nodes:?} are not running"))?.backend.proxy);
+    caller.set_proxy(node.ok_or_else(|| format!("{nodes:?} are not running"))?.backend.proxy);
     let clock = Clock::start();
     loop {
         let reply = caller.ask("demo", Method::GET, "/", None)?;
@@ -239,13 +242,13 @@ fn back(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
         if reply.text().trim_end().ends_with(name) {
             return Ok(format!("{name} on {} after losing {old}", nodes.join(" and ")));
         }
-        let late = clock.now() >= Instant::ZERO + PATIENCE;
+        let late = clock.now() >= Instant::ZERO + TIMEOUT;
         expect(!late, || format!("no request reached {name}"))?;
     }
 }
 
 /// Returns the name of the node that holds the agent's oldest tunnel.
-fn holder(setup: &mut Setup, agent: usize) -> String {
+fn owning_node(setup: &mut Setup, agent: usize) -> String {
     setup.agent(agent).and_then(|agent| agent.nodes.first().cloned()).unwrap_or_default()
 }
 
@@ -254,14 +257,14 @@ fn leave(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let body = pattern(100_000, 3);
     let proxies: Vec<_> = setup.nodes.iter().map(|node| node.backend.proxy).collect();
     let send = |caller: &mut Caller| caller.send("demo", Method::POST, "/echo", Some(&body));
-    let look = |exchange, reply: &Reply| {
+    let verify = |exchange, reply: &Reply| {
         expect(reply.status == 200 && reply.body == body, || {
             let text: String = reply.text().chars().take(200).collect();
             format!("request {exchange}: {} with {} bytes: {text}", reply.status, reply.body.len())
         })
     };
     let agent = setup.agent(0).ok_or("there is no first agent")?;
-    under_load(caller, &proxies, send, || agent.leave(), look)?;
+    under_load(caller, &proxies, send, || agent.leave(), verify)?;
     Ok("300 of 300 requests, 100 kB each way".into())
 }
 
@@ -281,4 +284,4 @@ fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String>
 }
 
 /// Timeout for a condition to become true, with a wide margin for busy machines.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);

@@ -158,7 +158,7 @@ impl Node {
         let post = plan.post();
         let thread = start(&format!("demo-{name}"), || Ok(plan.run::<P>(false)?))?;
         ready
-            .recv_timeout(PATIENCE)
+            .recv_timeout(TIMEOUT)
             .map_err(|_| io::Error::other(format!("{name} did not become ready")))?;
         Ok((Self { name, backend, gossip, post }, thread))
     }
@@ -182,7 +182,7 @@ impl Agent {
         settings.settings.listeners = vec![listener];
         settings.settings.log_requests = false;
         settings.settings.tunnels = tunnels;
-        let (sender, heard) = channel();
+        let (sender, events) = channel();
         let notes: Notes = Arc::new(move |note| {
             // The receiver may have been dropped, so ignore send errors.
             let _ = sender.send(note);
@@ -190,14 +190,14 @@ impl Agent {
         let plan = agent::Plan::new(settings, notes)?;
         let drain = Box::new(plan.drain());
         let thread = start(name, move || plan.run::<P>(false).map(|_| ()))?;
-        Ok((Self { name, endpoint, service, nodes: Vec::new(), notes: heard, drain }, thread))
+        Ok((Self { name, endpoint, service, nodes: Vec::new(), notes: events, drain }, thread))
     }
 
     /// Processes the agent's events until it has `count` tunnels.
     pub(super) fn await_tunnels(&mut self, count: usize) -> io::Result<()> {
         while self.nodes.len() != count {
-            let note = self.notes.recv_timeout(PATIENCE);
-            self.hear(note.map_err(|_| io::Error::other(format!("{} waits", self.name)))?);
+            let note = self.notes.recv_timeout(TIMEOUT);
+            self.handle_event(note.map_err(|_| io::Error::other(format!("{} waits", self.name)))?);
         }
         Ok(())
     }
@@ -205,14 +205,14 @@ impl Agent {
     /// Processes the agent's events until it has no tunnel to `node`.
     pub(super) fn await_loss(&mut self, node: &str) -> io::Result<()> {
         while self.nodes.iter().any(|at| at == node) {
-            let note = self.notes.recv_timeout(PATIENCE);
-            self.hear(note.map_err(|_| io::Error::other(format!("{} waits", self.name)))?);
+            let note = self.notes.recv_timeout(TIMEOUT);
+            self.handle_event(note.map_err(|_| io::Error::other(format!("{} waits", self.name)))?);
         }
         Ok(())
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "only tunnel events matter here")]
-    fn hear(&mut self, note: Note) {
+    fn handle_event(&mut self, note: Note) {
         match note {
             Note::Online { node, .. } => self.nodes = vec![node],
             Note::TunnelUp { node, .. } => self.nodes.push(node),
@@ -262,4 +262,4 @@ const AGENTS: [(&str, &str, usize); 4] =
     [("agent-1", "demo", 2), ("agent-2", "demo", 2), ("agent-3", "far", 1), ("agent-4", "grpc", 1)];
 
 /// Timeout for a node or tunnel to start, with a wide margin for busy machines.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);

@@ -1,6 +1,6 @@
 //! The access log: a separate file with one line per request.
 
-use super::pending::{LONG_REST, Pending};
+use super::pending::{LONG_BATCH_DELAY, OutputQueue};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -76,4 +76,4 @@ pub(super) fn finish() {
 }
 
 static PATH: OnceLock<PathBuf> = OnceLock::new();
-static LINES: Pending = Pending::new(LONG_REST);
+static LINES: OutputQueue = OutputQueue::new(LONG_BATCH_DELAY);

@@ -1,7 +1,7 @@
 //! Converts the state machines' events ([`Note`]) to `tracing` events.
 
 use crate::config::Part;
-use crate::screen::{millis, refusal, told};
+use crate::screen::{describe_outage, millis, refusal};
 use pico_core::Reason;
 use pico_core::host::Port;
 use pico_core::note::{Gone, Note, Request, TlsError, Why};
@@ -40,7 +40,7 @@ pub(crate) fn event(note: &Note) {
             info!(target: TUNNEL, %endpoint, %service, %node, hint, "asked to connect elsewhere");
         }
         Note::Offline { endpoint, service, server, why, retry } => {
-            let (why, retry_ms) = (told(*why, endpoint), millis(*retry));
+            let (why, retry_ms) = (describe_outage(*why, endpoint), millis(*retry));
             warn!(target: TUNNEL, %endpoint, %service, %server, why, retry_ms, "offline");
         }
         Note::TunnelUp { endpoint, service, node, rtt } => {
@@ -86,7 +86,7 @@ pub(crate) fn event(note: &Note) {
         Note::LinkUp { node, again: false } => info!(target: CLUSTER, %node, "link up"),
         Note::LinkUp { node, again: true } => info!(target: CLUSTER, %node, "link is back"),
         Note::LinkDown { node, why: Some(why) } => {
-            warn!(target: CLUSTER, %node, why = broken(*why), "link lost");
+            warn!(target: CLUSTER, %node, why = describe_link_failure(*why), "link lost");
         }
         Note::LinkDown { node, why: None } => info!(target: CLUSTER, %node, "link closed"),
         Note::Joined { nodes, complete } => joined(*nodes, *complete),
@@ -142,7 +142,7 @@ fn rejected(endpoint: &str, service: &str, status: u16, code: &str) {
 /// Logs that a listener lost a tunnel or could not open an additional one.
 fn tunnel_down(note: &Note) {
     let Note::TunnelDown { endpoint, service, node, server, why, retry } = note else { return };
-    let (why, retry_ms) = (told(*why, endpoint), millis(*retry));
+    let (why, retry_ms) = (describe_outage(*why, endpoint), millis(*retry));
     if node.is_empty() {
         let hint =
             "cannot open an additional tunnel; the existing tunnel still serves the endpoint";
@@ -161,7 +161,7 @@ fn agent_refused(note: &Note) {
     let Note::AgentRefused { endpoint, subject, peer, reason, suppressed } = note else { return };
     let suppressed = Some(*suppressed).filter(|count| *count > 0);
     let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
-    let (code, reason) = (reason.told().code, refusal_at(Port::Upstream, *reason));
+    let (code, reason) = (reason.told().code, describe_refusal(Port::Upstream, *reason));
     warn!(
         target: UPSTREAM,
         port = "upstream", %endpoint, subject, %peer, code, reason, suppressed, "refused"
@@ -181,7 +181,7 @@ fn denied(note: &Note) {
 
 /// Logs a refused peer under the log target that corresponds to the port.
 fn refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>) {
-    let (code, reason) = (reason.told().code, refusal_at(port, reason));
+    let (code, reason) = (reason.told().code, describe_refusal(port, reason));
     // `tracing` requires constant targets, so each port needs its own macro call.
     macro_rules! refused {
         ($target:ident, $port:literal) => {
@@ -199,7 +199,7 @@ fn refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>
 
 /// Describes why a port refused a peer. Only the proxy port supports passwords, so on other ports
 /// the text mentions only tokens.
-fn refusal_at(port: Port, reason: Reason) -> String {
+fn describe_refusal(port: Port, reason: Reason) -> String {
     if reason == Reason::Unauthenticated && port != Port::Proxy {
         return "a valid token is required".into();
     }
@@ -245,11 +245,11 @@ fn request_event(request: &Request) {
 }
 
 /// Describes why a link between two nodes failed.
-fn broken(why: Why) -> String {
+fn describe_link_failure(why: Why) -> String {
     match why {
         Why::Status(status) => format!("the peer returned {status}"),
         Why::Reason(reason) => reason.to_string(),
-        Why::Fault(_) => told(why, ""),
+        Why::Fault(_) => describe_outage(why, ""),
     }
 }
 

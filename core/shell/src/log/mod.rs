@@ -15,7 +15,7 @@ use crate::screen;
 pub(crate) use access::AccessFile;
 use event::PROCESS;
 pub(crate) use event::event;
-use pending::Pending;
+use pending::OutputQueue;
 use pico_core::host::{Fault, Port};
 use std::io::{self, IsTerminal as _, Write};
 use std::net::SocketAddr;
@@ -100,7 +100,7 @@ pub(crate) fn few_ports(endpoints: usize, ports: u64) {
 }
 
 /// Logs that a port reloaded its certificates.
-pub(crate) fn certificates_taken(port: &str) {
+pub(crate) fn certificates_reloaded(port: &str) {
     let hint = "reloaded the TLS certificates; new connections use them";
     tracing::info!(
         target: PROCESS, port, hint,
@@ -119,22 +119,22 @@ pub(crate) fn certificates_unusable(port: &str, why: &str) {
 /// Logs that a peer's certificate is not valid for the expected host name. Consecutive identical
 /// mismatches are logged once.
 pub(crate) fn wrong_name(expected: &str, presented: &[String]) {
-    static TOLD: Mutex<String> = Mutex::new(String::new());
+    static LAST_LOGGED: Mutex<String> = Mutex::new(String::new());
     // rustls formats each name like `DnsName("example.com")`.
     let names = presented.iter().map(|name| name.split('"').nth(1).unwrap_or(name));
     let names = names.collect::<Vec<_>>().join(", ");
-    let news = format!("{expected} {names}");
-    let mut told = TOLD.lock().unwrap_or_else(PoisonError::into_inner);
-    if *told != news {
+    let mismatch = format!("{expected} {names}");
+    let mut last = LAST_LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
+    if *last != mismatch {
         let hint = "the certificate is not valid for the expected host name; connect to one of its \
             names, or set tls.server-name";
         tracing::warn!(target: PROCESS, expected, names, hint, "a certificate is for other names");
-        *told = news;
+        *last = mismatch;
     }
 }
 
 /// Logs that a certificate expires in `days` days or, for `None`, that it has expired.
-pub(crate) fn certificate_ends(port: &str, file: &Path, days: Option<u64>) {
+pub(crate) fn certificate_expiring(port: &str, file: &Path, days: Option<u64>) {
     let file = file.display();
     if let Some(days) = days {
         let hint = "the certificate expires soon; renew it and replace the file, which is reloaded \
@@ -161,7 +161,7 @@ pub(crate) fn keys_unavailable(url: &str, why: &str) {
 }
 
 /// Logs that a port reloaded its token keys or rules.
-pub(crate) fn tokens_changed(port: &str) {
+pub(crate) fn tokens_reloaded(port: &str) {
     let hint = "reloaded the port's token keys and rules";
     tracing::info!(
         target: PROCESS, port, hint,
@@ -186,7 +186,7 @@ pub(crate) fn revocations_unsaved(why: &str) {
 }
 
 /// Logs that the endpoints file was reloaded.
-pub(crate) fn endpoints_changed() {
+pub(crate) fn endpoints_reloaded() {
     let hint = "reloaded the endpoint rules";
     tracing::info!(target: PROCESS, hint, "proxy.endpoints-file has changed: its rules hold");
 }
@@ -319,7 +319,7 @@ pub(crate) fn say(text: &str) -> io::Result<bool> {
     let written = writeln!(out, "{}", text.trim_end()).and_then(|()| out.flush());
     match written {
         Ok(()) => Ok(true),
-        Err(error) if is_gone(&error) => Ok(false),
+        Err(error) if is_broken_pipe(&error) => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -334,12 +334,12 @@ pub(crate) fn complain(text: &str) {
 
 /// Calls `callback` once, when a write of [`print`]ed lines finds that the reader closed the pipe.
 /// A closed terminal is not detected here: the operating system reports that with a signal.
-pub(crate) fn when_nobody_reads(told: impl FnOnce() + Send + 'static) {
-    LINES.when_gone(Box::new(told));
+pub(crate) fn when_nobody_reads(callback: impl FnOnce() + Send + 'static) {
+    LINES.on_pipe_closed(Box::new(callback));
 }
 
 /// Returns whether a write failed because the reader closed the pipe.
-fn is_gone(error: &io::Error) -> bool {
+fn is_broken_pipe(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::BrokenPipe
 }
 
@@ -355,9 +355,9 @@ pub(crate) fn finish() {
 
 /// The queue for standard error. Its batch delay is short because a live screen shows only a
 /// limited number of lines per frame.
-static ERRORS: Pending = Pending::new(pending::REST);
+static ERRORS: OutputQueue = OutputQueue::new(pending::BATCH_DELAY);
 /// The queue for standard output.
-static LINES: Pending = Pending::new(pending::LONG_REST);
+static LINES: OutputQueue = OutputQueue::new(pending::LONG_BATCH_DELAY);
 
 /// Returns the writer for log lines. If standard error is a terminal and a live screen is active,
 /// the lines go through the screen so that they do not corrupt it.

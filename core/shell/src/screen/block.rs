@@ -4,7 +4,10 @@
 #[cfg(test)]
 mod tests;
 
-use super::{Listed, Shared, clean, millis, of_a_node, plain, refusal, told, url, with_size};
+use super::{
+    Listed, Shared, append_size, describe_outage, millis, node_only_notes, plain, refusal,
+    sanitize, url,
+};
 use crate::table::wrapped;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::Instant;
@@ -54,7 +57,7 @@ enum Status {
 
 /// The terminal's size and color support.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Shape {
+pub(super) struct Viewport {
     pub(super) width: usize,
     pub(super) height: usize,
     pub(super) colour: bool,
@@ -76,21 +79,21 @@ impl Block {
     }
 
     /// Updates the block for an event and returns the scrolling line to print, if any.
-    pub(super) fn note(&mut self, now: Instant, note: &Note, shape: Shape) -> Option<String> {
+    pub(super) fn note(&mut self, now: Instant, note: &Note, viewport: Viewport) -> Option<String> {
         match note {
             Note::Request(request) => {
                 self.served += 1;
                 self.failed += u64::from(request.reason.is_some());
-                Some(self.request(request, shape))
+                Some(self.request(request, viewport))
             }
             Note::Online { endpoint, service, node, rtt } => {
-                let nodes = vec![(clean(node), *rtt)];
+                let nodes = vec![(sanitize(node), *rtt)];
                 self.set(endpoint, service, Status::Online { nodes });
                 None
             }
             Note::TunnelUp { endpoint, service, node, rtt } => {
                 if let Some(nodes) = self.nodes(endpoint, service) {
-                    nodes.push((clean(node), *rtt));
+                    nodes.push((sanitize(node), *rtt));
                 }
                 None
             }
@@ -100,7 +103,7 @@ impl Block {
                 if node.is_empty() { None } else { plain::line(note, &self.shared) }
             }
             Note::Offline { endpoint, service, server, why, retry } => {
-                let why = format!("{server}: {}", told(*why, endpoint));
+                let why = format!("{server}: {}", describe_outage(*why, endpoint));
                 let name = self.shared.name(endpoint, service);
                 let line = format!("Status     {name} offline  {why}");
                 let due = now + *retry;
@@ -131,7 +134,7 @@ impl Block {
             Note::ServiceUnreachable { .. } | Note::BadResponse { .. } | Note::Drained { .. } => {
                 plain::line(note, &self.shared)
             }
-            of_a_node!() => None,
+            node_only_notes!() => None,
         }
     }
 
@@ -143,13 +146,13 @@ impl Block {
     /// Renders the block. No line is wider than the terminal, and there are fewer lines than rows,
     /// because lines that scroll off the screen cannot be redrawn. If possible, half of the
     /// terminal is left for scrolling lines.
-    pub(super) fn lines(&self, now: Instant, shape: Shape) -> Vec<String> {
+    pub(super) fn lines(&self, now: Instant, viewport: Viewport) -> Vec<String> {
         let mut lines = match self.rows.as_slice() {
-            [row] => self.one(row, now, shape),
-            rows => many(rows, now, shape),
+            [row] => self.one(row, now, viewport),
+            rows => many(rows, now, viewport),
         };
-        lines.extend(reasons(&self.rows).iter().flat_map(|reason| whole(reason, shape)));
-        lines.truncate(shape.height.saturating_sub(2));
+        lines.extend(reasons(&self.rows).iter().flat_map(|reason| wrap_line(reason, viewport)));
+        lines.truncate(viewport.height.saturating_sub(2));
         let failed = match self.failed {
             0 => String::new(),
             failed => format!(", {failed} failed"),
@@ -162,16 +165,17 @@ impl Block {
             (false, false) => "",
         };
         lines.push(format!("Requests   {}{failed}{stopping}{pause}", self.served));
-        let most = shape.width.max(10);
+        let most = viewport.width.max(10);
         lines
             .iter()
             .map(|line| truncate_str(&format!("  {line}"), most, "…").into_owned())
             .collect()
     }
 
-    fn one(&self, row: &Row, now: Instant, shape: Shape) -> Vec<String> {
+    fn one(&self, row: &Row, now: Instant, viewport: Viewport) -> Vec<String> {
         let Listed { endpoint, service } = &row.listed;
-        let status_lines = whole(&format!("Status     {}", status(&row.status, now, shape)), shape);
+        let status_lines =
+            wrap_line(&format!("Status     {}", status(&row.status, now, viewport)), viewport);
         if !row.urls.is_empty() {
             let endpoint = format!("Endpoint   {endpoint}");
             let public = plain::public(&row.urls, service);
@@ -180,24 +184,29 @@ impl Block {
         let mut lines = vec![format!("Endpoint   {endpoint}  ->  {}", url(service))];
         lines.extend(status_lines);
         if let (Some(clients), Status::Online { .. }) = (&self.clients, &row.status) {
-            let asks = format!("Try it     curl -H 'x-pico-endpoint: {endpoint}'");
+            let curl = format!("Try it     curl -H 'x-pico-endpoint: {endpoint}'");
             // Split the command instead of truncating it, so that the user can copy it.
-            if asks.len() + clients.len() + 3 <= shape.width {
-                lines.push(format!("{asks} {clients}"));
+            if curl.len() + clients.len() + 3 <= viewport.width {
+                lines.push(format!("{curl} {clients}"));
             } else {
-                lines.extend([format!("{asks} \\"), format!("           {clients}")]);
+                lines.extend([format!("{curl} \\"), format!("           {clients}")]);
             }
         }
         lines
     }
 
-    fn request(&self, request: &Request, shape: Shape) -> String {
+    fn request(&self, request: &Request, viewport: Viewport) -> String {
         let Request { endpoint, method, path, status, reason, bytes_out, took, .. } = request;
         let of = if self.rows.len() > 1 { format!("{endpoint}  ") } else { String::new() };
-        let most = shape.width.saturating_sub(PATH_ROOM - END_ROOM + PATH_LEAST + of.len());
+        let most =
+            viewport.width.saturating_sub(FIXED_WIDTH - RESULT_WIDTH + PATH_MIN_WIDTH + of.len());
         // On a narrow screen, omit the response size to leave more space for the path.
         let size = || {
-            if shape.width < ROOMY { String::new() } else { with_size(String::new(), *bytes_out) }
+            if viewport.width < SIZE_MIN_WIDTH {
+                String::new()
+            } else {
+                append_size(String::new(), *bytes_out)
+            }
         };
         let end = reason.map_or_else(size, |reason| why(reason, most));
         let colour = match status {
@@ -207,11 +216,11 @@ impl Block {
         };
         // Status 0 means that the request got no response.
         let status = if *status == 0 { "-  ".into() } else { status.to_string() };
-        let status = paint(&colour, &status, shape);
+        let status = paint(&colour, &status, viewport);
         // Truncate the path if necessary to make space for the failure reason.
-        let taken = if end.is_empty() { 0 } else { measure_text_width(&end).max(END_ROOM) };
-        let room = (shape.width + END_ROOM).saturating_sub(PATH_ROOM + of.len() + taken);
-        let room = room.clamp(PATH_LEAST, 40);
+        let taken = if end.is_empty() { 0 } else { measure_text_width(&end).max(RESULT_WIDTH) };
+        let room = (viewport.width + RESULT_WIDTH).saturating_sub(FIXED_WIDTH + of.len() + taken);
+        let room = room.clamp(PATH_MIN_WIDTH, 40);
         let path = truncate_str(path, room, "…");
         let pad = " ".repeat(room.saturating_sub(measure_text_width(&path)));
         let line =
@@ -230,7 +239,7 @@ impl Block {
     /// Removes one tunnel to `node` from a listener's list. The last tunnel stays listed, because
     /// it serves requests until it is replaced.
     fn leave(&mut self, endpoint: &str, service: &str, node: &str) {
-        let node = clean(node);
+        let node = sanitize(node);
         if let Some(nodes) = self.nodes(endpoint, service).filter(|nodes| nodes.len() > 1)
             && let Some(at) = nodes.iter().position(|(other, _)| *other == node)
         {
@@ -250,29 +259,29 @@ impl Block {
 }
 
 /// Wraps a line of the block instead of truncating it.
-fn whole(line: &str, shape: Shape) -> Vec<String> {
-    let text = wrapped(line, LABEL, shape.width.saturating_sub(2));
+fn wrap_line(line: &str, viewport: Viewport) -> Vec<String> {
+    let text = wrapped(line, LABEL, viewport.width.saturating_sub(2));
     text.lines().map(str::to_owned).collect()
 }
 
 /// Describes why a request failed, or returns the error code if the description does not fit.
 fn why(reason: Reason, most: usize) -> String {
-    let words = super::failed(reason);
+    let words = super::describe_failure(reason);
     if measure_text_width(&words) <= most { words } else { reason.told().code.into() }
 }
 
 /// Renders one row per listener. If not all rows fit, those with the most serious status come
 /// first.
-fn many(rows: &[Row], now: Instant, shape: Shape) -> Vec<String> {
+fn many(rows: &[Row], now: Instant, viewport: Viewport) -> Vec<String> {
     // Reserve three rows: the count of hidden listeners, the request counts, and the cursor.
-    let room = (shape.height / 2).max(3).min(shape.height.saturating_sub(3)).max(1);
+    let room = (viewport.height / 2).max(3).min(viewport.height.saturating_sub(3)).max(1);
     let mut seen: Vec<&Row> = rows.iter().collect();
     if seen.len() > room {
         seen.sort_by(|a, b| a.status.cmp(&b.status));
     }
     let hidden = seen.split_off(seen.len().min(room));
     // Limit the width of names to leave space for the status.
-    let most = (shape.width / 4).max(8);
+    let most = (viewport.width / 4).max(8);
     let widest = |text: fn(&Listed) -> &str| {
         seen.iter().map(|row| text(&row.listed).len()).max().unwrap_or(0).min(most)
     };
@@ -281,7 +290,7 @@ fn many(rows: &[Row], now: Instant, shape: Shape) -> Vec<String> {
         let endpoint = truncate_str(&row.listed.endpoint, first, "…");
         let service = truncate_str(&row.listed.service, second, "…");
         let service = url(&service);
-        let status = status(&row.status, now, shape);
+        let status = status(&row.status, now, viewport);
         format!("{endpoint:<first$}  ->  {service:<0$}   {status}", second + SCHEME)
     };
     let mut lines: Vec<String> = seen.iter().map(line).collect();
@@ -307,13 +316,13 @@ fn reasons(rows: &[Row]) -> Vec<String> {
     reasons
 }
 
-fn status(status: &Status, now: Instant, shape: Shape) -> String {
+fn status(status: &Status, now: Instant, viewport: Viewport) -> String {
     let (bad, good) = (Style::new().red(), Style::new().green());
     match status {
-        Status::Refused(why) => format!("{}   {why}", paint(&bad, "refused", shape)),
+        Status::Refused(why) => format!("{}   {why}", paint(&bad, "refused", viewport)),
         Status::Offline { due, .. } => {
             let left = due.since(now).as_secs() + 1;
-            let word = paint(&bad, "offline", shape);
+            let word = paint(&bad, "offline", viewport);
             if now < *due {
                 format!("{word}  next attempt in {left} s")
             } else {
@@ -323,15 +332,15 @@ fn status(status: &Status, now: Instant, shape: Shape) -> String {
         Status::Connecting => "connecting".into(),
         Status::Online { nodes } => {
             let names: Vec<&str> = nodes.iter().map(|(node, _)| &**node).collect();
-            let (word, names) = (paint(&good, "online", shape), names.join(", "));
+            let (word, names) = (paint(&good, "online", viewport), names.join(", "));
             let rtt = nodes.iter().map(|(_, rtt)| *rtt).min().unwrap_or_default();
             format!("{word}   node {names}   rtt {} ms", millis(rtt))
         }
     }
 }
 
-fn paint(style: &Style, text: &str, shape: Shape) -> String {
-    style.clone().force_styling(shape.colour).apply_to(text).to_string()
+fn paint(style: &Style, text: &str, viewport: Viewport) -> String {
+    style.clone().force_styling(viewport.colour).apply_to(text).to_string()
 }
 
 /// Width of the label before each value.
@@ -339,12 +348,12 @@ const LABEL: usize = 11;
 /// Width of `http://`.
 const SCHEME: usize = 7;
 /// Width of a request line, excluding its path and endpoint.
-const PATH_ROOM: usize = 50;
+const FIXED_WIDTH: usize = 50;
 /// Minimum terminal width at which response sizes are shown.
-const ROOMY: usize = 72;
+const SIZE_MIN_WIDTH: usize = 72;
 /// Minimum width of the path column.
-const PATH_LEAST: usize = 8;
+const PATH_MIN_WIDTH: usize = 8;
 /// Width reserved within a request line for the response size or failure reason.
-const END_ROOM: usize = 10;
+const RESULT_WIDTH: usize = 10;
 /// Maximum number of offline reasons in the block.
 const REASONS_MAX: usize = 2;

@@ -1,6 +1,6 @@
 //! JSON output, with one object per event.
 
-use super::{Listed, millis, of_a_node, refusal, told, url};
+use super::{Listed, describe_outage, millis, node_only_notes, refusal, url};
 use crate::clock::Clock;
 use pico_core::note::{Note, Request};
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ pub(super) fn line(note: &Note) -> Option<String> {
             "endpoint": endpoint,
             "service": url(service),
             "server": server,
-            "why": told(*why, endpoint),
+            "why": describe_outage(*why, endpoint),
             "retry_ms": millis(*retry),
         }),
         Note::TunnelUp { endpoint, service, node, rtt } => json!({
@@ -59,7 +59,7 @@ pub(super) fn line(note: &Note) -> Option<String> {
             "service": url(service),
             "node": node,
             "server": server,
-            "why": told(*why, endpoint),
+            "why": describe_outage(*why, endpoint),
             "retry_ms": millis(*retry),
         }),
         Note::PublicUrls { endpoint, service, urls } => json!({
@@ -90,7 +90,7 @@ pub(super) fn line(note: &Note) -> Option<String> {
         }),
         Note::Draining { calls } => json!({ "event": "stopping", "requests": calls }),
         Note::Drained { cut } => json!({ "event": "stopped", "cut": cut }),
-        of_a_node!() => return None,
+        node_only_notes!() => return None,
     }))
 }
 

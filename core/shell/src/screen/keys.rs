@@ -1,11 +1,11 @@
 //! Keyboard input for the live screen.
 
 #[cfg(unix)]
-pub(super) use unix::{heed, restore};
+pub(super) use unix::{restore, spawn_listener};
 
 #[cfg(unix)]
 mod unix {
-    use crate::screen::is_in_front;
+    use crate::screen::is_foreground;
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     use rustix::io::{Errno, read};
     use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
@@ -34,9 +34,9 @@ mod unix {
     }
 
     /// Calls `pressed` for each key press, on a dedicated thread, until the terminal is closed.
-    pub(in crate::screen) fn heed(pressed: impl Fn(char) + Send + 'static) {
+    pub(in crate::screen) fn spawn_listener(pressed: impl Fn(char) + Send + 'static) {
         if stdin().is_terminal() {
-            restore_at_a_bad_end();
+            restore_on_abnormal_exit();
             // If the thread cannot be spawned, the agent runs without keyboard input.
             let _ = Builder::new().name("pico-keys".into()).spawn(move || listen(&pressed));
         }
@@ -44,35 +44,35 @@ mod unix {
 
     /// Installs handlers that restore the terminal on an abnormal exit: a panic or `SIGQUIT`
     /// (`Ctrl-\`).
-    fn restore_at_a_bad_end() {
+    fn restore_on_abnormal_exit() {
         let before = panic::take_hook();
-        panic::set_hook(Box::new(move |defect| {
+        panic::set_hook(Box::new(move |info| {
             restore();
-            before(defect);
+            before(info);
         }));
         let Ok(mut signals) = Signals::new([SIGQUIT]) else { return };
-        let heed = move || {
+        let handle_quit = move || {
             for signal in signals.forever() {
                 restore();
                 // Terminate the process as the signal's default action would.
                 let _ = emulate_default_handler(signal);
             }
         };
-        let _ = Builder::new().name("pico-quit".into()).spawn(heed);
+        let _ = Builder::new().name("pico-quit".into()).spawn(handle_quit);
     }
 
     fn listen(pressed: &impl Fn(char)) {
         let stdin = stdin();
         loop {
             // Reading from the terminal in the background would stop the process with `SIGTTIN`.
-            let front = is_in_front();
-            if front {
-                one_by_one();
+            let foreground = is_foreground();
+            if foreground {
+                disable_line_mode();
             }
             let mut wanted = [PollFd::new(&stdin, PollFlags::IN)];
-            let wanted = if front { &mut wanted[..] } else { &mut [] };
-            match poll(wanted, Some(&EVERY)) {
-                Ok(1..) if is_in_front() => {}
+            let wanted = if foreground { &mut wanted[..] } else { &mut [] };
+            match poll(wanted, Some(&POLL_INTERVAL)) {
+                Ok(1..) if is_foreground() => {}
                 Ok(_) | Err(Errno::INTR) => continue,
                 Err(_) => return,
             }
@@ -87,7 +87,7 @@ mod unix {
 
     /// Disables line buffering and echo. Keys such as Ctrl-C still send signals. This is called
     /// repeatedly, because another foreground program may have reset the modes.
-    fn one_by_one() {
+    fn disable_line_mode() {
         let (mut modes, stdin) = (modes(), stdin());
         let lines = LocalModes::ICANON | LocalModes::ECHO;
         if let Ok(mut now) = tcgetattr(&stdin)
@@ -106,19 +106,19 @@ mod unix {
     pub(in crate::screen) fn restore() {
         let before = std::mem::replace(&mut *modes(), Modes::Restored);
         if let Modes::Changed(before) = before
-            && is_in_front()
+            && is_foreground()
         {
             let _ = tcsetattr(stdin(), OptionalActions::Now, &before);
         }
     }
 
     /// How often to check whether the process has moved to the foreground or background.
-    const EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
+    const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
 }
 
 /// Calls `pressed` for each key press, on a dedicated thread.
 #[cfg(not(unix))]
-pub(super) fn heed(pressed: impl Fn(char) + Send + 'static) {
+pub(super) fn spawn_listener(pressed: impl Fn(char) + Send + 'static) {
     let listen = move || {
         while let Ok(key) = console::Term::stdout().read_key() {
             if let console::Key::Char(key) = key {

@@ -1,8 +1,8 @@
 //! The live terminal screen. A dedicated thread draws it, so that a suspended terminal never blocks
 //! a worker.
 
-use super::block::{Block, Shape};
-use super::{is_in_front, keys};
+use super::block::{Block, Viewport};
+use super::{is_foreground, keys};
 use crate::clock::Clock;
 use console::{Term, measure_text_width, truncate_str};
 use pico_core::note::Note;
@@ -53,22 +53,22 @@ impl Live {
 
     /// Displays an event.
     pub(super) fn show(&self, note: &Note) {
-        self.tell(Event::Note(Box::new(note.clone())));
+        self.send(Event::Note(Box::new(note.clone())));
     }
 
     /// Shows that the agent was paused or resumed.
     pub(super) fn paused(&self, paused: bool) {
-        self.tell(Event::Paused(paused));
+        self.send(Event::Paused(paused));
     }
 
     /// Prints a timestamped line above the status block.
-    pub(super) fn say(&self, line: &str) {
-        self.tell(Event::Line(format!("  {}   {line}", Clock::time_of_day())));
+    pub(super) fn print_line(&self, line: &str) {
+        self.send(Event::Line(format!("  {}   {line}", Clock::time_of_day())));
     }
 
     /// Queues a message for the drawing thread. If the queue is full, the message is dropped and
     /// counted, and the screen shows the count.
-    fn tell(&self, event: Event) {
+    fn send(&self, event: Event) {
         if self.events.try_send(event).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
@@ -81,7 +81,7 @@ static SCREEN: OnceLock<Live> = OnceLock::new();
 /// Prints log lines above the status block. Returns `false` if there is no live screen.
 pub(crate) fn scroll(text: &str) -> bool {
     let Some(screen) = SCREEN.get() else { return false };
-    text.lines().for_each(|line| screen.tell(Event::Line(line.to_owned())));
+    text.lines().for_each(|line| screen.send(Event::Line(line.to_owned())));
     true
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn finish() {
     keys::restore();
     let (done, answer) = sync_channel(1);
     let clock = Clock::start();
-    let end = clock.now() + LAST;
+    let end = clock.now() + EXIT_TIMEOUT;
     // Retry, because the queue may be full if the terminal is slow.
     while screen.events.try_send(Event::End(done.clone())).is_err() && clock.now() < end {
         let _ = answer.recv_timeout(FRAME);
@@ -113,9 +113,9 @@ impl Painter {
         let mut lines = Vec::new();
         self.draw(&lines);
         loop {
-            let patience = if self.block.counts_down() { SECOND } else { LONG };
+            let timeout = if self.block.counts_down() { SECOND } else { IDLE_REDRAW };
             let mut done = None;
-            match inbox.recv_timeout(patience) {
+            match inbox.recv_timeout(timeout) {
                 Ok(event) => done = self.take(event, &mut lines),
                 // Redraw on timeout: the window may have been resized, or a countdown may have
                 // advanced.
@@ -130,9 +130,9 @@ impl Painter {
             {
                 done = self.take(event, &mut lines);
             }
-            let untold = self.dropped.swap(0, Ordering::Relaxed);
-            if untold > 0 {
-                lines.push(format!("  … and {untold} more lines"));
+            let dropped = self.dropped.swap(0, Ordering::Relaxed);
+            if dropped > 0 {
+                lines.push(format!("  … and {dropped} more lines"));
             }
             self.draw(&lines);
             lines.clear();
@@ -146,10 +146,10 @@ impl Painter {
     fn take(&mut self, event: Event, lines: &mut Vec<String>) -> Option<SyncSender<()>> {
         match event {
             Event::Note(note) => {
-                let shape = self.shape();
-                if let Some(line) = self.block.note(self.clock.now(), &note, shape) {
+                let viewport = self.viewport();
+                if let Some(line) = self.block.note(self.clock.now(), &note, viewport) {
                     let line = format!("  {}   {line}", Clock::time_of_day());
-                    self.scroll(truncate_str(&line, shape.width, "…").into_owned(), lines);
+                    self.scroll(truncate_str(&line, viewport.width, "…").into_owned(), lines);
                 }
             }
             Event::Paused(paused) => self.block.paused = paused,
@@ -171,25 +171,25 @@ impl Painter {
 
     /// Erases the previous status block, prints `lines`, and draws the new block below them.
     fn draw(&mut self, lines: &[String]) {
-        let shape = self.shape();
-        let mut block = self.block.lines(self.clock.now(), shape);
+        let viewport = self.viewport();
+        let mut block = self.block.lines(self.clock.now(), viewport);
         // Separate the block from the scrolling lines with a blank line, if there is space.
-        if block.len() + 2 < shape.height {
+        if block.len() + 2 < viewport.height {
             block.insert(0, String::new());
         }
         if lines.is_empty() && block == self.drawn {
             return;
         }
         // A line wraps onto several rows if the window has become narrower since the last frame.
-        let rows = |line: &String| measure_text_width(line).div_ceil(shape.width.max(1)).max(1);
-        let front = is_in_front();
-        if !front {
+        let rows = |line: &String| measure_text_width(line).div_ceil(viewport.width.max(1)).max(1);
+        let foreground = is_foreground();
+        if !foreground {
             // Do not erase the old block: another program may have written to the terminal since.
             self.drawn.clear();
         }
         let above: usize = self.drawn.iter().map(rows).sum();
         let mut text = if above > 0 { format!("\u{1b}[{above}A\r\u{1b}[J") } else { String::new() };
-        let block = if front { block } else { Vec::new() };
+        let block = if foreground { block } else { Vec::new() };
         for line in lines.iter().chain(&block) {
             text.push_str(line);
             text.push('\n');
@@ -199,10 +199,10 @@ impl Painter {
         self.drawn = block;
     }
 
-    fn shape(&self) -> Shape {
+    fn viewport(&self) -> Viewport {
         let (height, width) = self.term.size();
         let (height, width) = (usize::from(height), usize::from(width));
-        Shape { width, height, colour: console::colors_enabled() }
+        Viewport { width, height, colour: console::colors_enabled() }
     }
 }
 
@@ -214,6 +214,6 @@ const LINES_MAX: usize = 50;
 const FRAME: Duration = Duration::from_millis(50);
 const SECOND: Duration = Duration::from_secs(1);
 /// Redraw interval when there are no events and no countdown.
-const LONG: Duration = Duration::from_secs(5);
+const IDLE_REDRAW: Duration = Duration::from_secs(5);
 /// Maximum time to wait for the last frame when the process exits.
-const LAST: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -18,15 +18,15 @@ use pico_core::Reason;
 use pico_core::agent::{Listener, Settings, service_name};
 use pico_core::host::Wire;
 use pico_core::note::{Note, Request};
-use refusal::by_tls;
-pub(crate) use refusal::{ShownToken, refusal, told};
+use refusal::describe_fault;
+pub(crate) use refusal::{ShownToken, describe_outage, refusal};
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 /// A pattern for the events that only a node emits, which the agent's screen ignores. It keeps the
 /// matches exhaustive: a new event must be added either here or to each output format.
-macro_rules! of_a_node {
+macro_rules! node_only_notes {
     () => {
         Note::Registered { .. }
             | Note::RegisteredBy { .. }
@@ -49,7 +49,7 @@ macro_rules! of_a_node {
             | Note::Namesake { .. }
     };
 }
-use of_a_node;
+use node_only_notes;
 
 /// The output mode that the user selected.
 #[derive(Clone, Copy, PartialEq)]
@@ -84,8 +84,8 @@ impl Screen {
         match show {
             Show::Auto => {
                 if io::stdout().is_terminal()
-                    && moves()
-                    && is_in_front()
+                    && supports_cursor_movement()
+                    && is_foreground()
                     && let Ok(live) = Live::start(
                         block::Block::new(listed.clone(), clients)
                             .with_keys(io::stdin().is_terminal()),
@@ -111,7 +111,7 @@ impl Screen {
     pub(crate) fn by_proxy(&self, proxy: &str, from: &str) {
         let line = format!("Proxy      {proxy} (from {from})");
         match self {
-            Self::Live(live) => live.say(&line),
+            Self::Live(live) => live.print_line(&line),
             Self::Plain(..) => log::print(&stamped(&line)),
             Self::Json => log::print(&json::by_proxy(proxy, from)),
             Self::Nothing => {}
@@ -121,7 +121,7 @@ impl Screen {
     /// Calls `pressed` for each key press. Does nothing unless the screen is live.
     pub(crate) fn heed_keys(&self, pressed: impl Fn(char) + Send + 'static) {
         match self {
-            Self::Live(_) => keys::heed(pressed),
+            Self::Live(_) => keys::spawn_listener(pressed),
             Self::Plain(..) | Self::Json | Self::Nothing => {}
         }
     }
@@ -145,7 +145,7 @@ impl Screen {
                 if let Note::Request(request) = note {
                     log::print(&plain::request(stamped(""), request, shared.many));
                 } else if let Some(line) =
-                    plain::line(note, shared).filter(|_| outages.is_news(note))
+                    plain::line(note, shared).filter(|_| outages.should_print(note))
                 {
                     log::print(&stamped(&line));
                 }
@@ -167,7 +167,7 @@ pub(crate) fn access_line(request: &Request, json: bool) -> String {
 
 /// Returns whether this process is in the terminal's foreground process group. In the background
 /// (`&`, `bg`), redrawing would erase another program's output.
-pub(super) fn is_in_front() -> bool {
+pub(super) fn is_foreground() -> bool {
     #[cfg(unix)]
     {
         let owner = rustix::termios::tcgetpgrp(io::stdout());
@@ -178,7 +178,7 @@ pub(super) fn is_in_front() -> bool {
 }
 
 /// Returns whether the terminal supports cursor movement.
-fn moves() -> bool {
+fn supports_cursor_movement() -> bool {
     cfg!(windows) || std::env::var_os("TERM").is_some_and(|term| !term.is_empty() && term != "dumb")
 }
 
@@ -245,7 +245,7 @@ impl Shared {
 }
 
 /// Describes why a request failed. On an agent, body and write timeouts refer to the service.
-fn failed(reason: Reason) -> String {
+fn describe_failure(reason: Reason) -> String {
     if reason == Reason::BodyTimeout {
         "the response body timed out (service.timeout.body)".into()
     } else if reason == Reason::WriteTimeout {
@@ -260,12 +260,12 @@ pub(crate) fn millis(span: Duration) -> u64 {
 }
 
 /// Replaces control characters in text from a peer, so that the text cannot control the terminal.
-fn clean(text: &str) -> String {
+fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
 /// Appends a byte count to `text`, in the largest unit that fits and with one decimal place.
-fn with_size(text: String, bytes: u64) -> String {
+fn append_size(text: String, bytes: u64) -> String {
     let mut digits = itoa::Buffer::new();
     let (unit, name) = match bytes {
         0..=1023 => return text + digits.format(bytes) + " B",

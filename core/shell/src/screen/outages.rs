@@ -13,14 +13,14 @@ pub(crate) struct Outages(Mutex<BTreeMap<(String, String), Why>>);
 impl Outages {
     /// Returns whether to print an event. A repeated "offline" event is printed only if its cause
     /// changed or the retry delay is long.
-    pub(super) fn is_news(&self, note: &Note) -> bool {
-        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn should_print(&self, note: &Note) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Note::Offline { endpoint, service, why, retry, .. } = note {
-            let before = told.insert((endpoint.clone(), service.clone()), *why);
-            return before != Some(*why) || *retry >= LONG;
+            let before = last.insert((endpoint.clone(), service.clone()), *why);
+            return before != Some(*why) || *retry >= LONG_RETRY_DELAY;
         }
         if let Note::Online { endpoint, service, .. } = note {
-            told.remove(&(endpoint.clone(), service.clone()));
+            last.remove(&(endpoint.clone(), service.clone()));
         }
         true
     }
@@ -28,7 +28,7 @@ impl Outages {
 
 /// Retry delays of at least this length are always printed, so that the agent does not appear
 /// stuck.
-const LONG: Duration = Duration::from_secs(1);
+const LONG_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -45,14 +45,14 @@ mod tests {
             why: Why::Fault(fault),
             retry: Duration::from_millis(millis),
         };
-        let said = |note| outages.is_news(&note);
-        assert!(said(offline("one", Fault::Refused, 10)));
-        assert!(!said(offline("one", Fault::Refused, 200)));
-        assert!(said(offline("two", Fault::Refused, 200)));
-        assert!(said(offline("one", Fault::Refused, 2_000)));
-        assert!(said(offline("one", Fault::Reset, 10)));
+        let printed = |note| outages.should_print(&note);
+        assert!(printed(offline("one", Fault::Refused, 10)));
+        assert!(!printed(offline("one", Fault::Refused, 200)));
+        assert!(printed(offline("two", Fault::Refused, 200)));
+        assert!(printed(offline("one", Fault::Refused, 2_000)));
+        assert!(printed(offline("one", Fault::Reset, 10)));
         let (endpoint, service) = ("a".into(), "one".into());
-        assert!(said(Note::Online { endpoint, service, node: "n".into(), rtt: Duration::ZERO }));
-        assert!(said(offline("one", Fault::Reset, 10)));
+        assert!(printed(Note::Online { endpoint, service, node: "n".into(), rtt: Duration::ZERO }));
+        assert!(printed(offline("one", Fault::Reset, 10)));
     }
 }

@@ -1,6 +1,9 @@
 //! Plain text output, with one line per event.
 
-use super::{Listed, Shared, by_tls, clean, millis, of_a_node, refusal, told, url, with_size};
+use super::{
+    Listed, Shared, append_size, describe_fault, describe_outage, millis, node_only_notes, refusal,
+    sanitize, url,
+};
 use pico_core::note::{Note, Request};
 
 /// Formats the line that announces a listener.
@@ -14,25 +17,25 @@ pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
         Note::Request(request) => self::request(String::new(), request, shared.many),
         Note::Online { endpoint, service, node, rtt } => {
             let name = shared.name(endpoint, service);
-            format!("Status     {name} online   node {}   rtt {} ms", clean(node), millis(*rtt))
+            format!("Status     {name} online   node {}   rtt {} ms", sanitize(node), millis(*rtt))
         }
         Note::Moving { endpoint, service, node } => {
-            let (name, node) = (shared.name(endpoint, service), clean(node));
+            let (name, node) = (shared.name(endpoint, service), sanitize(node));
             format!("Status     {name} moving   replacing the tunnel to node {node}")
         }
         Note::Offline { endpoint, service, server, why, retry } => {
             let name = shared.name(endpoint, service);
-            let (why, retry) = (told(*why, endpoint), millis(*retry));
+            let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
             format!("Status     {name} offline  {server}: {why}; next attempt in {retry} ms")
         }
         Note::TunnelUp { endpoint, service, node, rtt } => {
-            let (name, node, rtt) = (shared.name(endpoint, service), clean(node), millis(*rtt));
+            let (name, node, rtt) = (shared.name(endpoint, service), sanitize(node), millis(*rtt));
             format!("Tunnel     {name} up       node {node}   rtt {rtt} ms")
         }
         Note::TunnelDown { endpoint, service, node, server, why, retry } => {
             let name = shared.name(endpoint, service);
-            let (why, retry) = (told(*why, endpoint), millis(*retry));
-            let node = clean(node);
+            let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
+            let node = sanitize(node);
             let node = if node.is_empty() { node } else { format!("node {node}   ") };
             format!("Tunnel     {name} down     {node}{server}: {why}; next attempt in {retry} ms")
         }
@@ -45,14 +48,14 @@ pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
             format!("Status     {name} refused  {}", refusal(*status, code, endpoint))
         }
         Note::ServiceUnreachable { endpoint, service, fault } => {
-            format!("Service    {endpoint} -> {service}: {}", by_tls(*fault, "service"))
+            format!("Service    {endpoint} -> {service}: {}", describe_fault(*fault, "service"))
         }
         Note::BadResponse { endpoint, service, defect } => {
             format!("Service    {endpoint} -> {service}: bad response: {defect}")
         }
         Note::Draining { calls } => format!("Stopping   {calls} requests in flight"),
         Note::Drained { cut } => format!("Stopped    {cut} requests aborted"),
-        of_a_node!() => return None,
+        node_only_notes!() => return None,
     })
 }
 
@@ -80,8 +83,8 @@ pub(super) fn request(mut line: String, request: &Request, many: bool) -> String
     line += digits.format(millis(*took));
     line += " ms  ";
     line = match reason {
-        Some(reason) => line + &super::failed(*reason),
-        None => with_size(line, *bytes_out),
+        Some(reason) => line + &super::describe_failure(*reason),
+        None => append_size(line, *bytes_out),
     };
     if *http2 {
         line += "  HTTP/2";

@@ -1,6 +1,6 @@
 //! TLS for an agent's connections to its server and services: trusted CAs and client certificates.
 
-use super::files::told;
+use super::files::file_error;
 use super::pair;
 use super::pem::Pem;
 use super::provider;
@@ -69,7 +69,7 @@ pub(crate) struct ReloadedConfig {
     pub(crate) tls: ClientTls,
     config: Reloaded<Arc<ClientConfig>>,
     /// When the files were last checked for changes, in Unix milliseconds.
-    looked: AtomicU64,
+    last_checked: AtomicU64,
 }
 
 impl ReloadedConfig {
@@ -87,17 +87,22 @@ impl ReloadedConfig {
     }
 
     fn new(tls: ClientTls, config: Reloaded<Arc<ClientConfig>>) -> Arc<Self> {
-        Arc::new(Self { tls, config, looked: AtomicU64::new(Clock::milliseconds_since_1970()) })
+        Arc::new(Self {
+            tls,
+            config,
+            last_checked: AtomicU64::new(Clock::milliseconds_since_1970()),
+        })
     }
 
     /// Returns the configuration for a new connection, first checking the files for changes if the
     /// reload interval has passed.
     fn now(&self) -> Arc<ClientConfig> {
         let now = Clock::milliseconds_since_1970();
-        if u128::from(now.abs_diff(self.looked.load(Ordering::Relaxed))) >= EVERY.as_millis() {
-            self.looked.store(now, Ordering::Relaxed);
+        if u128::from(now.abs_diff(self.last_checked.load(Ordering::Relaxed))) >= EVERY.as_millis()
+        {
+            self.last_checked.store(now, Ordering::Relaxed);
             match self.config.look() {
-                Some(Change::Taken) => log::certificates_taken("agent"),
+                Some(Change::Taken) => log::certificates_reloaded("agent"),
                 Some(Change::Unusable(why)) => log::certificates_unusable("agent", &why),
                 None => {}
             }
@@ -115,7 +120,7 @@ impl ClientTls {
             let file = file.as_ref()?;
             let bytes = read(file);
             let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| Pem::read(bytes));
-            pem.map_err(|why| wrong.push(told(key, file, why))).ok()
+            pem.map_err(|why| wrong.push(file_error(key, file, why))).ok()
         };
         let (roots, cert, key) =
             (take(ROOT_CAS, &self.root_cas), take("cert", &self.cert), take("key", &self.key));
@@ -144,24 +149,24 @@ impl ClientTls {
             .with_protocol_versions(&[&TLS13, &TLS12])
             .map_err(|error| error.to_string())?;
         let verifier = if self.insecure {
-            Verifier::of_anybody(Arc::clone(&provider))
+            Verifier::insecure(Arc::clone(&provider))
         } else {
-            let named = roots.as_ref().map(|pem| pem.certificates.clone()).unwrap_or_default();
-            Verifier::new(Arc::clone(&provider), self.roots(roots)?, named)?
+            let pinned = roots.as_ref().map(|pem| pem.certificates.clone()).unwrap_or_default();
+            Verifier::new(Arc::clone(&provider), self.roots(roots)?, pinned)?
         };
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-        let shown = match (cert, &self.cert) {
+        let identity = match (cert, &self.cert) {
             (Some(cert), Some(file)) => {
-                Some(shown(cert, key, &provider).map_err(|why| told("cert", file, why))?)
+                Some(identity(cert, key, &provider).map_err(|why| file_error("cert", file, why))?)
             }
             _ if key.is_some() => {
                 return Err("cert is missing: a key requires its certificate".into());
             }
             _ => None,
         };
-        let mut config = match shown {
-            Some(shown) => {
-                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown)))
+        let mut config = match identity {
+            Some(identity) => {
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
             }
             None => builder.with_no_client_auth(),
         };
@@ -176,22 +181,22 @@ impl ClientTls {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         if let (Some(pem), Some(file)) = (more, &self.root_cas) {
             if pem.certificates.is_empty() {
-                return Err(told(ROOT_CAS, file, "the file contains no certificate"));
+                return Err(file_error(ROOT_CAS, file, "the file contains no certificate"));
             }
             for certificate in pem.certificates {
                 let unusable = "the file contains a certificate that cannot be used as a CA";
-                roots.add(certificate).map_err(|_| told(ROOT_CAS, file, unusable))?;
+                roots.add(certificate).map_err(|_| file_error(ROOT_CAS, file, unusable))?;
             }
         }
         if roots.is_empty() {
-            return Err(NOBODY.into());
+            return Err(NO_ROOTS.into());
         }
         Ok(roots)
     }
 }
 
 /// Pairs the client certificate with its matching private key.
-fn shown(
+fn identity(
     cert: Pem,
     key: Option<Pem>,
     provider: &CryptoProvider,
@@ -203,7 +208,7 @@ fn shown(
     }
     let mut fitting = None;
     for key in keys {
-        why = pair::NO_KEY_FITS;
+        why = pair::NO_MATCHING_KEY;
         let pair = CertifiedKey::new(cert.certificates.clone(), pair::key(key, provider)?);
         if pair.keys_match().is_ok() {
             fitting = Some(pair);
@@ -213,5 +218,5 @@ fn shown(
 }
 
 const ROOT_CAS: &str = "root-cas";
-const NOBODY: &str = "root-cas is missing, and the system has no trusted CA certificates: install \
-    the ca-certificates package, or set SSL_CERT_FILE to a CA bundle";
+const NO_ROOTS: &str = "root-cas is missing, and the system has no trusted CA certificates: \
+    install the ca-certificates package, or set SSL_CERT_FILE to a CA bundle";

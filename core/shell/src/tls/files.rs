@@ -1,6 +1,6 @@
 //! Loads a port's certificate files into a rustls server configuration.
 
-use super::choice::Choice;
+use super::choice::SniResolver;
 use super::pair::{self, Pair};
 use super::pem::Pem;
 use super::provider;
@@ -46,19 +46,19 @@ pub enum ClientAuth {
 pub(super) struct Loaded {
     pub(super) config: Arc<ServerConfig>,
     /// Each certificate's file and expiry time, in Unix seconds.
-    pub(super) ends: Vec<(PathBuf, u64)>,
+    pub(super) expiry: Vec<(PathBuf, u64)>,
 }
 
 impl Loaded {
     /// Wraps a configuration that was not loaded from files.
     pub(super) fn of(config: Arc<ServerConfig>) -> Arc<Self> {
-        Arc::new(Self { config, ends: Vec::new() })
+        Arc::new(Self { config, expiry: Vec::new() })
     }
 }
 
 impl Files {
     /// Returns whether TLS is enabled, or an error if the settings are incomplete or inconsistent.
-    pub(super) fn wanted(&self) -> Result<bool, &'static str> {
+    pub(super) fn enabled(&self) -> Result<bool, &'static str> {
         let clients = self.client_auth.is_some() || self.crl.is_some();
         if clients && self.client_ca.is_none() {
             return Err(
@@ -109,7 +109,7 @@ impl Files {
             let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| Pem::read(bytes));
             match pem {
                 Ok(pem) => pems.push((key, file, pem)),
-                Err(why) => wrong.push(told(key, file, why)),
+                Err(why) => wrong.push(file_error(key, file, why)),
             }
         }
         if !wrong.is_empty() {
@@ -126,7 +126,7 @@ impl Files {
         for (name, file, pem) in pems {
             let mut take = |result: Result<(), &str>| {
                 if let Err(why) = result {
-                    wrong.push(told(name, file, why));
+                    wrong.push(file_error(name, file, why));
                 }
             };
             if name == KEY && pem.keys.is_empty() {
@@ -157,21 +157,21 @@ impl Files {
         if !wrong.is_empty() {
             return Err(wrong);
         }
-        let (mut pairs, mut ends) = (Vec::new(), Vec::new());
+        let (mut pairs, mut expiry) = (Vec::new(), Vec::new());
         for (file, chain) in chains {
             match Pair::new(&chain, &keys) {
                 Ok(pair) => {
-                    ends.push((file.clone(), pair.ends));
+                    expiry.push((file.clone(), pair.expiry));
                     pairs.push(pair);
                 }
-                Err(why) => wrong.push(told(CERT, file, why)),
+                Err(why) => wrong.push(file_error(CERT, file, why)),
             }
         }
         if !wrong.is_empty() {
             return Err(wrong);
         }
         self.config(pairs, roots, revoked)
-            .map(|config| Loaded { config: Arc::new(config), ends })
+            .map(|config| Loaded { config: Arc::new(config), expiry })
             .map_err(|why| vec![why])
     }
 
@@ -190,7 +190,7 @@ impl Files {
             Some(verifier) => builder.with_client_cert_verifier(verifier),
             None => builder.with_no_client_auth(),
         };
-        let mut config = builder.with_cert_resolver(Arc::new(Choice(pairs)));
+        let mut config = builder.with_cert_resolver(Arc::new(SniResolver(pairs)));
         let known = self.http2.then_some("h2").into_iter().chain(["http/1.1", "http/1.0"]);
         config.alpn_protocols = known.map(Vec::from).collect();
         if clients {
@@ -226,7 +226,7 @@ impl Files {
     }
 }
 
-pub(super) fn told(key: &str, file: &Path, why: &str) -> String {
+pub(super) fn file_error(key: &str, file: &Path, why: &str) -> String {
     format!("{key}: {}: {why}", file.display())
 }
 

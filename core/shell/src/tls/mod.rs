@@ -52,7 +52,7 @@ impl TlsPort {
         port: Port,
         files: &Files,
     ) -> Result<Option<Arc<Self>>, Vec<String>> {
-        if !files.wanted().map_err(|why| vec![why.to_owned()])? {
+        if !files.enabled().map_err(|why| vec![why.to_owned()])? {
             return Ok(None);
         }
         let (accept_plain, loaded) = (files.accept_plain, files.open()?);
@@ -91,7 +91,7 @@ impl TlsPort {
     }
 
     /// Reloads the files if they have changed and are valid.
-    fn look(&self) -> Option<Change> {
+    fn reload(&self) -> Option<Change> {
         self.loaded.look()
     }
 
@@ -101,8 +101,8 @@ impl TlsPort {
     }
 
     /// Returns each certificate's file and expiry time, in Unix seconds.
-    fn ends(&self) -> Vec<(PathBuf, u64)> {
-        self.loaded.get().ends.clone()
+    fn expiry(&self) -> Vec<(PathBuf, u64)> {
+        self.loaded.get().expiry.clone()
     }
 }
 

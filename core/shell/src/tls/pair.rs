@@ -10,11 +10,11 @@ use webpki::{EndEntityCert, KeyUsage};
 /// A server certificate chain with its private key, names and expiry time.
 #[derive(Debug)]
 pub(super) struct Pair {
-    pub(super) shown: Arc<CertifiedKey>,
+    pub(super) certified: Arc<CertifiedKey>,
     /// The certificate's DNS names in lowercase, including wildcards that start with `*.`.
     pub(super) names: Vec<String>,
     /// The earliest expiry time in the chain, in Unix seconds.
-    pub(super) ends: u64,
+    pub(super) expiry: u64,
 }
 
 impl Pair {
@@ -26,33 +26,33 @@ impl Pair {
         let first = chain.first().ok_or("the file contains no certificate")?;
         let first = EndEntityCert::try_from(first).map_err(|_| UNKNOWN)?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
-        let ends = chain.iter().filter_map(end).min().ok_or(UNKNOWN)?;
+        let expiry = chain.iter().filter_map(end).min().ok_or(UNKNOWN)?;
         let fits = |key: &Arc<dyn SigningKey>| {
             let pair = CertifiedKey::new(chain.to_vec(), Arc::clone(key));
             pair.keys_match().is_ok().then_some(pair)
         };
-        let shown = keys.iter().find_map(fits);
-        let shown = shown.ok_or(if keys.is_empty() { NO_KEY } else { NO_KEY_FITS })?;
-        Ok(Self { shown: Arc::new(shown), names, ends })
+        let certified = keys.iter().find_map(fits);
+        let certified = certified.ok_or(if keys.is_empty() { NO_KEY } else { NO_MATCHING_KEY })?;
+        Ok(Self { certified: Arc::new(certified), names, expiry })
     }
 
     /// Returns how the certificate matches an SNI name: exactly, by a wildcard in the first label,
     /// or not at all.
-    pub(super) fn fits(&self, name: &str) -> Fit {
+    pub(super) fn fits(&self, name: &str) -> NameMatch {
         let rest = name.split_once('.').map(|(_, rest)| rest);
         let wild = |own: &&String| own.strip_prefix("*.").is_some_and(|own| Some(own) == rest);
         if self.names.iter().any(|own| own == name) {
-            Fit::Exact
+            NameMatch::Exact
         } else if self.names.iter().any(|own| wild(&own)) {
-            Fit::Wildcard
+            NameMatch::Wildcard
         } else {
-            Fit::No
+            NameMatch::No
         }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Fit {
+pub(super) enum NameMatch {
     Exact,
     Wildcard,
     No,
@@ -83,6 +83,6 @@ pub(crate) fn end(certificate: &CertificateDer<'static>) -> Option<u64> {
 /// Errors for a certificate with no private key, and for one that matches none of the given keys.
 pub(super) const NO_KEY: &str =
     "the private key is missing: set tls.key, or add the key to this file";
-pub(super) const NO_KEY_FITS: &str = "no private key matches the first certificate in the file: \
-    check tls.key and the order of the chain";
+pub(super) const NO_MATCHING_KEY: &str = "no private key matches the first certificate in the \
+    file: check tls.key and the order of the chain";
 const UNKNOWN: &str = "the file contains a certificate that is damaged or not X.509 v3";

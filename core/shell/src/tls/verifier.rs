@@ -17,7 +17,7 @@ use webpki::{EndEntityCert, KeyUsage};
 #[derive(Debug)]
 pub(super) struct Verifier {
     provider: Arc<CryptoProvider>,
-    named: Vec<CertificateDer<'static>>,
+    pinned: Vec<CertificateDer<'static>>,
     /// The verifier for CA-issued certificates, or `None` if verification is disabled.
     issued: Option<Arc<WebPkiServerVerifier>>,
 }
@@ -27,37 +27,38 @@ impl Verifier {
     pub(super) fn new(
         provider: Arc<CryptoProvider>,
         roots: RootCertStore,
-        named: Vec<CertificateDer<'static>>,
+        pinned: Vec<CertificateDer<'static>>,
     ) -> Result<Self, String> {
         let issued =
             WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
         let issued = issued.build().map_err(|error| error.to_string())?;
-        Ok(Self { provider, named, issued: Some(issued) })
+        Ok(Self { provider, pinned, issued: Some(issued) })
     }
 
     /// Creates a verifier that accepts any certificate. The peer must still prove that it has the
     /// private key.
-    pub(super) const fn of_anybody(provider: Arc<CryptoProvider>) -> Self {
-        Self { provider, named: Vec::new(), issued: None }
+    pub(super) const fn insecure(provider: Arc<CryptoProvider>) -> Self {
+        Self { provider, pinned: Vec::new(), issued: None }
     }
 }
 
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Some(issued) = &self.issued else { return Ok(ServerCertVerified::assertion()) };
-        if !self.named.contains(shown) {
-            let verified = issued.verify_server_cert(shown, chain, name, ocsp, now);
-            return verified.map_err(|error| if is_authority(&error) { UNKNOWN } else { error });
+        if !self.pinned.contains(end_entity) {
+            let verified = issued.verify_server_cert(end_entity, chain, name, ocsp, now);
+            return verified
+                .map_err(|error| if is_ca_certificate(&error) { UNKNOWN } else { error });
         }
-        verify_server_name(&ParsedCertificate::try_from(shown)?, name)?;
-        if is_valid(shown, now) {
+        verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
+        if is_valid(end_entity, now) {
             Ok(ServerCertVerified::assertion())
         } else {
             Err(Error::InvalidCertificate(CertificateError::Expired))
@@ -91,7 +92,7 @@ impl ServerCertVerifier for Verifier {
 
 /// Returns whether verification failed because the peer presented a CA certificate. That is common
 /// for self-signed certificates, so the caller reports it as an unknown issuer.
-fn is_authority(error: &Error) -> bool {
+fn is_ca_certificate(error: &Error) -> bool {
     let Error::InvalidCertificate(CertificateError::Other(other)) = error else { return false };
     matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
 }

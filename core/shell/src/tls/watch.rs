@@ -19,37 +19,37 @@ use std::time::Duration;
 pub(crate) fn watch(
     ports: Vec<Arc<TlsPort>>,
     also: Option<impl Fn() -> u64 + Send + 'static>,
-    tell: impl Fn(Letter) + Send + 'static,
+    notify: impl Fn(Letter) + Send + 'static,
 ) -> io::Result<Option<Sender<()>>> {
     if ports.is_empty() && also.is_none() {
         return Ok(None);
     }
-    let (held, holds) = channel::<()>();
+    let (trigger, triggers) = channel::<()>();
     let look = move || {
-        let mut told = None;
+        let mut warned_on = None;
         let mut first = vec![None; ports.len()];
         let (mut looks, mut unusable) = (1, 0);
         loop {
             let mut found = 0;
             for (port, first) in ports.iter().zip(&mut first) {
-                match port.look() {
-                    Some(Change::Taken) => log::certificates_taken(port.name()),
+                match port.reload() {
+                    Some(Change::Taken) => log::certificates_reloaded(port.name()),
                     Some(Change::Unusable(why)) => log::certificates_unusable(port.name(), &why),
                     None => {}
                 }
-                let now = port.ends().iter().map(|(_, at)| *at).min();
+                let now = port.expiry().iter().map(|(_, at)| *at).min();
                 if let Some(at) = now.filter(|_| std::mem::replace(first, now) != now) {
-                    tell(Letter::CertificateEnds(port.port(), at));
+                    notify(Letter::CertificateEnds(port.port(), at));
                 }
                 found += u64::from(port.is_unusable());
             }
             found += also.as_ref().map_or(0, |also| also());
             let before = std::mem::replace(&mut unusable, found);
             if found != before {
-                tell(Letter::UnusableFiles(found));
+                notify(Letter::UnusableFiles(found));
             }
             let today = now() / DAY;
-            if told.replace(today) != Some(today) {
+            if warned_on.replace(today) != Some(today) {
                 for port in &ports {
                     warn(port);
                 }
@@ -60,8 +60,8 @@ pub(crate) fn watch(
                 continue;
             }
             // An invalid file is logged only when it is seen twice, so check it again soon.
-            let wait = if found > before { AGAIN } else { EVERY };
-            looks = match holds.recv_timeout(wait) {
+            let wait = if found > before { RECHECK_DELAY } else { EVERY };
+            looks = match triggers.recv_timeout(wait) {
                 Ok(()) => 2,
                 Err(RecvTimeoutError::Timeout) => 1,
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -69,15 +69,19 @@ pub(crate) fn watch(
         }
     };
     Builder::new().name("pico-files".into()).spawn(look)?;
-    Ok(Some(held))
+    Ok(Some(trigger))
 }
 
 /// Logs the port's certificates that expire soon or have expired.
 fn warn(port: &TlsPort) {
     let now = now();
-    for (file, at) in port.ends() {
-        if at <= now + SOON {
-            log::certificate_ends(port.name(), &file, at.checked_sub(now).map(|left| left / DAY));
+    for (file, at) in port.expiry() {
+        if at <= now + EXPIRY_WARNING {
+            log::certificate_expiring(
+                port.name(),
+                &file,
+                at.checked_sub(now).map(|left| left / DAY),
+            );
         }
     }
 }
@@ -87,7 +91,7 @@ fn now() -> u64 {
 }
 
 /// Delay before a newly invalid file is checked a second time.
-const AGAIN: Duration = Duration::from_secs(1);
+const RECHECK_DELAY: Duration = Duration::from_secs(1);
 const DAY: u64 = 24 * 60 * 60;
 /// How many seconds before a certificate expires to start logging warnings.
-const SOON: u64 = 14 * DAY;
+const EXPIRY_WARNING: u64 = 14 * DAY;

@@ -3,7 +3,7 @@
 use super::*;
 use pico_core::note::Why;
 
-const WIDE: Shape = Shape { width: 100, height: 24, colour: false };
+const WIDE: Viewport = Viewport { width: 100, height: 24, colour: false };
 
 const SERVICE: &str = "localhost:3000";
 
@@ -44,7 +44,7 @@ fn one_endpoint_has_a_line_for_each_fact() {
     assert_eq!(lines[1], "  Status     online   node pico-1?[2J   rtt 12 ms");
     let hint = "  Try it     curl -H 'x-pico-endpoint: shop-0' http://localhost:8001/";
     assert_eq!(lines[2..], [hint, "  Requests   0"]);
-    let narrow = Shape { width: 60, ..WIDE };
+    let narrow = Viewport { width: 60, ..WIDE };
     let lines = block.lines(at(0), narrow);
     assert!(
         lines.contains(&"  Try it     curl -H 'x-pico-endpoint: shop-0' \\".to_owned()),
@@ -118,7 +118,7 @@ fn why_a_request_failed_is_told_whole_where_its_path_is_not() {
             upstream: None,
             node: None,
         };
-        let line = block.note(at(0), &Note::Request(request), Shape { width, ..WIDE }).unwrap();
+        let line = block.note(at(0), &Note::Request(request), Viewport { width, ..WIDE }).unwrap();
         // The screen prefixes the line with a padded timestamp of 13 columns.
         assert!(measure_text_width(&line) + 13 <= width, "{line}");
         line
@@ -203,7 +203,7 @@ fn the_block_is_lower_than_the_terminal_and_not_wider() {
             block.note(at(0), &offline(shop, &format!("10.0.0.{number}:8002"), 1), WIDE);
         }
         for height in 2..30 {
-            let lines = block.lines(at(0), Shape { width: 30, height, colour: true });
+            let lines = block.lines(at(0), Viewport { width: 30, height, colour: true });
             let seen = format!("{count} on {height}: {lines:?}");
             assert!(lines.len() < height, "{seen}");
             assert!(lines.iter().all(|line| measure_text_width(line) <= 30), "{seen}");
@@ -219,7 +219,7 @@ fn why_an_agent_is_offline_is_told_whole_on_a_narrow_terminal() {
     let shops = shops(1);
     let mut block = Block::new(shops.clone(), None);
     block.note(at(0), &offline(&shops[0], "tunnel.example.com:8002", 9), WIDE);
-    let lines = block.lines(at(0), Shape { width: 44, ..WIDE });
+    let lines = block.lines(at(0), Viewport { width: 44, ..WIDE });
     let reason = ["  Reason     tunnel.example.com:8002: the", "             connection was lost"];
     assert!(lines.windows(2).any(|two| two == reason), "{lines:?}");
 }
