@@ -1,8 +1,9 @@
-//! What tokens allow (`spec/tokens.md`).
+//! Bearer tokens and the permissions that they grant (`spec/tokens.md`).
 //!
-//! Whether a token is genuine takes keys and cryptography, which no machine here has: a worker asks
-//! the process's verifier by a [`Letter`](crate::server::Letter), and decides by the [`Grant`] that
-//! comes back.
+//! Verifying a token's signature requires keys and cryptography, which no state machine in this
+//! crate has. A worker sends the token to the process's verifier in a
+//! [`Letter`](crate::server::Letter) and authorizes the request with the [`Grant`] that the
+//! verifier returns.
 
 mod revocation;
 
@@ -19,28 +20,29 @@ use bytes::Bytes;
 use core::fmt;
 use core::time::Duration;
 
-/// A bearer token (RFC 6750), which nobody is shown.
+/// A bearer token (RFC 6750). Its `Debug` output omits the value, which is a secret.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(Bytes);
 
 impl Token {
-    /// The token with this text.
+    /// Creates a token by copying `text`.
     pub fn new(text: &[u8]) -> Self {
         Self(Bytes::copy_from_slice(text))
     }
 
-    /// Its text.
+    /// Returns the token's text.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// The text of the token that a field of this name holds, if there is such a field.
+    /// Returns the bearer token in the header `name`, or `None` if the header is absent.
     pub(crate) fn find<'a>(fields: &'a Fields, name: &str) -> Option<Result<&'a [u8], Reason>> {
         credentials(fields, name, BEARER)
     }
 }
 
-/// What a field of this name shows by this scheme, if there is such a field.
+/// Returns the credentials that follow `scheme` in the header `name`, or `None` if the header is
+/// absent. A repeated header, another scheme, or empty or oversized credentials are an error.
 pub(crate) fn credentials<'a>(
     fields: &'a Fields,
     name: &str,
@@ -62,31 +64,31 @@ impl fmt::Debug for Token {
     }
 }
 
-/// What a valid token allows who shows it.
+/// The permissions and claims of a verified token.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Grant {
-    /// The endpoints that it covers.
+    /// The endpoints that the token grants access to.
     pub endpoints: Vec<EndpointPattern>,
-    /// Those of them that it covers no more.
+    /// Endpoints that match `endpoints` but for which the token has been revoked.
     pub revoked: Vec<RevokedName>,
-    /// Its ID, by which it can be revoked.
+    /// The token's ID (`jti` claim), which can be used to revoke it.
     pub id: Option<RevokedName>,
-    /// When it was issued, in seconds since 1970; 0 if it does not say.
+    /// When the token was issued, in Unix seconds, or 0 if the token has no `iat` claim.
     pub issued: u64,
-    /// Whose it is. All tokens of one subject share what one may have of a node.
+    /// The token's subject. All tokens with the same subject share one quota on a node.
     pub subject: Option<RevokedName>,
-    /// For how long it is valid from now on. It may have just ended.
+    /// The time remaining until the token expires. Zero if it has just expired.
     pub lasts: Duration,
-    /// For how much longer it is taken all the same, because clocks differ.
+    /// How long the token is still accepted after it expires, to allow for clock skew.
     pub leeway: Duration,
-    /// How long before its end people are to be told of that.
+    /// How long before expiry to warn that the token is about to expire.
     pub notice: Duration,
-    /// Whom it is for, as its issuer calls them; empty if that is not said.
+    /// The subject's name as the issuer wrote it, or empty if the token has none.
     pub name: String,
 }
 
 impl Grant {
-    /// Whether it covers this endpoint.
+    /// Returns `true` if the token grants access to `endpoint` and is not revoked for it.
     pub fn covers(&self, endpoint: &EndpointId) -> bool {
         let covers = self.endpoints.iter().any(|pattern| pattern.fits(endpoint));
         covers && !self.revokes(endpoint)
@@ -97,12 +99,13 @@ impl Grant {
     }
 }
 
-/// Endpoints that a token covers: an ID, in which a `*` may stand for any characters.
+/// A pattern that matches endpoint IDs: an ID with at most one `*` wildcard, which matches any
+/// sequence of characters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct EndpointPattern(Arc<str>);
 
 impl EndpointPattern {
-    /// The pattern with this text, in lower case.
+    /// Parses a pattern and converts it to lowercase.
     pub fn parse(text: &str) -> Result<Self, Reason> {
         let text = text.to_ascii_lowercase();
         let rest = text.replacen('*', "", 1);
@@ -114,22 +117,22 @@ impl EndpointPattern {
         Ok(Self(text.into()))
     }
 
-    /// Its text.
+    /// Returns the pattern's text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether it stands for one endpoint alone.
+    /// Returns `true` if the pattern has no wildcard, and so matches exactly one endpoint.
     pub fn is_single(&self) -> bool {
         !self.0.contains('*')
     }
 
-    /// Whether it stands for this endpoint.
+    /// Returns `true` if the pattern matches `endpoint`.
     pub fn fits(&self, endpoint: &EndpointId) -> bool {
         self.fits_text(endpoint.as_str())
     }
 
-    /// Whether it stands for all endpoints for which the other one does.
+    /// Returns `true` if this pattern matches every endpoint that `other` matches.
     pub fn covers(&self, other: &Self) -> bool {
         match (self.0.split_once('*'), other.0.split_once('*')) {
             (Some((front, back)), Some((start, end))) => {
@@ -150,7 +153,7 @@ impl EndpointPattern {
     }
 }
 
-/// Only what it says.
+/// Creates a pattern that matches only this endpoint.
 impl From<&EndpointId> for EndpointPattern {
     fn from(endpoint: &EndpointId) -> Self {
         Self(endpoint.as_str().to_owned().into())
@@ -158,7 +161,7 @@ impl From<&EndpointId> for EndpointPattern {
 }
 
 const BEARER: &[u8] = b"bearer ";
-/// Bytes of the longest token that is read.
+/// The maximum length of a token, in bytes.
 pub const TOKEN_MAX: usize = 16 * 1024;
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! What a machine that has sockets says to its driver, and hears from it.
+//! The interface between a state machine that owns connections and its I/O driver.
 //!
-//! A *host* owns connections: a worker of a node, an agent, a simulated client or service. All
-//! hosts speak these words, so one driver serves them all, over real sockets or simulated ones.
+//! A *host* is a state machine that owns connections: a node's worker, an agent, or a simulated
+//! client or service. (The term is unrelated to host names.) All hosts use the same [`Input`] and
+//! [`Action`] types, so one driver can run any of them, on real or simulated sockets.
 
 mod app;
 
@@ -20,225 +21,241 @@ use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// A machine with connections.
-///
-/// `Letter` is what it hears from and says to other machines of its process.
+/// A state machine that owns connections and performs I/O through a driver.
 pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Letter>> {
-    /// What passes between the machines of one process.
+    /// The type of the messages that this host exchanges with other state machines in its process.
     type Letter;
 
-    /// What waits to be written on `conn`: offer its pieces to the socket, then report
-    /// [`Input::Sent`]. Nothing, once [`Action::Done`] is all that is left to poll: whoever ignores
-    /// what was sent would send it again. What may have gone before it is reported, as under TLS, is
-    /// [committed](Outbox::commit) at once.
+    /// Returns the bytes waiting to be written to `conn`.
+    ///
+    /// Write the outbox's pieces to the socket, then report the number of bytes written with
+    /// [`Input::Sent`]. If bytes can leave before they are reported, as with TLS,
+    /// [commit](Outbox::commit) them immediately.
+    ///
+    /// Returns `None` once [`Action::Done`] is the only action left to poll. The host ignores
+    /// `Sent` from then on, so the driver would otherwise write the same bytes again.
     fn outbox(&self, conn: ConnId) -> Option<&Outbox>;
 
-    /// How many bytes it is willing to take from `conn` now. At 0, leave the socket unread until
-    /// [`Action::Read`] says otherwise; above 0, any read of up to the driver's buffer is taken.
+    /// Returns the read capacity of `conn`: how many bytes the host can accept now.
+    ///
+    /// At 0, stop reading the socket until [`Action::Read`]. Above 0, the host accepts a read of
+    /// any size up to the driver's buffer.
     fn room(&self, conn: ConnId) -> usize;
 
-    /// Whether the rest of a message is due on `conn`, which its sender may hold back until what has come
-    /// is acknowledged (Nagle's algorithm): have the system do that at once, if it can.
+    /// Returns `true` if `conn` is waiting for the rest of a message.
+    ///
+    /// The sender may delay the rest until the first part is acknowledged (Nagle's algorithm), so
+    /// the driver should request an immediate TCP ACK if the operating system supports that.
     fn awaits_rest(&self, _conn: ConnId) -> bool {
         false
     }
 
-    /// The shortest round trip on a connection, if it is a tunnel and has measured one: a driver lets
-    /// the system hold more for a long way.
+    /// Returns the minimum round-trip time of `conn`, if it is a tunnel that has measured one. The
+    /// driver lets the kernel buffer more data on high-latency links.
     fn min_rtt(&self, _conn: ConnId) -> Option<Duration> {
         None
     }
 
-    /// The connection will be served soon: a hint for [`prefetch::ahead`](crate::prefetch::ahead). Has the
-    /// cache fetch its entry at a `depth` of 0, and else what lies so many pointers behind that.
+    /// Prefetches the state of `conn` into the CPU cache. Called by
+    /// [`prefetch::ahead`](crate::prefetch::ahead) shortly before the connection is processed.
+    ///
+    /// A `depth` of 0 prefetches the connection's table entry. A greater `depth` prefetches the
+    /// data that many pointer dereferences from the entry.
     fn prefetch(&self, _conn: ConnId, _depth: usize) {}
 }
 
-/// What happened to a host.
+/// An event that the driver reports to a [`Host`].
 #[derive(Debug)]
 pub enum Input<L> {
-    /// Somebody connected to one of our ports. The driver counts these connections.
+    /// A listener accepted a connection. The driver allocates the IDs of accepted connections.
     Accepted {
-        /// The new connection, of [`Side::Accepted`](crate::id::Side::Accepted).
+        /// The new connection, with an ID from [`Side::Accepted`](crate::id::Side::Accepted).
         conn: ConnId,
-        /// Which listener it came in by.
+        /// The listener that accepted the connection.
         port: Port,
-        /// Who connected.
+        /// The peer's address.
         peer: SocketAddr,
     },
-    /// Who has connected, or was dialled, and we have agreed by TLS on how we speak, or a proxy has
-    /// opened the way. Of a connection that was accepted this is said right after `Accepted`, before
-    /// any bytes.
+    /// The TLS handshake completed, or a proxy established the connection to the destination.
+    ///
+    /// For an accepted connection, this input directly follows `Accepted`, before any data.
     Negotiated {
-        /// The connection.
+        /// The connection that completed its handshake.
         conn: ConnId,
-        /// The certificate that the client has shown, in DER, if we have asked for one.
+        /// The DER-encoded client certificate, if the listener requested one.
         certificate: Option<Bytes>,
     },
-    /// An [`Action::Dial`] succeeded: the other system has answered. What is said now waits until
-    /// its [`Wire`] is open.
+    /// An [`Action::Dial`] succeeded: the TCP connection is established. Output is held until the
+    /// handshake of the connection's [`Wire`] completes.
     Connected {
-        /// The connection.
+        /// The connection that was established.
         conn: ConnId,
-        /// Whom it reached.
+        /// The peer's address.
         peer: SocketAddr,
     },
-    /// An [`Action::Dial`] failed; the connection never was.
+    /// An [`Action::Dial`] failed: the connection was never established.
     Unreachable {
-        /// The connection.
+        /// The connection that failed.
         conn: ConnId,
-        /// Why.
+        /// The cause of the failure.
         fault: Fault,
     },
-    /// Bytes arrived, in a buffer that is ours alone.
+    /// Data arrived on a connection. The host has exclusive ownership of the buffer.
     Received {
-        /// On which connection.
+        /// The connection that received the data.
         conn: ConnId,
-        /// At least one byte.
+        /// The received data. Never empty.
         bytes: BytesMut,
     },
-    /// The peer sent its FIN: no more bytes will come.
+    /// The peer sent a FIN: no more data will arrive.
     Eof {
-        /// On which connection.
+        /// The connection that reached end of stream.
         conn: ConnId,
     },
-    /// The peer sent its FIN, but did not say before, under the keys of the connection, that this is
-    /// the end: no more bytes will come, and nobody knows whether some are missing. What is
-    /// complete in itself stands; what only the end completes is broken.
+    /// The peer sent a FIN on an encrypted connection without an authenticated close, such as TLS
+    /// `close_notify`, so the data may be truncated.
+    ///
+    /// No more data will arrive. Self-delimiting messages remain valid, but a message that is
+    /// delimited by the end of the connection must be treated as incomplete.
     Truncated {
-        /// On which connection.
+        /// The connection that reached end of stream.
         conn: ConnId,
     },
-    /// In good time, the peer is to go on by another connection: the keys of this one protect only so
-    /// many records, and much of that is used up; or its worker has too much to do.
+    /// The connection should be replaced soon, either because its encryption keys are approaching
+    /// their record limit or because its worker is overloaded.
     Expiring {
-        /// Which connection.
+        /// The connection to replace.
         conn: ConnId,
     },
-    /// The socket took bytes from the front of the outbox.
+    /// The socket accepted bytes from the front of the outbox.
     Sent {
-        /// On which connection.
+        /// The connection that was written to.
         conn: ConnId,
-        /// How many.
+        /// The number of bytes written.
         count: usize,
     },
-    /// The connection broke; the driver has dropped it.
+    /// A connection failed, and the driver has already closed its socket.
     Lost {
-        /// Which connection.
+        /// The connection that failed.
         conn: ConnId,
-        /// Why.
+        /// The cause of the failure.
         fault: Fault,
     },
-    /// After an [`Action::Unlisten`]: everybody who was waiting there has been accepted, and
-    /// nobody can connect any more.
+    /// An [`Action::Unlisten`] completed: all queued connections have been accepted and the
+    /// listener is closed.
     Unlistened(Port),
-    /// Names were looked up, as asked by [`Action::Resolve`].
+    /// The DNS lookup requested by an [`Action::Resolve`] completed.
     Resolved {
-        /// The question.
+        /// The ID of the lookup.
         ask: AskId,
-        /// The addresses, or why there are none. Never `Ok` and empty.
+        /// The resolved addresses, or the cause of the failure. An `Ok` list is never empty.
         result: Result<Vec<SocketAddr>, Fault>,
     },
-    /// A datagram arrived, whole, in a buffer that is ours alone. Any may be lost, doubled or
-    /// late.
+    /// A complete UDP datagram arrived. The host has exclusive ownership of the buffer. Datagrams
+    /// can be lost, duplicated or delayed.
     Datagram {
-        /// Who sent it, or says so.
+        /// The source address, which may be spoofed.
         from: SocketAddr,
-        /// At most [`DATAGRAM_MAX`] bytes: longer ones are lost.
+        /// The payload, at most [`DATAGRAM_MAX`] bytes. Longer datagrams are dropped.
         bytes: BytesMut,
     },
-    /// What time of day it is: said first of all, and in the first turn of each second that has
-    /// turns. Without it nothing is dated.
+    /// The current wall-clock time. The driver sends it before any other input, and then in the
+    /// first turn of each second. Without it, the host adds no dates to its output.
     Wall(Wall),
-    /// Another machine of this process wrote.
+    /// A message from another state machine in this process.
     Letter(L),
 }
 
-/// What happened on the socket of one connection.
+/// An I/O event on the socket of one connection.
 #[derive(Debug)]
 pub enum Event {
-    /// Bytes from the peer.
+    /// Data arrived from the peer.
     Received(BytesMut),
-    /// The peer's FIN.
+    /// The peer sent a FIN.
     Eof,
-    /// The peer's FIN, which anybody on the way may have made up ([`Input::Truncated`]).
+    /// An unauthenticated FIN arrived, which an on-path attacker could have forged. See
+    /// [`Input::Truncated`].
     Truncated,
-    /// The socket took so many bytes of the outbox.
+    /// The socket accepted this many bytes from the outbox.
     Sent(usize),
-    /// The socket broke, or never was.
+    /// The connection failed or could not be established.
     Lost(Fault),
 }
 
-/// What a host asks of its driver.
+/// An operation that a [`Host`] requests from its driver.
 #[derive(Debug)]
 pub enum Action<L> {
-    /// Open a connection; answered by `Connected` or `Unreachable`. The machine keeps a timer
-    /// and may [`Close`](Self::Close) it meanwhile, after which no answer comes.
+    /// Open a connection. The driver responds with [`Input::Connected`] or [`Input::Unreachable`].
+    ///
+    /// The host enforces the connect timeout. If it [closes](Self::Close) the connection first, the
+    /// driver sends no response.
     Dial {
-        /// The new connection, of [`Side::Dialed`](crate::id::Side::Dialed).
+        /// The new connection, with an ID from [`Side::Dialed`](crate::id::Side::Dialed).
         conn: ConnId,
-        /// Where to.
+        /// The address to connect to.
         to: SocketAddr,
-        /// How what is said on it is protected.
+        /// The transport to use on the connection, such as plain TCP or TLS.
         wire: Wire,
     },
-    /// Look up a host name; answered by `Resolved`.
+    /// Perform a DNS lookup. The driver responds with [`Input::Resolved`].
     Resolve {
-        /// The question.
+        /// The ID of the lookup, which the response repeats.
         ask: AskId,
-        /// The host name or address; or the name of a service, which begins with `_` and whose SRV
-        /// records say hosts and ports (RFC 2782).
+        /// A host name or an IP address. A name that starts with `_` is a service name, and is
+        /// resolved to hosts and ports through its SRV records (RFC 2782).
         host: String,
-        /// The port to put into the addresses; 0 for a service.
+        /// The port of the resulting addresses, or 0 for an SRV lookup.
         port: u16,
     },
-    /// The outbox of this connection is no longer empty. The driver writes until it is, and is
-    /// told once.
+    /// The connection's outbox is no longer empty. The driver keeps writing until the outbox is
+    /// empty, without further `Write` actions.
     Write(ConnId),
-    /// There is room again after there was none.
+    /// Resume reading: the connection's read capacity is no longer zero.
     Read(ConnId),
-    /// Send our FIN once the outbox is empty, and go on reading.
+    /// Half-close the connection: send a FIN once the outbox is empty, and keep reading.
     Finish(ConnId),
-    /// Drop the connection now, whatever waits; nothing more is heard of it. The peer sees a
-    /// reset, unless our FIN was sent before.
+    /// Close the connection immediately, discarding unsent data. The driver reports no more inputs
+    /// for it. The peer sees a reset unless a FIN was already sent.
     Close(ConnId),
-    /// Stop listening on this port once those who are already waiting there were accepted.
+    /// Accept the connections that are already queued on this port, then close its listener.
     Unlisten(Port),
-    /// Send a datagram from the machine's own UDP socket. Nothing answers, and nothing waits: one
-    /// that the system does not take now, or for which there is no socket, is lost.
+    /// Send a datagram from the host's UDP socket. There is no response and no queue: the datagram
+    /// is dropped if the socket would block or the host has no UDP socket.
     Datagram {
-        /// To whom.
+        /// The destination address.
         to: SocketAddr,
-        /// At most [`DATAGRAM_MAX`] bytes: longer ones are lost.
+        /// The payload, at most [`DATAGRAM_MAX`] bytes. Longer datagrams are dropped.
         bytes: Bytes,
     },
-    /// Deliver to another machine of this process. Letters to one machine keep their order.
+    /// Deliver a message to another state machine in this process. Messages to the same recipient
+    /// are delivered in order.
     Letter {
-        /// To which.
+        /// The recipient.
         to: Address,
-        /// What.
+        /// The message to deliver.
         letter: L,
     },
-    /// Tell people.
+    /// Report an event to the log or the terminal.
     Note(Note),
-    /// The machine has nothing left to do; the driver may end.
+    /// The host has finished, and the driver can exit.
     Done,
 }
 
-/// Which I/O of one connection the driver is interested in, as it was told last: whether to write
-/// and whether to read.
+/// The read and write interest that was last reported to the driver for one connection.
 ///
-/// A host keeps one beside each connection and calls [`tell`](Self::tell) whenever the
-/// connection's machine may have changed, so that each change is told once.
+/// A host keeps one `Interest` per connection and calls [`tell`](Self::tell) whenever the
+/// connection's state may have changed, so that each change is reported exactly once.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Interest {
-    /// While the driver writes: how often the outbox had been empty when it was told to.
+    /// The value of `Outbox::emptied` when the current write was requested, or `None` if the driver
+    /// is not writing.
     writing: Option<u32>,
     paused: bool,
 }
 
 impl Interest {
-    /// Tells the driver what has changed about the outbox and the room of `conn`.
+    /// Queues [`Action::Write`] if the outbox of `conn` has become non-empty, and [`Action::Read`]
+    /// if its read capacity (`room`) has become nonzero.
     pub fn tell<L>(
         &mut self,
         conn: ConnId,
@@ -258,16 +275,15 @@ impl Interest {
     }
 }
 
-/// The earlier name of [`Interest`].
+/// Deprecated name of [`Interest`].
 #[deprecated(note = "it is called `Interest`")]
 pub type Told = Interest;
 
-/// Asks the driver to drop a connection, of which something may be `cut` off that was never
-/// written.
+/// Queues [`Action::Close`] for a connection. `cut` indicates that unsent data is being discarded.
 ///
-/// A FIN that was asked for in the same turn would follow what was written at once, because a
-/// driver takes a connection that is forgotten for one whose every byte was. So it is taken back:
-/// what is cut must not look whole.
+/// In that case, any FIN requested in the same turn is canceled. The driver assumes that a
+/// connection without an outbox has been fully written, so it would send the FIN immediately and
+/// the truncated data would look complete to the peer.
 pub(crate) fn close<L>(conn: ConnId, cut: bool, actions: &mut VecDeque<Action<L>>) {
     if cut {
         actions.retain(|action| !matches!(action, Action::Finish(finished) if *finished == conn));
@@ -275,8 +291,8 @@ pub(crate) fn close<L>(conn: ConnId, cut: bool, actions: &mut VecDeque<Action<L>
     actions.push_back(Action::Close(conn));
 }
 
-/// Takes a FIN back likewise if it is the next action, and its connection `was_cut` by an input that came
-/// since: that it is closed is asked for only later.
+/// Cancels pending FINs at the front of `actions` for connections that a later input aborted
+/// (`was_cut`). This covers the interval before [`close`] is called for them.
 pub(crate) fn retract_finish<L>(
     actions: &mut VecDeque<Action<L>>,
     was_cut: impl Fn(ConnId) -> bool,
@@ -287,82 +303,89 @@ pub(crate) fn retract_finish<L>(
     {}
 }
 
-/// Whether a host goes on with the connections that are `fed` before it is polled: they are as many as
-/// the cache holds, and not so many `actions` wait that it would take long to [`close`] one.
+/// Returns `true` if a host should process the connections that have received input (`fed`) without
+/// waiting to be polled.
+///
+/// That is the case once they fill the CPU cache, unless so many `actions` are queued that the
+/// linear scan in [`close`] would be slow.
 pub(crate) const fn goes_on_early(fed: usize, actions: usize) -> bool {
     fed >= CACHED && actions < 32 * CACHED
 }
 
-/// Which listener a connection came in by.
+/// Identifies one of a node's listening ports.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Port {
-    /// Clients' requests.
+    /// The proxy port, for client requests.
     Proxy,
-    /// Agents' tunnels.
+    /// The upstream port, for agent tunnels.
     Upstream,
-    /// Operators.
+    /// The admin port, for operators.
     Admin,
-    /// Other nodes' links.
+    /// The gossip port, for links from other nodes.
     Gossip,
-    /// Clients' requests without TLS, which are sent to [`Proxy`](Self::Proxy).
+    /// The port that redirects plaintext client requests to the [`Proxy`](Self::Proxy) port.
     Redirect,
 }
 
-/// How what is said on a connection that is dialled is protected. For one that is accepted, its
-/// [`Port`] says it: those of [`Port::Gossip`] are of [`Wire::Cluster`].
+/// The transport of an outbound connection: plain TCP, the cluster's encryption, or TLS.
+///
+/// The transport of an accepted connection is determined by its [`Port`]. For example,
+/// [`Port::Gossip`] uses [`Wire::Cluster`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Wire {
-    /// Not at all.
+    /// Plain TCP, without encryption.
     Plain,
-    /// By the keys of the cluster, if it has any: the other end is one of its nodes.
+    /// A connection to another node, encrypted with the cluster keys if any are configured.
     Cluster,
-    /// As the driver was configured under this number: by TLS, or behind a proxy. What is said waits
-    /// for [`Input::Negotiated`].
+    /// The driver's transport profile with this index, which uses TLS, a proxy, or both. Output is
+    /// held until [`Input::Negotiated`].
     Profile(u32),
 }
 
-/// Another machine of the same process.
+/// The recipient of a message between state machines in one process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Address {
-    /// The node, of which there is one.
+    /// The node's control plane, of which each process has one.
     Node,
-    /// A worker.
+    /// The worker with this ID.
     Worker(crate::id::WorkerId),
-    /// Whoever says what tokens allow, if any are asked for.
+    /// The token verifier, which exists only if a port requires tokens.
     Verifier,
 }
 
-/// Why a socket or a lookup failed, as far as a decision can rest on it.
+/// An I/O error from a socket or a DNS lookup, reduced to the cases that state machines
+/// distinguish.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 pub enum Fault {
-    /// Nobody listens there.
+    /// The connection was refused: nothing is listening at the address.
     #[error("connection refused")]
     Refused,
     /// The peer reset the connection.
     #[error("connection reset")]
     Reset,
-    /// No answer in time.
+    /// The operation timed out.
     #[error("timed out")]
     TimedOut,
-    /// No route, no such network.
+    /// There is no route to the host or network.
     #[error("host unreachable")]
     Unreachable,
-    /// The name has no address.
+    /// The DNS lookup found no address for the name.
     #[error("no such host")]
     NoSuchHost,
-    /// TLS with it failed.
+    /// The TLS handshake or session failed.
     #[error("TLS failed: {0}")]
     Tls(TlsError),
-    /// It is a proxy, which has opened no way.
+    /// The proxy did not establish a connection to the destination.
     #[error("{0}")]
     Proxy(ProxyError),
-    /// The process or system is out of descriptors or memory.
+    /// The process or the system ran out of file descriptors or memory.
     #[error("out of descriptors or memory")]
     Exhausted,
-    /// Anything else.
+    /// Any other I/O error.
     #[error("i/o error")]
     Other,
 }
 
-/// Bytes of one datagram: what crosses any path in one piece, headers and a tunnel or two aside.
+/// The maximum size of a datagram, in bytes. This size avoids IP fragmentation on any path, with
+/// room for packet headers and one or two layers of encapsulation.
 pub const DATAGRAM_MAX: usize = 1_200;

@@ -1,11 +1,12 @@
-//! Identities: counted up by whoever creates them, never reused.
+//! Identifiers for connections, streams, lookups, workers and node instances. An ID is never
+//! reused.
 
 use crate::prefetch::{self, Prefetch};
 
-/// A connection of one host: a worker's or an agent's.
+/// Identifies a connection within one host (a worker or an agent).
 ///
-/// Holds a serial number, which is never reused, and the slot in which both the driver and the
-/// machine keep what belongs to it.
+/// The ID consists of a serial number, which is never reused, and a slot index, under which both
+/// the driver and the state machine store the connection's state.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConnId {
     serial: u64,
@@ -14,22 +15,22 @@ pub struct ConnId {
 }
 
 impl ConnId {
-    /// Its number among the connections of its side, from 1.
+    /// Returns the serial number. Accepted and dialed connections are numbered separately, from 1.
     pub const fn number(self) -> u64 {
         self.serial
     }
 }
 
-/// Who created a connection, and so who counts it.
+/// Whether a connection is inbound or outbound, which determines who allocates its ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Side {
-    /// The driver, which accepted it.
+    /// An inbound connection. The driver allocates its ID.
     Accepted,
-    /// The machine, which asked for it to be dialled.
+    /// An outbound connection. The state machine allocates its ID.
     Dialed,
 }
 
-/// Hands out [`ConnId`]s for one side of one host.
+/// Allocates [`ConnId`]s for one [`Side`] of one host.
 #[derive(Clone, Debug)]
 pub struct ConnIds {
     side: Side,
@@ -39,12 +40,12 @@ pub struct ConnIds {
 }
 
 impl ConnIds {
-    /// The first connection is still to come.
+    /// Creates an allocator that has issued no IDs.
     pub const fn new(side: Side) -> Self {
         Self { side, serial: 0, slots: 0, free: alloc::vec::Vec::new() }
     }
 
-    /// An identity that was never given before.
+    /// Allocates a new, unique connection ID.
     pub fn issue(&mut self) -> ConnId {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots = self.slots.checked_add(1).expect("four billion connections at once");
@@ -54,42 +55,44 @@ impl ConnIds {
         ConnId { serial: self.serial, slot, side: self.side }
     }
 
-    /// Takes back the slot of a connection that is gone. Call it once for each, and not before the
-    /// other side has dropped it too: a machine that was told of a loss has done so once `poll`
-    /// gives nothing more.
+    /// Frees the slot of a closed connection for reuse.
+    ///
+    /// Call this once per connection, and only after both the driver and the state machine have
+    /// dropped it. After a machine is notified of a lost connection, it has dropped the connection
+    /// by the time `poll` returns `None`.
     pub fn release(&mut self, id: ConnId) {
         debug_assert_eq!(id.side, self.side, "released to whoever created it");
         self.free.push(id.slot);
     }
 }
 
-/// What belongs to each connection: a lookup costs an index and a comparison.
+/// A map keyed by [`ConnId`]. A lookup costs one index operation and one comparison.
 ///
-/// Iterates in slot order, accepted ones first, which is the same in every run.
+/// Iteration is deterministic: accepted connections first, then dialed ones, each in slot order.
 #[derive(Clone, Debug)]
 pub struct ConnMap<T> {
-    /// Those that were accepted, and those that were dialled.
+    /// The slots of accepted connections and of dialed connections, in that order.
     sides: [alloc::vec::Vec<Option<(ConnId, T)>>; 2],
     len: usize,
 }
 
 impl<T> ConnMap<T> {
-    /// No connections.
+    /// Creates an empty map.
     pub const fn new() -> Self {
         Self { sides: [alloc::vec::Vec::new(), alloc::vec::Vec::new()], len: 0 }
     }
 
-    /// How many there are.
+    /// Returns the number of connections in the map.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Returns `true` if the map contains no connections.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Adds what belongs to `id`. Its slot must be free.
+    /// Inserts the value for `id`. Panics if the ID's slot is in use.
     pub fn insert(&mut self, id: ConnId, value: T) {
         let list = self.list_mut(id.side);
         let slot = index(id.slot);
@@ -102,7 +105,7 @@ impl<T> ConnMap<T> {
         self.len += 1;
     }
 
-    /// Takes out what belongs to `id`.
+    /// Removes and returns the value for `id`.
     pub fn remove(&mut self, id: ConnId) -> Option<T> {
         let place = self.list_mut(id.side).get_mut(index(id.slot))?;
         let taken = place.take_if(|(held, _)| *held == id)?;
@@ -110,7 +113,7 @@ impl<T> ConnMap<T> {
         Some(taken.1)
     }
 
-    /// What belongs to `id`, if it is still there.
+    /// Returns the value for `id`, or `None` if it has been removed.
     pub fn get(&self, id: ConnId) -> Option<&T> {
         match self.slot(id) {
             Some(Some((held, value))) if held.serial == id.serial => Some(value),
@@ -118,7 +121,7 @@ impl<T> ConnMap<T> {
         }
     }
 
-    /// What belongs to `id`, to change it.
+    /// Returns a mutable reference to the value for `id`.
     pub fn get_mut(&mut self, id: ConnId) -> Option<&mut T> {
         match self.list_mut(id.side).get_mut(index(id.slot)) {
             Some(Some((held, value))) if held.serial == id.serial => Some(value),
@@ -126,13 +129,14 @@ impl<T> ConnMap<T> {
         }
     }
 
-    /// Has the processor's cache fetch the slot of `id`.
+    /// Prefetches the slot of `id` into the CPU cache.
     #[inline]
     pub fn prefetch_slot(&self, id: ConnId) {
         self.slot(id).into_iter().for_each(prefetch::value);
     }
 
-    /// The same at a `depth` of 0, and else what lies so many pointers behind it.
+    /// Prefetches the slot of `id` if `depth` is 0, and otherwise the data `depth` pointer
+    /// dereferences from the slot.
     #[inline]
     pub(crate) fn prefetch(&self, id: ConnId, depth: usize)
     where
@@ -144,12 +148,12 @@ impl<T> ConnMap<T> {
         }
     }
 
-    /// Every connection.
+    /// Iterates over the IDs of all connections.
     pub fn ids(&self) -> impl Iterator<Item = ConnId> {
         self.iter().map(|(id, _)| id)
     }
 
-    /// Every connection with what belongs to it.
+    /// Iterates over all connections and their values.
     pub fn iter(&self) -> impl Iterator<Item = (ConnId, &T)> {
         self.sides.iter().flatten().flatten().map(|(id, value)| (*id, value))
     }
@@ -169,24 +173,26 @@ impl<T> Default for ConnMap<T> {
     }
 }
 
-/// One call on one tunnel, as both ends number it on the wire: odd ones were opened by the side
-/// that dialled, even ones by the side that accepted. 0 is none.
+/// The wire ID of a stream, which carries one call on a tunnel.
+///
+/// The side that dialed the tunnel opens odd-numbered streams, and the side that accepted it opens
+/// even-numbered streams. 0 is not a valid stream.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct StreamId(pub u64);
 
-/// A question that a machine asked of its driver and still wants an answer to.
+/// Correlates an asynchronous request to the driver, such as a DNS lookup, with its response.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct AskId(pub u64);
 
-/// One run of one node's process: a random number that its shell drew when it booted.
+/// A node's instance ID: a random number generated each time the process starts.
 ///
-/// A node that restarts is another boot, whatever it is called and wherever it listens. So
-/// nothing that was said of the one is ever taken for the other, and eight bytes name it on the
-/// wire. Never 0, which stands for nobody in particular.
+/// A restarted node has a new instance ID even if its name and address are unchanged, so state
+/// about the previous instance is never applied to the new one. The ID takes eight bytes on the
+/// wire. It is never 0, which means "no particular node".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Boot(pub u64);
 
-/// One of a process's workers, from 0.
+/// The zero-based index of a worker within its process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct WorkerId(pub u16);
 

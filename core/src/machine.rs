@@ -1,35 +1,39 @@
-//! The shape of every state machine, and the one loop that drives them.
+//! The trait that every state machine implements, and the event loop that drives it.
 
 use crate::time::Instant;
 use alloc::collections::VecDeque;
 
-/// A pure decision maker: it is told what happened and when, and says what to do.
+/// A sans-IO state machine: it consumes timestamped inputs and produces actions.
 ///
-/// Three rules carry it. Whatever changes a machine enters by [`handle`](Self::handle) or
-/// [`tick`](Self::tick); whatever leaves it leaves by [`poll`](Self::poll) or an
-/// [`Outbox`](crate::Outbox); everything else takes `&self`. A trace of a machine is therefore a
-/// list of `(Instant, Input)`, which can be replayed and shrunk.
+/// Every implementation follows three rules:
+///
+/// 1. Input enters only through [`handle`](Self::handle) and [`tick`](Self::tick).
+/// 2. Output leaves only through [`poll`](Self::poll) or an [`Outbox`](crate::Outbox).
+/// 3. All other methods take `&self`.
+///
+/// An execution is therefore fully described by a list of `(Instant, Input)` pairs, which tests can
+/// replay and shrink.
 pub trait Machine {
-    /// What it can be told.
+    /// The events that the machine consumes.
     type Input;
-    /// What it can ask for.
+    /// The operations that the machine requests.
     type Action;
 
-    /// Takes one input. Never fails: a bad peer ends in an action with a
-    /// [`Reason`](crate::Reason).
+    /// Processes one input. This method never fails: a misbehaving peer results in an action that
+    /// carries a [`Reason`](crate::Reason).
     fn handle(&mut self, now: Instant, input: Self::Input);
 
-    /// Fires what is due. Early and repeated ticks change nothing.
+    /// Fires the timers that have expired at `now`. Early and repeated ticks have no effect.
     fn tick(&mut self, now: Instant);
 
-    /// The next thing to do. Take until `None` before waiting for anything.
+    /// Returns the next pending action. Call this until it returns `None` before waiting for I/O.
     fn poll(&mut self) -> Option<Self::Action>;
 
-    /// When it wants its next [`tick`](Self::tick), if ever.
+    /// Returns when [`tick`](Self::tick) must next be called, or `None` if no timer is set.
     fn deadline(&self) -> Option<Instant>;
 }
 
-/// The first of `actions`. Where there is none, an `idle` machine gives their memory back.
+/// Pops the next action. If the queue is empty and the machine is `idle`, frees the queue's memory.
 #[inline]
 pub(crate) fn next_action<A>(actions: &mut VecDeque<A>, idle: bool) -> Option<A> {
     if !actions.is_empty() {
@@ -38,29 +42,33 @@ pub(crate) fn next_action<A>(actions: &mut VecDeque<A>, idle: bool) -> Option<A>
     if idle && actions.capacity() > 0 {
         *actions = VecDeque::new();
     }
-    // The next one goes to the front, which is in the processor's cache, and not round the ring.
+    // Reset the ring buffer so that the next action reuses the first slot, which is in the CPU
+    // cache.
     actions.clear();
     None
 }
 
-/// What one turn of a driver supplies: inputs one by one, and hands to carry out actions.
+/// The driver's side of one event loop iteration: it supplies inputs and executes actions.
 ///
-/// Both see the machine, because how much to read ([`Host::room`](crate::host::Host::room)) and
-/// what to write ([`Host::outbox`](crate::host::Host::outbox)) are facts that it knows.
+/// Both methods receive the machine so that the driver can query how much to read
+/// ([`Host::room`](crate::host::Host::room)) and what to write
+/// ([`Host::outbox`](crate::host::Host::outbox)).
 pub trait Turn<M: Machine> {
-    /// The next input of this turn, or `None` when this turn has no more for now.
+    /// Returns the next input, or `None` if no more input is ready.
     fn next(&mut self, machine: &M) -> Option<M::Input>;
 
-    /// Carries out one action. What comes of it is a later input.
+    /// Executes one action. Its result, if any, is reported as a later input.
     fn act(&mut self, machine: &M, action: M::Action);
 }
 
-/// Drives one turn: ticks, feeds inputs and drains actions until the turn has no more, and says
-/// when the machine wants to be woken.
+/// Runs one event loop iteration and returns the machine's next deadline.
 ///
-/// The runtimes, the simulator and the fuzz targets all call this function, so nothing but
-/// `turn` differs between them. Actions are drained only after all inputs that were ready have
-/// been handled, so one write carries what the whole turn produced.
+/// Ticks the machine, then alternates between feeding it inputs and executing its actions until
+/// there are none of either. Actions are executed only after all ready inputs have been handled, so
+/// their output is batched into one write.
+///
+/// The runtimes, the simulator and the fuzz targets all call this function. They differ only in
+/// their [`Turn`].
 pub fn settle<M: Machine>(
     machine: &mut M,
     now: Instant,
@@ -75,7 +83,7 @@ pub fn settle<M: Machine>(
         }
         while let Some(action) = machine.poll() {
             turn.act(machine, action);
-            // What an action makes ready, such as an outbox to write, belongs to this turn.
+            // An action can make more input ready (a write produces `Sent`), so loop again.
             moved = true;
         }
         if !moved {

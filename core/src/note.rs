@@ -1,5 +1,5 @@
-//! What machines tell people: facts, not sentences, so that the shell can write them as text or
-//! as JSON.
+//! Structured events that state machines emit for logs and the terminal. The driver formats them as
+//! text or JSON.
 
 mod proxy;
 
@@ -15,314 +15,322 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
-/// Something that an operator or a user may want to know.
+/// An event that is reported to an operator or user, such as a completed request or a lost tunnel.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Note {
-    /// A request was answered, or ended otherwise.
+    /// A request completed or failed.
     Request(Request),
-    /// An upstream registered an endpoint with this node.
+    /// An agent registered a tunnel for an endpoint with this node.
     Registered {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// Where the tunnel comes from.
+        /// The remote address of the tunnel.
         peer: SocketAddr,
     },
-    /// The same, by a token that says whom it is for.
+    /// Like [`Registered`](Self::Registered), for an agent whose token has a subject.
     RegisteredBy {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// Where the tunnel comes from.
+        /// The remote address of the tunnel.
         peer: SocketAddr,
-        /// Whom the token is for, as its issuer calls them.
+        /// The token's subject.
         subject: String,
     },
-    /// An upstream is gone.
+    /// An agent's tunnel was unregistered from this node.
     Unregistered {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// Why.
+        /// Why the tunnel was unregistered.
         reason: Reason,
     },
-    /// A peer was refused before it became a tunnel or a request.
+    /// A connection was rejected before it opened a tunnel or started a request.
     Refused {
-        /// Where it came.
+        /// The port that the peer connected to.
         port: Port,
-        /// Who.
+        /// The peer's address.
         peer: SocketAddr,
-        /// Why.
+        /// Why the peer was rejected.
         reason: Reason,
-        /// How many refusals at this port, for this reason and of any peer, were not told since the
-        /// last one that was.
+        /// The number of rejections with this port and reason, from any peer, that were suppressed
+        /// since the last report.
         suppressed: u64,
     },
-    /// An agent was refused, of which it is known what it wanted to serve.
+    /// An agent was rejected after it named the endpoint that it tried to serve.
     AgentRefused {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// Whom its token is for, as its issuer calls them; empty if that is not known.
+        /// The subject of the agent's token, or empty if unknown.
         subject: String,
-        /// Who.
+        /// The agent's address.
         peer: SocketAddr,
-        /// Why.
+        /// Why the agent was rejected.
         reason: Reason,
-        /// How many refusals at the port for agents, for this reason and of any peer, were not told
-        /// since the last one that was.
+        /// The number of rejections with this reason on the upstream port, from any peer, that were
+        /// suppressed since the last report.
         suppressed: u64,
     },
-    /// A client's request was refused by a rule for its endpoint.
+    /// An endpoint's access rule denied a client request.
     Denied {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// The endpoints that the rule is for, as it is written.
+        /// The rule's endpoint pattern, as configured.
         rule: String,
-        /// Who asked; the proxy in front, if that does not say it.
+        /// The client's IP address, or the address of the proxy in front of the node if that proxy
+        /// does not forward the client's.
         client: IpAddr,
-        /// Why.
+        /// Why the request was denied.
         reason: Reason,
-        /// How many refusals by this rule, for this reason, were not told since the last one that was.
+        /// The number of denials with this rule and reason that were suppressed since the last
+        /// report.
         suppressed: u64,
     },
-    /// An agent's tunnel is up: a ping has crossed it.
+    /// An agent's endpoint is online: a tunnel has completed its first ping round trip.
     Online {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// The service behind it: one endpoint may have several.
+        /// The service behind the endpoint. One endpoint can have several services.
         service: String,
-        /// The node that holds it.
+        /// The name of the node at the other end of the tunnel.
         node: String,
-        /// The round-trip time.
+        /// The tunnel's round-trip time.
         rtt: Duration,
     },
-    /// The node at the other end of an agent's tunnel asks it to connect elsewhere, or the keys of the
-    /// tunnel will be used up. Until it has, the tunnel serves as before.
+    /// An agent is replacing a tunnel, because the node asked it to reconnect elsewhere or the
+    /// tunnel's encryption keys are near their usage limit. The old tunnel keeps serving until the
+    /// new one is online.
     Moving {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// The service behind it.
+        /// The service behind the endpoint.
         service: String,
-        /// The node that it is to leave.
+        /// The name of the node that the agent is leaving.
         node: String,
     },
-    /// An agent's tunnel is down, and will be dialled again.
+    /// An agent's endpoint is offline, and the agent will reconnect.
     Offline {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// The service behind it.
+        /// The service behind the endpoint.
         service: String,
-        /// The address that was dialled, or the name for which none was found; a proxy's stands
-        /// behind the server's name.
+        /// The address that was dialed, or the host name that failed to resolve. With a proxy, the
+        /// server's name followed by the proxy's address.
         server: String,
-        /// Why, for people.
+        /// The cause of the failure.
         why: Why,
-        /// The wait before the next attempt.
+        /// The delay before the next connection attempt.
         retry: Duration,
     },
-    /// One more tunnel of a listener that is online is up, to another node.
+    /// A listener that is already online opened an additional tunnel, to another node.
     TunnelUp {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// The service behind it.
+        /// The service behind the endpoint.
         service: String,
-        /// The node that holds it.
+        /// The name of the node at the other end of the tunnel.
         node: String,
-        /// The round-trip time.
+        /// The tunnel's round-trip time.
         rtt: Duration,
     },
-    /// One tunnel of a listener is down, or cannot be had, and another one serves it.
+    /// One of a listener's tunnels was lost or could not be opened, but another tunnel keeps the
+    /// listener online.
     TunnelDown {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// The service behind it.
+        /// The service behind the endpoint.
         service: String,
-        /// The node that held it; empty if none has since the last time.
+        /// The name of the tunnel's node, or empty if the tunnel has not been up since the last
+        /// report.
         node: String,
-        /// The address that was dialled, or the name for which none was found; a proxy's stands
-        /// behind the server's name.
+        /// The address that was dialed, or the host name that failed to resolve. With a proxy, the
+        /// server's name followed by the proxy's address.
         server: String,
-        /// Why, for people.
+        /// The cause of the failure.
         why: Why,
-        /// The wait before the next attempt.
+        /// The delay before the next connection attempt.
         retry: Duration,
     },
-    /// The node says by which URLs clients reach an agent's endpoint, which is online.
+    /// The node sent the public URLs of an agent's online endpoint.
     PublicUrls {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// The service behind it.
+        /// The service behind the endpoint.
         service: String,
-        /// All of them, in visible ASCII.
+        /// All public URLs of the endpoint. They contain only visible ASCII characters.
         urls: Vec<String>,
     },
-    /// An agent's endpoint was refused for good.
+    /// The server permanently rejected an agent's endpoint. The agent does not retry.
     Rejected {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// The service behind it.
+        /// The service behind the endpoint.
         service: String,
-        /// The answer's status code.
+        /// The HTTP status code of the rejection.
         status: u16,
-        /// The answer's stable error code, or empty.
+        /// The stable error code in the response, or empty if there was none.
         code: String,
     },
-    /// The local service cannot be reached.
+    /// The agent cannot connect to the local service.
     ServiceUnreachable {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// The service's address as configured.
+        /// The service's address, as configured.
         service: String,
-        /// What happened.
+        /// The connection error.
         fault: Fault,
     },
-    /// The local service's response is none that can be taken.
+    /// The local service sent an invalid response.
     BadResponse {
-        /// The endpoint.
+        /// The endpoint ID.
         endpoint: String,
-        /// The service's address as configured.
+        /// The service's address, as configured.
         service: String,
-        /// What is wrong with it, and where.
+        /// What is wrong with the response, and where.
         defect: Defect,
     },
-    /// Somebody wants more than he may have of a node.
+    /// A quota or rate limit of this node was exceeded.
     Exceeded {
-        /// The key of the quota.
+        /// The configuration key of the quota.
         quota: &'static str,
-        /// Whose it is: an address, a subject or an endpoint.
+        /// The address, token subject or endpoint that exceeded the quota.
         owner: String,
-        /// How many such cases of this quota were not told since the last one that was.
+        /// The number of events for this quota that were suppressed since the last report.
         suppressed: u64,
     },
-    /// An operator has ended something before its time.
+    /// An operator revoked tokens or tunnels.
     Revoked {
-        /// What it is: a token, a subject's tokens, what tokens allow at an endpoint, or its tunnels.
+        /// The kind of revocation: `token`, `subject`, `endpoint` or `tunnels`.
         what: &'static str,
-        /// Which one.
+        /// The token ID, subject or endpoint that was revoked.
         name: String,
     },
-    /// Another node takes part in the cluster.
+    /// Another node was discovered in the cluster.
     NodeFound {
-        /// What it is called.
+        /// The other node's name.
         node: String,
-        /// Its gossip port.
+        /// The other node's gossip address.
         addr: SocketAddr,
     },
-    /// Another node takes part no more.
+    /// Another node is no longer a member of the cluster.
     NodeGone {
-        /// What it was called.
+        /// The other node's name.
         node: String,
-        /// How it went.
+        /// Whether the node failed, left or restarted.
         why: Gone,
     },
-    /// The node knows nobody else, though it was told where others may be: said again and again,
-    /// once for each such place.
+    /// The node has seed addresses but has found no other node. Reported repeatedly, once per seed.
     Alone {
-        /// The place, as it was written.
+        /// The seed address, as configured.
         seed: String,
-        /// Why nobody was found there.
+        /// Why no node was found at the seed address.
         why: Missing,
     },
-    /// No other node was found in time, and this one ends, as it was configured to.
+    /// The node failed to join a cluster in time and is exiting, as configured.
     Deserted,
-    /// A worker's link to another node is up.
+    /// A worker established a link to another node.
     LinkUp {
-        /// What the node is called.
+        /// The other node's name.
         node: String,
-        /// Whether it was said to be lost before.
+        /// Whether the link was previously reported as down.
         again: bool,
     },
-    /// A worker's link to another node is no more. Said once of an outage, however often it is
-    /// tried in vain.
+    /// A worker's link to another node is down. Reported once per outage, regardless of how many
+    /// reconnection attempts fail.
     LinkDown {
-        /// What the node is called.
+        /// The other node's name.
         node: String,
-        /// Why it broke, or did not come up; nothing if one of the two wanted it to end.
+        /// Why the link failed or could not be established, or `None` if either node closed it
+        /// deliberately.
         why: Option<Why>,
     },
-    /// The node has joined its cluster, or stopped waiting for that.
+    /// The node joined its cluster, or stopped waiting to join.
     Joined {
-        /// Nodes that it knows, itself included.
+        /// The number of known nodes, including this one.
         nodes: usize,
-        /// Whether it has learned all that they serve.
+        /// Whether this node has received the complete endpoint lists of the other nodes.
         complete: bool,
     },
-    /// This node holds more than its share of the cluster's upstreams, and asks some to move.
+    /// This node holds more than its share of the cluster's tunnels and is asking some agents to
+    /// reconnect elsewhere.
     Rebalancing {
-        /// Upstreams that it holds, roughly.
+        /// The approximate number of tunnels that this node holds.
         held: u64,
-        /// Its share.
+        /// This node's fair share of the tunnels.
         share: u64,
     },
-    /// Another process has this node's name: this one ends.
+    /// Another process has the same node ID, so this node is exiting.
     Namesake {
-        /// Where the other is.
+        /// The address of the other process.
         peer: SocketAddr,
     },
-    /// Somebody does not speak as the nodes of a cluster with these keys do.
+    /// A peer failed authentication with the cluster keys.
     Untrusted {
-        /// Who, or who says so.
+        /// The peer's address, which may be spoofed.
         peer: SocketAddr,
-        /// How that was seen.
+        /// How the authentication failed.
         why: Distrust,
-        /// How many such cases, of any peer, were not told since the last one that was.
+        /// The number of such failures, from any peer, that were suppressed since the last report.
         suppressed: u64,
     },
-    /// TLS with somebody who has connected did not come about, or broke.
+    /// The TLS handshake or session on an inbound connection failed.
     TlsFailed {
-        /// Where it came.
+        /// The port that the peer connected to.
         port: Port,
-        /// Who.
+        /// The peer's address.
         peer: SocketAddr,
-        /// Why.
+        /// The TLS error.
         why: TlsError,
-        /// How many such cases, at any port, were not told since the last one that was.
+        /// The number of TLS failures, on any port, that were suppressed since the last report.
         suppressed: u64,
     },
-    /// A drain has begun, with so many calls under way.
+    /// A graceful shutdown has started.
     Draining {
-        /// Calls under way.
+        /// The number of calls in flight.
         calls: usize,
     },
-    /// The drain is over; so many calls were cut off.
+    /// The graceful shutdown has finished.
     Drained {
-        /// Calls that did not end in time.
+        /// The number of calls that were aborted because they did not finish within the grace
+        /// period.
         cut: usize,
     },
 }
 
-/// How a node is gone.
+/// Why a node is no longer a member of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Gone {
-    /// It was found dead.
+    /// The failure detector declared the node dead.
     Dead,
-    /// It has said so.
+    /// The node announced that it was leaving.
     Left,
-    /// It has begun anew, and is there again.
+    /// The node restarted and has rejoined as a new instance.
     Restarted,
 }
 
-/// Why no other node was found at a place.
+/// Why no other node was found at a seed address.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Missing {
-    /// The name could not be looked up.
+    /// The DNS lookup failed.
     #[error("the name cannot be looked up: {0}")]
     Name(Fault),
-    /// Nobody answers there.
+    /// The address did not respond.
     #[error("nobody answers there: {0}{hint}", hint = hint(*.0))]
     Silent(Fault),
-    /// A node answers there, of the cluster of this name.
+    /// The address belongs to a node of another cluster, which has this name.
     #[error("a node of another cluster answers there: cluster.name {0:?}")]
     Stranger(String),
-    /// Something else answers there.
+    /// The address responded, but not as a node of this cluster.
     #[error(
         "what answers there is no node of this cluster: \
          it may have other cluster.keys or another cluster.name"
     )]
     Other,
-    /// It is this node.
+    /// The address is this node's own.
     #[error("it is this node itself")]
     Oneself,
 }
 
-/// What to look at where nothing comes back: a node with keys says nothing to one without.
+/// Returns troubleshooting advice for a timeout. A node with cluster keys silently ignores nodes
+/// without them, so a key mismatch looks like a wrong address.
 fn hint(fault: Fault) -> &'static str {
     let silent = fault == Fault::TimedOut;
     if silent { "; is the address right, and have both the same cluster.keys?" } else { "" }
@@ -337,71 +345,71 @@ impl From<gossip::Missed> for Missing {
     }
 }
 
-/// By what it is seen that somebody does not have the keys of the cluster.
+/// A handshake or decryption error, which usually shows that a peer does not have the cluster keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Distrust {
-    /// A datagram does not open.
+    /// A datagram failed to decrypt.
     #[error("what it sends does not open: another cluster.keys or cluster.name?")]
     Datagram,
-    /// It does not even begin as others do.
+    /// The peer sent plaintext instead of an encrypted message.
     #[error("it speaks in the clear: without cluster.keys?")]
     Clear,
-    /// Its first words on a connection do not open.
+    /// The peer's first handshake message failed to decrypt.
     #[error("another cluster.keys or cluster.name")]
     Key,
-    /// It has not finished its handshake in time.
+    /// The handshake timed out.
     #[error("no handshake in time")]
     Late,
-    /// It went away instead of finishing the handshake.
+    /// The peer closed the connection during the handshake.
     #[error("it ended the handshake: another cluster.keys or cluster.name, or none?")]
     Cut,
-    /// What it sent after the handshake does not open.
+    /// Data received after the handshake failed to decrypt.
     #[error("what it sent was changed on its way")]
     Forged,
-    /// TLS with it failed, which says nothing of the cluster.
+    /// TLS failed. This error is unrelated to the cluster keys.
     #[error("{0}")]
     Tls(TlsError),
-    /// It is a proxy that has opened no way to whom it was to lead to.
+    /// The proxy did not establish a connection to the destination.
     #[error("{0}")]
     Proxy(ProxyError),
 }
 
-/// Why TLS with somebody did not come about, or broke.
+/// Why a TLS handshake or session failed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 pub enum TlsError {
-    /// It speaks HTTP without TLS.
+    /// The peer sent plain HTTP instead of TLS.
     #[error("it speaks plain HTTP, without TLS")]
     Clear,
-    /// Its certificate has expired, or is not valid yet.
+    /// The peer's certificate has expired or is not yet valid.
     #[error("its certificate has expired, or is not valid yet")]
     Expired,
-    /// Nobody whom we trust has issued its certificate.
+    /// The peer's certificate was not issued by a trusted CA.
     #[error("its certificate is of an unknown issuer")]
     UnknownIssuer,
-    /// Its certificate is somebody else's.
+    /// The peer's certificate does not match the expected name.
     #[error("its certificate is for another name")]
     WrongName,
-    /// Its certificate was revoked.
+    /// The peer's certificate has been revoked.
     #[error("its certificate was revoked")]
     Revoked,
-    /// Its certificate cannot be used otherwise.
+    /// The peer's certificate is invalid for another reason.
     #[error("its certificate cannot be used")]
     BadCertificate,
-    /// It has shown no certificate, and had to.
+    /// The peer did not present the required certificate.
     #[error("it has shown no certificate")]
     NoCertificate,
-    /// There is no version, cipher or protocol that both speak.
+    /// The two sides have no TLS version, cipher suite or ALPN protocol in common.
     #[error("it has no TLS version, cipher or protocol in common with this end")]
     Incompatible,
-    /// It has ended the handshake by this alert (RFC 8446, section 6).
+    /// The peer aborted the handshake with this alert (RFC 8446, section 6).
     #[error("it refused: {}", alert(*.0))]
     Refused(u8),
-    /// What it sent is no TLS, or was changed on its way.
+    /// The peer's data is not TLS, or was modified in transit.
     #[error("what it sent is no TLS, or was changed on its way")]
     Broken,
 }
 
-/// What an alert means, for those by which people find out what to mend.
+/// Describes the TLS alerts that point to a configuration problem.
 const fn alert(code: u8) -> &'static str {
     match code {
         40 => "no common ground (handshake_failure)",
@@ -416,51 +424,51 @@ const fn alert(code: u8) -> &'static str {
     }
 }
 
-/// Why a tunnel or a link is down.
+/// The cause of a tunnel or link failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Why {
-    /// The socket failed.
+    /// An I/O error occurred on the socket.
     Fault(Fault),
-    /// The protocol ended it.
+    /// The protocol closed the connection for this reason.
     Reason(Reason),
-    /// The other end answered the handshake with this status.
+    /// The peer rejected the WebSocket handshake with this HTTP status code.
     Status(u16),
 }
 
-/// One finished request, for the log.
+/// The access log record of a finished request.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Request {
-    /// The request's ID.
+    /// The request ID.
     pub id: String,
-    /// The endpoint, or empty if none was named.
+    /// The endpoint ID, or empty if the request named no endpoint.
     pub endpoint: String,
-    /// Who has asked, as far as this node can tell; an agent does not say it.
+    /// The client's IP address, as far as this node can determine it. Always `None` on an agent.
     pub client: Option<IpAddr>,
-    /// Whose token was shown, if one was and it says that; an agent does not say it.
+    /// The subject of the client's token, if there is one. Always `None` on an agent.
     pub subject: Option<String>,
-    /// The method.
+    /// The HTTP method.
     pub method: String,
-    /// The target's path, without the query.
+    /// The request path, without the query string.
     pub path: String,
-    /// Whether it came by HTTP/2; to an agent's service, whether it went there so.
+    /// Whether the client used HTTP/2. On an agent, whether the request to the service used HTTP/2.
     pub http2: bool,
-    /// The status that the client got; 0 if none.
+    /// The status code sent to the client, or 0 if no response was sent.
     pub status: u16,
-    /// Why it failed, if it did.
+    /// Why the request failed, or `None` if it succeeded.
     pub reason: Option<Reason>,
-    /// Which rule or quota has refused it, if one has.
+    /// The access rule or quota that rejected the request, if any.
     pub refused_by: Option<String>,
-    /// Body bytes from the client.
+    /// The number of body bytes received from the client.
     pub bytes_in: u64,
-    /// Body bytes to the client.
+    /// The number of body bytes sent to the client.
     pub bytes_out: u64,
-    /// From the end of its head to the head of its response, if there was one; an agent does not
-    /// say it.
+    /// The time from the end of the request headers to the response headers. `None` if there was no
+    /// response, and always on an agent.
     pub first: Option<Duration>,
-    /// From the end of its head to the end of its response.
+    /// The time from the end of the request headers to the end of the response.
     pub took: Duration,
-    /// Where it was sent last: a tunnel of this node, or another node. An agent does not say it.
+    /// The target of the last attempt: a local tunnel or another node. Always `None` on an agent.
     pub upstream: Option<Place>,
-    /// What that other node is called, if it is one that is still known.
+    /// The name of the node in `upstream`, if the target is a node that is still known.
     pub node: Option<String>,
 }

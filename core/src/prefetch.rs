@@ -1,8 +1,8 @@
-//! Hints to the processor's cache, which change nothing that a machine does.
+//! CPU cache prefetch hints. They affect only performance, never behavior.
 //!
-//! Among hundreds of connections, what belongs to one has left the cache by the time that its turn comes
-//! again. It would come back line by line, as the code gets to each. Whoever knows which are next has it
-//! fetched meanwhile, and all at once.
+//! With hundreds of connections, a connection's state has been evicted from the cache by the time
+//! it is processed again, and would be reloaded one cache miss at a time. Code that has the list of
+//! upcoming connections prefetches their state in parallel while it processes the current one.
 
 use crate::host::Host;
 use crate::id::ConnId;
@@ -10,10 +10,12 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use core::ptr;
 
-/// Has the cache fetch what `host` holds for the connections that are `upcoming`, in this order.
+/// Prefetches the state that `host` holds for the `upcoming` connections, given in processing
+/// order.
 ///
-/// A pointer can be followed only when it is there itself. So call this again for each that is served:
-/// every time it goes one pointer further for each of the next few.
+/// A pointer can only be followed once it is in the cache itself, so prefetching is pipelined. Call
+/// this before processing each connection: every call goes one pointer deeper for each of the next
+/// few connections.
 #[inline]
 pub fn ahead(host: &impl Host, mut upcoming: impl Iterator<Item = ConnId>) {
     for depth in [3, 2, 1, 0] {
@@ -22,9 +24,10 @@ pub fn ahead(host: &impl Host, mut upcoming: impl Iterator<Item = ConnId>) {
     }
 }
 
-/// What has parts elsewhere in memory that every request needs.
+/// A value with heap-allocated parts that every request accesses.
 pub(crate) trait Prefetch {
-    /// Has the cache fetch those behind its own pointers at a `depth` of 0, behind theirs at 1, and so on.
+    /// Prefetches the data behind this value's own pointers if `depth` is 0, behind that data's
+    /// pointers if `depth` is 1, and so on.
     fn prefetch(&self, depth: usize);
 }
 
@@ -47,7 +50,7 @@ impl<T: Prefetch> Prefetch for Option<T> {
     }
 }
 
-/// The first place, whether it is in use or is about to be.
+/// Prefetches the queue's front slot, which is either in use or the next to be written.
 impl<T> Prefetch for VecDeque<T> {
     #[inline]
     fn prefetch(&self, depth: usize) {
@@ -57,13 +60,13 @@ impl<T> Prefetch for VecDeque<T> {
     }
 }
 
-/// Has the cache fetch a value.
+/// Prefetches `value` into the CPU cache.
 #[inline]
 pub(crate) fn value<T>(value: &T) {
     lines(ptr::from_ref(value).cast(), size_of::<T>());
 }
 
-/// The same of so many bytes, which need not begin with a line.
+/// Prefetches `len` bytes from `start`, which does not need to be aligned to a cache line.
 #[inline]
 fn lines(start: *const u8, len: usize) {
     for line in 0..=len.div_ceil(LINE_BYTES) {
@@ -72,9 +75,9 @@ fn lines(start: *const u8, len: usize) {
     }
 }
 
-/// So many connections are in the cache at once, beside what the system has for them. Who has begun with
-/// as many goes on with them before it turns to others.
+/// The number of connections whose state fits in the CPU cache together with their kernel state.
+/// Connections are processed in batches of this size.
 pub const CACHED: usize = 32;
 
-/// Bytes of a line of the cache, on most processors.
+/// The size of a cache line on most CPUs, in bytes.
 const LINE_BYTES: usize = 64;

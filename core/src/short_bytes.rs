@@ -1,15 +1,15 @@
-//! Copies and comparisons of a few bytes, without a call into the C library.
+//! Copies and compares short byte strings without calling `memcpy` or `memcmp`.
 //!
-//! A head is put together of dozens of short pieces, and musl takes longer to begin on one than it takes
-//! to move it. So the two ends of a piece are taken, each of a size that the compiler knows. They may
-//! overlap.
+//! HTTP headers are assembled from dozens of short strings, and with musl the call overhead exceeds
+//! the cost of the copy. These functions instead access the start and the end of a string as two
+//! fixed-size blocks, which may overlap.
 
 use alloc::vec::Vec;
 use bytes::BytesMut;
 
-/// A buffer to which mostly short pieces are appended.
+/// A buffer with a fast path for appending short slices.
 pub(crate) trait ExtendShort {
-    /// Does what `extend_from_slice` does.
+    /// Equivalent to `extend_from_slice`, but faster for up to 32 bytes.
     fn extend_short(&mut self, bytes: &[u8]);
 }
 
@@ -45,7 +45,7 @@ macro_rules! extend_short {
 extend_short!(Vec<u8>);
 extend_short!(BytesMut);
 
-/// Says what `==` says.
+/// Equivalent to `==`, but faster for 4 to 32 bytes.
 #[inline]
 pub(crate) fn equal(one: &[u8], other: &[u8]) -> bool {
     match one.len() {

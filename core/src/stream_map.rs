@@ -1,4 +1,4 @@
-//! What belongs to each stream of a tunnel.
+//! A map from stream IDs to per-stream state, for one tunnel.
 
 use crate::id::StreamId;
 use crate::prefetch;
@@ -6,11 +6,15 @@ use crate::varint::narrow;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-/// A map in the order of stream IDs. Each side counts its own up by two, so that a stream lies as far from
-/// the end as its ID says, and a lookup is an index; else it is a binary search.
+/// A map stored as a vector sorted by stream ID.
+///
+/// Each side increments its stream IDs by two, so an entry's distance from the end of the vector
+/// can usually be computed from its ID. If that guess misses, the lookup falls back to binary
+/// search.
 #[derive(Debug)]
 pub(crate) struct StreamMap<T> {
-    /// One that is over keeps its place until those are the most.
+    /// A removed stream leaves a tombstone until tombstones make up more than three quarters of the
+    /// vector.
     places: Vec<(StreamId, Option<T>)>,
     len: usize,
 }
@@ -28,7 +32,7 @@ impl<T> StreamMap<T> {
         self.len == 0
     }
 
-    /// Adds a stream that never was here.
+    /// Inserts a stream. `id` must never have been inserted before.
     pub(crate) fn insert(&mut self, id: StreamId, value: T) {
         if self.places.last().is_none_or(|(last, _)| *last < id) {
             self.places.push((id, Some(value)));
@@ -58,23 +62,23 @@ impl<T> StreamMap<T> {
         Some(value)
     }
 
-    /// Every stream, the lowest first.
+    /// Iterates over all streams in ascending ID order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (StreamId, &T)> {
         self.behind(StreamId::default())
     }
 
-    /// Every stream that is higher than `id`, the lowest first.
+    /// Iterates over the streams with an ID greater than `id`, in ascending order.
     pub(crate) fn behind(&self, id: StreamId) -> impl Iterator<Item = (StreamId, &T)> {
         let lower = self.places.partition_point(|(other, _)| *other <= id);
         self.places.iter().skip(lower).filter_map(|(id, value)| Some((*id, value.as_ref()?)))
     }
 
-    /// An ID than which no stream is higher.
+    /// Returns an upper bound on the stream IDs in the map.
     pub(crate) fn last(&self) -> StreamId {
         self.places.last().map(|(id, _)| *id).unwrap_or_default()
     }
 
-    /// Takes them all out, and gives their memory back.
+    /// Removes and returns all streams, freeing the map's memory.
     pub(crate) fn take(&mut self) -> impl Iterator<Item = (StreamId, T)> + use<T> {
         let Self { places, .. } = core::mem::take(self);
         places.into_iter().filter_map(|(id, value)| Some((id, value?)))
@@ -97,7 +101,8 @@ impl<T> Default for StreamMap<T> {
 }
 
 impl<T> StreamMap<Box<T>> {
-    /// Has the cache fetch the second stream behind this one: most are answered in their order.
+    /// Prefetches the stream two positions after `id`, because responses mostly arrive in stream
+    /// order.
     pub(crate) fn prefetch_behind(&self, id: StreamId) {
         if let Some((_, Some(later))) = self.place(id).and_then(|at| self.places.get(at + 2)) {
             prefetch::value(&**later);

@@ -1,10 +1,10 @@
-//! Telling something now and then: whoever can cause it does not write the log as fast as they
-//! like. It is for notes, and limits no requests.
+//! Rate limiting for log events, so that a peer that can trigger an event cannot flood the log.
+//! This module does not limit requests.
 
 use crate::time::Instant;
 use core::time::Duration;
 
-/// When something was told last, and how often it has happened since.
+/// Limits how often one kind of event is logged, and counts the suppressed occurrences.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Throttle {
     quiet_until: Option<Instant>,
@@ -12,8 +12,10 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// It has happened. Says whether to tell of it, and then of how many it was not told before;
-    /// whoever tells is silent for so long.
+    /// Records an occurrence of the event and returns `None` if it should be suppressed.
+    ///
+    /// Otherwise returns the number of occurrences suppressed since the last report, and suppresses
+    /// further ones for the duration `silence`.
     pub fn tell(&mut self, now: Instant, silence: Duration) -> Option<u64> {
         if self.quiet_until.is_some_and(|until| now < until) {
             self.suppressed = self.suppressed.saturating_add(1);

@@ -1,35 +1,35 @@
-//! Time as a value: it is told, never asked for.
+//! Monotonic time, which the driver passes to state machines. They never read a clock.
 
 use core::ops::{Add, Sub};
 use core::time::Duration;
 
-/// A point on the caller's monotonic clock, in nanoseconds from a start that the caller chose.
+/// A point on the driver's monotonic clock, in nanoseconds from an origin that the driver chooses.
 ///
-/// There is no `now()`: whoever drives a machine says what time it is.
+/// There is no `now()` function: the driver passes in the current time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 
 impl Instant {
-    /// The start of the clock.
+    /// The origin of the clock.
     pub const ZERO: Self = Self(0);
 
-    /// The point `nanos` nanoseconds after the start.
+    /// Creates the instant `nanos` nanoseconds after the origin.
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
-    /// Nanoseconds since the start.
+    /// Returns the number of nanoseconds since the origin.
     pub const fn as_nanos(self) -> u64 {
         self.0
     }
 
-    /// How long ago `earlier` was; zero if it lies ahead.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later than `self`.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 }
 
-/// Saturates at the end of time, some 584 years after the start.
+/// Saturates at the maximum instant, about 584 years after the origin.
 impl Add<Duration> for Instant {
     type Output = Self;
 
@@ -47,18 +47,19 @@ impl Sub<Instant> for Instant {
     }
 }
 
-/// The latest time that a machine was told: a clock that steps back is no time passing.
+/// The latest time passed to a state machine. If the driver's clock steps backward, this clock
+/// stands still.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Monotonic(Instant);
 
 impl Monotonic {
-    /// Notes `now` and returns the latest time seen so far.
+    /// Advances the clock to `now`, unless it is already later, and returns the resulting time.
     pub fn advance(&mut self, now: Instant) -> Instant {
         self.0 = self.0.max(now);
         self.0
     }
 
-    /// The latest time seen so far.
+    /// Returns the latest time passed to [`advance`](Self::advance).
     pub fn now(&self) -> Instant {
         self.0
     }

@@ -1,29 +1,29 @@
-//! Timers with typed keys inside and one deadline outside.
+//! Timer collections that expose many keyed timers to the driver as a single deadline.
 
 use crate::time::Instant;
 use alloc::collections::{BTreeMap, BinaryHeap};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-/// The timers of one machine: at most one per key, so that a stale timer cannot exist.
+/// A small set of timers with at most one timer per key, which rules out stale timers.
 ///
-/// Made for the handful of keys that one connection has; setting and clearing walk a short list.
-/// For many keys see [`Agenda`].
+/// Setting and clearing are linear in the number of timers, which suits the few timers of one
+/// connection. For many keys, use [`Agenda`].
 #[derive(Clone, Debug)]
 pub struct Timers<K> {
-    /// Most of the time there is one, which is not on the heap.
+    /// The first timer, stored inline because there is usually only one.
     first: Option<(K, Instant)>,
-    /// None without a first.
+    /// The remaining timers. Empty if `first` is `None`.
     others: Vec<(K, Instant)>,
 }
 
 impl<K: Copy + Ord> Timers<K> {
-    /// No timers.
+    /// Creates an empty timer set.
     pub const fn new() -> Self {
         Self { first: None, others: Vec::new() }
     }
 
-    /// Sets `key` to fire at `at`, in place of any earlier setting.
+    /// Sets the timer `key` to expire at `at`, replacing any previous deadline.
     pub fn set(&mut self, key: K, at: Instant) {
         if self.first.is_none_or(|(k, _)| k == key) {
             self.first = Some((key, at));
@@ -34,7 +34,7 @@ impl<K: Copy + Ord> Timers<K> {
         }
     }
 
-    /// Forgets `key`.
+    /// Cancels the timer `key`.
     pub fn clear(&mut self, key: K) {
         if self.first.is_some_and(|(k, _)| k == key) {
             self.first = self.others.pop();
@@ -43,22 +43,23 @@ impl<K: Copy + Ord> Timers<K> {
         }
     }
 
-    /// Forgets every key.
+    /// Cancels all timers.
     pub fn clear_all(&mut self) {
         *self = Self::new();
     }
 
-    /// When `key` is set to fire.
+    /// Returns the deadline of the timer `key`, if it is set.
     pub fn get(&self, key: K) -> Option<Instant> {
         self.iter().find(|(k, _)| *k == key).map(|(_, at)| *at)
     }
 
-    /// The earliest time at which anything fires.
+    /// Returns the earliest deadline of all timers.
     pub fn deadline(&self) -> Option<Instant> {
         self.iter().map(|(_, at)| *at).min()
     }
 
-    /// Takes a key that is due at `now`: the earliest, and of equals the smallest key.
+    /// Removes and returns the earliest timer that has expired at `now`. Ties go to the smallest
+    /// key.
     pub fn pop(&mut self, now: Instant) -> Option<K> {
         let (key, at) = self.iter().copied().min_by_key(|(k, at)| (*at, *k))?;
         if at > now {
@@ -79,11 +80,11 @@ impl<K: Copy + Ord> Default for Timers<K> {
     }
 }
 
-/// Who of many children wants to be ticked when.
+/// A timer queue that tracks the deadlines of many child state machines in a binary heap.
 ///
-/// A child whose deadline moves later is left where it is and asked again when its old time
-/// comes: that costs one early tick, which by law changes nothing, and saves the heap on every
-/// request.
+/// When a child's deadline moves later, its entry is left in place and rescheduled once the old
+/// deadline expires. That costs one early tick, which has no effect on a state machine, and avoids
+/// a heap operation on every request.
 #[derive(Clone, Debug)]
 pub struct Agenda<K> {
     heap: BinaryHeap<Reverse<(Instant, K)>>,
@@ -91,12 +92,13 @@ pub struct Agenda<K> {
 }
 
 impl<K: Copy + Ord> Agenda<K> {
-    /// Nobody wants anything.
+    /// Creates an empty timer queue.
     pub const fn new() -> Self {
         Self { heap: BinaryHeap::new(), earliest: BTreeMap::new() }
     }
 
-    /// Notes that `key` wants a tick at `at` or, if it is already due earlier, no later.
+    /// Schedules a tick for `key` at `at`. Does nothing if `at` is `None` or an earlier tick is
+    /// already scheduled.
     pub fn want(&mut self, key: K, at: Option<Instant>) {
         let Some(at) = at else { return };
         if self.earliest.get(&key).is_none_or(|old| at < *old) {
@@ -106,22 +108,22 @@ impl<K: Copy + Ord> Agenda<K> {
         }
     }
 
-    /// Throws lapsed entries away once they are the most of the heap, so that it never holds
-    /// more than about twice what is current.
+    /// Rebuilds the heap once most of its entries are stale, which bounds it to about twice the
+    /// number of live entries.
     fn sweep(&mut self) {
         if self.heap.len() > SWEEP_MIN.max(self.earliest.len().saturating_mul(2)) {
             self.heap = self.earliest.iter().map(|(key, at)| Reverse((*at, *key))).collect();
         }
     }
 
-    /// Forgets `key`. Nobody is woken for entries of the heap that lapse by it.
+    /// Cancels the tick for `key`. Its stale heap entries do not cause wakeups.
     pub fn forget(&mut self, key: K) {
         if self.earliest.remove(&key).is_some() {
             self.drop_lapsed();
         }
     }
 
-    /// Takes what has lapsed off the top of the heap.
+    /// Pops stale entries off the top of the heap.
     fn drop_lapsed(&mut self) {
         while let Some(Reverse((at, key))) = self.heap.peek()
             && self.earliest.get(key) != Some(at)
@@ -130,14 +132,16 @@ impl<K: Copy + Ord> Agenda<K> {
         }
     }
 
-    /// How many keys want a tick.
+    /// Returns the number of keys with a scheduled tick.
     pub(crate) fn len(&self) -> usize {
         self.earliest.len()
     }
 
-    /// Takes a key that is due at `now`. Ask it for its new deadline and [`want`](Self::want) it.
+    /// Removes and returns a key whose deadline has expired at `now`. Tick that child, then pass
+    /// its new deadline to [`want`](Self::want).
     pub fn pop(&mut self, now: Instant) -> Option<K> {
-        // What is on top has not lapsed: `forget` and `pop` leave it so.
+        // The top entry is never stale, because `forget` and `pop` both remove stale entries from
+        // the top.
         let Reverse((at, key)) = *self.heap.peek()?;
         if at > now {
             return None;
@@ -148,13 +152,13 @@ impl<K: Copy + Ord> Agenda<K> {
         Some(key)
     }
 
-    /// The earliest time at which anybody is due.
+    /// Returns the earliest scheduled deadline.
     pub fn deadline(&self) -> Option<Instant> {
         self.heap.peek().map(|Reverse((at, _))| *at)
     }
 }
 
-/// A heap up to this size is not worth sweeping.
+/// Heaps up to this size are too small to be worth rebuilding.
 const SWEEP_MIN: usize = 64;
 
 impl<K: Copy + Ord> Default for Agenda<K> {

@@ -1,16 +1,16 @@
-//! Numbers on the wire: the variable-length integers of QUIC (RFC 9000, section 16), in their
-//! shortest form only.
+//! QUIC variable-length integers (RFC 9000, section 16). Only the shortest encoding of a value is
+//! accepted.
 
 use crate::reason::Reason;
 use bytes::BufMut;
 
-/// One more than the largest number that can be written.
+/// The exclusive upper bound on values that can be encoded.
 pub(crate) const END: u64 = 1 << 62;
 
-/// Bytes of the longest number.
+/// The maximum size of an encoded integer, in bytes.
 pub(crate) const SIZE_MAX: usize = 8;
 
-/// Appends `value`, which is below [`END`].
+/// Appends the encoding of `value`, which must be less than [`END`].
 #[inline]
 pub(crate) fn put(out: &mut impl BufMut, value: u64) {
     match u8::try_from(value) {
@@ -19,7 +19,7 @@ pub(crate) fn put(out: &mut impl BufMut, value: u64) {
     }
 }
 
-/// Bytes that `value` takes.
+/// Returns the encoded size of `value`, in bytes.
 pub(crate) const fn size(value: u64) -> usize {
     match value {
         0..0x40 => 1,
@@ -44,10 +44,11 @@ fn put_long(out: &mut impl BufMut, value: u64) {
     }
 }
 
-/// The number at the front of `bytes` and how many bytes it took; `None` if more bytes are
-/// needed to tell.
+/// Decodes the integer at the start of `bytes` and returns it with its encoded size. Returns `None`
+/// if the encoding is incomplete.
 pub(crate) fn read(bytes: &[u8]) -> Result<Option<(u64, usize)>, Reason> {
-    // The two highest bits of the first byte say the size, and half the size holds half the bits.
+    // The top two bits of the first byte give the size. `least` is the smallest value that does not
+    // fit in the next shorter encoding.
     let (value, size, least) = match *bytes {
         [first @ ..0x40, ..] => return Ok(Some((u64::from(first), 1))),
         [a @ 0x40..0x80, b, ..] => (u16::from_be_bytes([a & 0x3f, b]).into(), 2, 1 << 6),
@@ -62,7 +63,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Option<(u64, usize)>, Reason> {
     if value < least { Err(Reason::BadFrame) } else { Ok(Some((value, size))) }
 }
 
-/// Reads a complete payload from front to back. Whatever is missing is a bad frame.
+/// A reader for a complete frame payload. Reading past the end fails with `Reason::BadFrame`.
 #[derive(Clone, Copy)]
 pub(crate) struct Cursor<'a>(&'a [u8]);
 
@@ -95,7 +96,7 @@ impl<'a> Cursor<'a> {
         Ok(value)
     }
 
-    /// A length, then so many bytes.
+    /// Reads a length-prefixed byte string.
     pub(crate) fn text(&mut self) -> Result<&'a [u8], Reason> {
         let size = usize::try_from(self.number()?).map_err(|_| Reason::BadFrame)?;
         let (text, rest) = self.0.split_at_checked(size).ok_or(Reason::BadFrame)?;
@@ -103,18 +104,18 @@ impl<'a> Cursor<'a> {
         Ok(text)
     }
 
-    /// Nothing may be left over.
+    /// Fails if any of the payload is left unread.
     pub(crate) fn finish(self) -> Result<(), Reason> {
         if self.is_empty() { Ok(()) } else { Err(Reason::BadFrame) }
     }
 }
 
-/// A length or count for the wire.
+/// Converts a length or count to `u64`, saturating on overflow.
 pub(crate) fn wide(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
-/// A number from the wire as a count; what does not fit is as good as without limit.
+/// Converts a `u64` to `usize`. Values that do not fit saturate, which in effect means "unlimited".
 pub(crate) fn narrow(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }

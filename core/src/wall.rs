@@ -1,33 +1,35 @@
-//! The time of day, as people and messages tell it.
+//! Wall-clock time, used for timestamps such as the HTTP `Date` header.
 
 use core::fmt;
 
-/// What a clock on the wall shows, to the second. A machine is told it
-/// ([`Input::Wall`](crate::host::Input::Wall)), and decides nothing by it: it may be wrong, and
-/// jump either way.
+/// Wall-clock (Unix) time with a resolution of one second.
+///
+/// State machines receive it through [`Input::Wall`](crate::host::Input::Wall). They base no
+/// decisions on it, because the system clock can be wrong and can jump in either direction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Wall(u64);
 
 impl Wall {
-    /// So many seconds after the beginning of 1970 (UTC, without leap seconds), at most up to the
-    /// end of the year 9999: `Date` has no room for more.
+    /// Creates a time from Unix seconds. The value is clamped to the end of the year 9999, the
+    /// latest time that a `Date` header can represent.
     pub const fn from_unix(seconds: u64) -> Self {
         Self(if seconds < END { seconds } else { END - 1 })
     }
 
-    /// Seconds since the beginning of 1970.
+    /// Returns the time in Unix seconds.
     pub const fn as_unix(self) -> u64 {
         self.0
     }
 }
 
-/// As the value of `Date` (IMF-fixdate: RFC 9110, section 5.6.7). In core itself, because the
-/// crates that write it ask the system for the time.
+/// Formats the time as a `Date` header value (IMF-fixdate: RFC 9110, section 5.6.7). Implemented
+/// here because the crates that provide this format read the system clock.
 impl fmt::Display for Wall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (days, second) = (self.0 / DAY, self.0 % DAY);
-        // Years are counted from a March, so that a leap day is the last of its year; 1970 began
-        // 719,468 days after that of the year 0 (Hinnant, "chrono-compatible date algorithms").
+        // Hinnant's `civil_from_days` ("chrono-compatible date algorithms"). Years start in March
+        // so that the leap day comes last. The Unix epoch is 719,468 days after March 1 of the year
+        // 0.
         let (era, of_era) = ((days + 719_468) / 146_097, (days + 719_468) % 146_097);
         let of_era_years = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
         let of_year = of_era - (365 * of_era_years + of_era_years / 4 - of_era_years / 100);
@@ -43,13 +45,13 @@ impl fmt::Display for Wall {
     }
 }
 
-/// The first second of the year 10000.
+/// The Unix time of the first second of the year 10000.
 const END: u64 = 253_402_300_800;
 const DAY: u64 = 86_400;
-/// From March on.
+/// Month names, starting with March.
 const MONTHS: [&str; 12] =
     ["Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Jan", "Feb"];
-/// 1970 began on a Thursday.
+/// Weekday names, starting with Thursday, the weekday of the Unix epoch.
 const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
 
 #[cfg(test)]

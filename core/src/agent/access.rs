@@ -1,4 +1,4 @@
-//! What an agent's owner lets through to a service, of what the node does (`spec/access.md`).
+//! Access rules that the agent enforces in addition to those of the node (`spec/access.md`).
 
 use super::Agent;
 use super::call::CallId;
@@ -14,8 +14,8 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use http::Method;
 
-/// Whether a request, as it has come from a node, is let through. Then it is without what was shown for
-/// that.
+/// Checks a request from a node against the listener's access rule. If the request is allowed,
+/// strips the Basic credentials that the rule consumed.
 pub(super) fn check(rule: &EndpointRule, head: &mut RequestHead) -> Result<(), Refused> {
     for client in clients(&head.fields) {
         rule.check(head, client)?;
@@ -30,8 +30,10 @@ pub(super) fn check(rule: &EndpointRule, head: &mut RequestHead) -> Result<(), R
     Ok(())
 }
 
-/// Who asks, as far as the first node says: all of these have to be let in. Where it does not say it of
-/// a client behind a trusted proxy, as nodes of version 0.1.0 do not, that may be anybody on the way.
+/// Returns the possible client addresses of a request, all of which must be allowed.
+///
+/// The entry node normally sends the client's address in a header. Version 0.1.0 nodes omit it for
+/// a client behind a trusted proxy, so any address in `X-Forwarded-For` could then be the client.
 fn clients(fields: &Fields) -> Vec<Option<IpAddr>> {
     let said = fields.get(rules::CLIENT).map(|client| Vec::from([address(client)]));
     said.unwrap_or_else(|| {
@@ -42,7 +44,7 @@ fn clients(fields: &Fields) -> Vec<Option<IpAddr>> {
 }
 
 impl Agent {
-    /// Has clients show one of the new names and passwords where it was one of the old ones.
+    /// Replaces the Basic authentication users `old` with `new` in every listener's access rule.
     pub(super) fn replace_users(&mut self, old: &Users, new: &Users) {
         for rule in self.listeners.iter_mut().filter_map(|listener| listener.rule.as_mut()) {
             if let Access::Basic(users) = &mut rule.access
@@ -53,7 +55,7 @@ impl Agent {
         }
     }
 
-    /// Answers a call in the service's stead.
+    /// Responds to a denied call with an error, without contacting the service.
     pub(super) fn deny(&mut self, id: CallId, (reason, hint): Refused) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let request = call.replay.as_ref().map(|replay| &replay.head);
@@ -102,7 +104,7 @@ mod tests {
             (None, "192.0.2.7", &inside),
             (None, "198.51.100.1", &outside),
             (None, "", &outside),
-            // A proxy stands before a node that says no more.
+            // The node is behind a proxy and does not send `X-Pico-Client`.
             (None, "198.51.100.1, 192.0.2.7", &outside),
             (None, "192.0.2.8, 192.0.2.7", &inside),
             (Some("192.0.2.7"), "1.1.1.1, 192.0.2.7, 10.0.0.1", &inside),

@@ -1,40 +1,45 @@
-//! New connections that a service has not answered yet, which may lie in the backlog of its `listen`,
-//! and when an idle one makes way for them.
+//! Detects new connections that are stuck in a service's `listen` backlog, and decides when to
+//! evict an idle connection to unblock them.
 //!
-//! Some services have a few workers, each of which stays with a connection: a new one is not looked at
-//! while idle ones hold them all. Others are merely slow, and must not lose their connections for that.
-//! So one makes way for each that waits for longer than the service's answers take.
+//! Some services have a small pool of workers, each of which serves one connection until it closes.
+//! If idle keep-alive connections occupy all workers, the service never accepts a new connection.
+//! Other services are merely slow, and closing their idle connections would not help. The heuristic
+//! is therefore an adaptive timeout: one idle connection is evicted for each new connection that
+//! has waited longer than the service's recent response latency plus a margin.
 
 use crate::id::ConnId;
 use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-/// The new connections to one service that have had no answer.
+/// Tracks the new connections to one service that have not received a response yet.
 #[derive(Default, Debug)]
 pub(super) struct Backlog {
-    /// Those that may be waiting for a worker, and when each was dialled.
+    /// Connections that may be waiting for a service worker, each with the time it was dialed.
     waiting: BTreeMap<ConnId, Instant>,
-    /// Those for which an idle one has made way: when they were dialled, and when that was.
+    /// Connections for which an idle connection has been closed, each with the time it was dialed
+    /// and the time of that close.
     freed: BTreeMap<ConnId, (Instant, Instant)>,
-    /// How long the slowest of the last answers took.
+    /// The service's recent peak response latency, which decays to a quarter with each faster
+    /// response.
     latency: Duration,
-    /// Until then the service is known to have few workers.
+    /// Until this time, the service is assumed to have few workers.
     few_until: Instant,
 }
 
 impl Backlog {
-    /// A connection is being dialled.
+    /// Records that a new connection is being dialed.
     pub(super) fn dialled(&mut self, now: Instant, conn: ConnId) {
         self.waiting.insert(conn, now);
     }
 
-    /// The service has begun to answer on a connection that was not used before.
+    /// Records the start of the first response on a new connection.
     pub(super) fn answered(&mut self, now: Instant, conn: ConnId) {
         if let Some(dialled) = self.waiting.remove(&conn) {
             self.took(now.since(dialled));
         } else if let Some((dialled, freed)) = self.freed.remove(&conn) {
-            // The service may have been at it all the time, and is no faster than this.
+            // The service may have been working on the request all along, so this is only a lower
+            // bound on its latency.
             let least = now.since(freed);
             self.latency = least.min(LATENCY_MAX).max(self.latency);
             if now >= self.few_until && freed.since(dialled) >= MARGIN && least < PROMPT {
@@ -43,38 +48,42 @@ impl Backlog {
         }
     }
 
-    /// An answer took so long, with nothing in its way.
+    /// Records the latency of a response that did not wait for a service worker.
     pub(super) fn took(&mut self, span: Duration) {
         self.latency = span.min(LATENCY_MAX).max(self.latency / 4);
     }
 
-    /// An idle connection is no more: its worker is free for the one that has waited longest.
+    /// Records that an idle connection was closed, which frees a service worker for the connection
+    /// that has waited longest.
     pub(super) fn made_way(&mut self, now: Instant) {
         if let Some((next, dialled)) = self.waiting.pop_first() {
             self.freed.insert(next, (dialled, now));
         }
     }
 
-    /// From when on an idle connection is to make way.
+    /// Returns when to evict an idle connection, or `None` if no new connection is waiting.
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
         let (_, dialled) = self.waiting.first_key_value()?;
         let margin = if now < self.few_until { MARGIN_OF_FEW } else { MARGIN };
         Some(*dialled + self.latency + self.latency / 4 + margin)
     }
 
-    /// A connection is no more.
+    /// Stops tracking a closed connection.
     pub(super) fn forget(&mut self, conn: ConnId) {
         self.waiting.remove(&conn);
         self.freed.remove(&conn);
     }
 }
 
-/// By how much an answer has to be late: so that the idle connection has outlasted a slow close. And at
-/// a service that is known to have few workers.
+/// How overdue a response must be before an idle connection is evicted. This exceeds `SLOW_CLOSE`,
+/// so the evicted connection has shown by then that the service keeps connections alive.
+/// `MARGIN_OF_FEW` applies instead to a service with few workers.
 const MARGIN: Duration = Duration::from_millis(300);
 const MARGIN_OF_FEW: Duration = Duration::from_millis(20);
-/// An answer that comes so soon after way was made shows that, for so long.
+/// A response within `PROMPT` of an eviction marks the service as having few workers for
+/// `REMEMBERED`.
 const PROMPT: Duration = Duration::from_millis(100);
 const REMEMBERED: Duration = Duration::from_mins(1);
-/// Beside answers that take longer, a new connection costs little, and to wait for one of them much.
+/// The cap on the latency estimate. Compared with slower responses, opening a new connection is
+/// cheap and waiting is expensive.
 const LATENCY_MAX: Duration = Duration::from_millis(500);

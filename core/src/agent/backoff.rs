@@ -1,4 +1,4 @@
-//! How long an agent waits before it dials for a registration again.
+//! Exponential backoff with jitter for reconnecting to the server.
 
 use super::redundancy::WAIT_MAX;
 use super::registration::Registration;
@@ -6,24 +6,27 @@ use crate::limits::Limits;
 use crate::seed::Dice;
 use core::time::Duration;
 
-/// Who serves a listener while one of its registrations does not.
+/// How a listener is being served while one of its registrations is disconnected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Served {
-    /// Another registration, which is online.
+    /// Another registration is online.
     Beside,
-    /// A tunnel that was to be left, for as long as it is there.
+    /// Only a draining tunnel serves the listener, until that tunnel closes.
     ByOld,
-    /// Nobody.
+    /// The listener is offline.
     No,
 }
 
 impl Registration {
-    /// The wait before the next attempt: full jitter, so that many agents that lost one node
-    /// come back spread out. A server that asked for a wait gets it, and up to as much again.
-    /// While the tunnel that it was asked to leave still serves, either is short: a node that
-    /// drains does not wait for long, whatever went wrong before, and what it cuts off would be
-    /// lost. While another registration serves, nothing hurries: all agents of a node that is gone
-    /// would come at once.
+    /// Returns the delay before the next connection attempt, and counts a failure.
+    ///
+    /// The delay is exponential backoff with full jitter, which spreads out the agents that lost
+    /// the same node. If the server sent `Retry-After` (`after`), the agent waits that long plus up
+    /// to the same again, subject to the maximum delay.
+    ///
+    /// While only a draining tunnel serves the listener, the delay stays short regardless of
+    /// earlier failures, because the draining node will soon close that tunnel and abort its calls.
+    /// While another registration is online, the delay is longer, to avoid a thundering herd.
     pub(super) fn backoff(
         &mut self,
         dice: &mut Dice,
@@ -32,7 +35,7 @@ impl Registration {
         served: Served,
     ) -> Duration {
         if served == Served::ByOld {
-            // What fails until the old tunnel is gone says little of the time after.
+            // Failures during a drain should not cause long delays after the old tunnel has closed.
             self.failures = self.failures.min(4);
         }
         let times = 1_u32.checked_shl(self.failures).unwrap_or(u32::MAX);
@@ -54,19 +57,19 @@ impl Registration {
     }
 }
 
-/// How often a wait that a server has asked for is doubled at most, as a factor. It knows how long
-/// that should be, and the next one who answers may be another, which has room.
+/// The maximum factor by which backoff multiplies a server's `Retry-After`. It is small because the
+/// server chose that delay, and the next attempt may reach another node that has capacity.
 const ASKED_TIMES: u32 = 4;
 
-/// The longest wait of who is to leave a node: at the usual `drain-delay` of five seconds there are
-/// at least three more attempts.
+/// The maximum delay while moving away from a draining node. With the default `drain-delay` of five
+/// seconds, it allows at least three more attempts.
 const MOVING_WAIT: Duration = Duration::from_secs(1);
 
-/// Agents of a node that is gone, and those who hear of a new one, come within this time, if they are
-/// online by another.
+/// The period over which agents that are still online spread their connection attempts after a node
+/// fails or joins.
 pub(super) const SPREAD: Duration = Duration::from_secs(2);
 
-/// Anything from nothing to `span`.
+/// Returns a uniformly random duration between zero and `span`, inclusive.
 pub(super) fn jitter(dice: &mut Dice, span: Duration) -> Duration {
     let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(dice.below(nanos.saturating_add(1)))

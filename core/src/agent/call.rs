@@ -1,4 +1,4 @@
-//! The calls that an agent serves: what each holds, and what each of its words comes to.
+//! The state of the calls that an agent serves, and the handling of their stream events.
 
 use super::Agent;
 use super::access;
@@ -20,148 +20,153 @@ use crate::varint::{narrow, wide};
 use alloc::boxed::Box;
 use bytes::BytesMut;
 
-/// A call of one agent, over all its tunnels: the tag by which tunnels know it.
+/// Identifies a call across all tunnels of an agent. Tunnels use it as the tag of the call's
+/// stream.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct CallId(ConnId);
 
-/// The calls under way. They are kept as connections are: a lookup is an index.
+/// The table of calls in flight. It reuses the slot map for connections, so a lookup is an index
+/// operation.
 #[derive(Debug)]
 pub(super) struct Calls {
     ids: ConnIds,
     calls: ConnMap<Box<Call>>,
 }
 
-/// One call.
+/// The state of one request that the agent is forwarding to a service.
 #[derive(Debug)]
 pub(super) struct Call {
-    /// Over which tunnel it came.
+    /// The tunnel on which the call arrived.
     pub(super) tunnel: ConnId,
-    /// What it is called there.
+    /// The call's stream on that tunnel.
     pub(super) stream: StreamId,
-    /// For which listener.
+    /// The index of the call's listener.
     pub(super) listener: usize,
-    /// What its method and head say of it.
+    /// Whether the request is idempotent, non-idempotent or an upgrade.
     pub(super) manner: Manner,
-    /// By which wire its service is spoken with by HTTP/2, if it is.
+    /// The transport to the service if the call uses HTTP/2, or `None` for HTTP/1.
     pub(super) http2: Option<Wire>,
-    /// How its service is reached.
+    /// The state of the call's connection to the service.
     pub(super) path: Path,
-    /// How often that was tried again.
+    /// The number of times that the request has been retried.
     pub(super) retries: u8,
-    /// The request as far as it came, while it may have to be sent (again).
+    /// The request received so far, kept until it is sent and for as long as a retry is possible.
     pub(super) replay: Option<Replay>,
-    /// Response bytes that the caller welcomes; counted while there is no response.
+    /// The response credit that the caller has granted, in bytes. Each new attempt starts with this
+    /// credit.
     pub(super) credit: usize,
-    /// Whether an earlier try may have reached the service.
+    /// Whether an earlier attempt may have reached the service.
     pub(super) started: bool,
-    /// Request bytes that the caller was told are taken.
+    /// The number of request bytes for which credit has been returned to the caller.
     pub(super) taken: usize,
-    /// Request bytes of a second try that the caller has been told of already.
+    /// The number of resent request bytes for which an earlier attempt already returned credit.
     pub(super) skip: usize,
-    /// Bytes of its bodies, both ways, since its tunnel was last busy with them.
+    /// Body bytes transferred, in both directions, since the call last marked its tunnel as busy.
     pub(super) moved: u64,
-    /// Whether the request is complete.
+    /// Whether the whole request has been received.
     pub(super) asked: bool,
-    /// How far the response is.
+    /// How much of the response has been forwarded.
     pub(super) response: Response,
-    /// Whether the caller was told to go on with its body: some wait for that.
+    /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
     pub(super) continued: bool,
-    /// Bytes of the body of a request for an upgrade, and how many of them its service has yet to
-    /// be sent; what follows is held until the 101.
+    /// For an upgrade request, the length of its body and the number of those bytes not yet sent to
+    /// the service. Data after the body is held until the 101 response.
     pub(super) body: (usize, usize),
-    /// The client's connection, if somebody has signed in on it.
+    /// The ID of the client's connection, if it uses connection-bound authentication such as NTLM.
     pub(super) client: Option<u64>,
-    /// What is to be taken back of the service's name in the response.
+    /// The `Host` rewrite to reverse in the response headers.
     pub(super) rewrite: Option<Box<HostRewrite>>,
-    /// What the log will say, if there is one.
+    /// The access log record, if request logging is enabled.
     pub(super) record: Option<Box<Record>>,
 }
 
-/// What may be done with a request.
+/// The class of a request, which determines whether it can be retried and how its data is
+/// forwarded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Manner {
-    /// It may run once.
+    /// A non-idempotent request, which must reach the service at most once.
     Once,
-    /// It may be repeated (RFC 9110, section 9.2.2).
+    /// An idempotent request, which can be retried (RFC 9110, section 9.2.2).
     Idempotent,
-    /// It may run once, and asks for an upgrade that was neither granted nor refused so far.
+    /// An upgrade request that the service has not yet accepted or declined. It must reach the
+    /// service at most once.
     Upgrade,
-    /// It was upgraded: both directions carry raw bytes.
+    /// An upgraded connection, which carries raw bytes in both directions.
     Raw,
 }
 
-/// How a call's service is reached.
+/// The state of a call's connection to its service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Path {
-    /// An address is looked for. `stale` is what happened to all those known before, if they
-    /// were tried.
+    /// The call is waiting for a DNS lookup or a shared connection. If all cached addresses have
+    /// been tried, `stale` holds the last error.
     Resolving { stale: Option<crate::host::Fault> },
-    /// A connection is being dialled, after `tried` others; `cached` says that the addresses
-    /// were known before the call.
+    /// The call is connecting, after `tried` other addresses failed. `cached` is set if the
+    /// addresses came from the DNS cache.
     Dialing { conn: ConnId, tried: usize, cached: bool },
-    /// It is on a connection, by HTTP/2 on this stream of it.
+    /// The call is on an open connection. `stream` is used only for HTTP/2.
     Open { conn: ConnId, stream: http2::StreamId },
 }
 
-/// A request as far as it came.
+/// A buffered copy of a request, as far as it has been received.
 #[derive(Clone, Debug)]
 pub(super) struct Replay {
     pub(super) head: RequestHead,
-    /// Whether it ends with its head.
+    /// Whether the request has no body.
     pub(super) end: bool,
     pub(super) body: BytesMut,
     pub(super) tail: Tail,
 }
 
-/// How a request's body ends.
+/// How a buffered request body ends.
 #[derive(Clone, Debug)]
 pub(super) enum Tail {
-    /// More may come.
+    /// The body is not complete yet.
     Open,
-    /// Here.
+    /// The body is complete and has no trailers.
     End,
-    /// With trailers.
+    /// The body is complete and ends with these trailers.
     Trailers(Fields),
 }
 
 impl Calls {
-    /// None yet.
+    /// Creates an empty call table.
     pub(super) const fn new() -> Self {
         Self { ids: ConnIds::new(Side::Dialed), calls: ConnMap::new() }
     }
 
-    /// How many are under way.
+    /// Returns the number of calls in flight.
     pub(super) fn len(&self) -> usize {
         self.calls.len()
     }
 
-    /// Adds one.
+    /// Adds a call and returns its ID.
     pub(super) fn insert(&mut self, call: Call) -> CallId {
         let id = self.ids.issue();
         self.calls.insert(id, Box::new(call));
         CallId(id)
     }
 
-    /// Takes one out.
+    /// Removes and returns a call.
     pub(super) fn remove(&mut self, id: CallId) -> Option<Box<Call>> {
         let call = self.calls.remove(id.0)?;
         self.ids.release(id.0);
         Some(call)
     }
 
-    /// Has the cache fetch what lies so many pointers behind the entry of one.
+    /// Prefetches the data `depth` pointer dereferences from a call's table entry.
     pub(super) fn prefetch(&self, id: CallId, depth: usize) {
         self.calls.prefetch(id.0, depth);
     }
 
-    /// One of them, if it is still under way.
+    /// Returns the call, if it is still in flight.
     pub(super) fn get_mut(&mut self, id: CallId) -> Option<&mut Call> {
         self.calls.get_mut(id.0).map(|call| &mut **call)
     }
 }
 
 impl Call {
-    /// The connection that it is on, if any.
+    /// Returns the call's service connection, if it is open.
     pub(super) fn open_on(&self) -> Option<ConnId> {
         match self.path {
             Path::Open { conn, .. } => Some(conn),
@@ -169,7 +174,7 @@ impl Call {
         }
     }
 
-    /// Whether nothing more will be said.
+    /// Returns `true` if the request and the response are both complete.
     pub(super) fn is_over(&self) -> bool {
         self.response == Response::Ended && self.asked
     }
@@ -186,9 +191,11 @@ impl Prefetch for Call {
 }
 
 impl Replay {
-    /// Adds a copy of a piece of the body: a short piece may stand in a long buffer. What is
-    /// held is at most the first window, because nothing of it was said to be taken, or
-    /// `replay_bytes`.
+    /// Appends a body chunk. The chunk is copied so that a short slice does not keep a large read
+    /// buffer alive.
+    ///
+    /// The buffer is bounded by the initial flow-control window while no credit has been returned,
+    /// and by `replay_bytes` after that.
     fn data(&mut self, bytes: &[u8], end: bool) {
         self.body.extend_from_slice(bytes);
         if end {
@@ -198,7 +205,8 @@ impl Replay {
 }
 
 impl Agent {
-    /// The server calls: finds a connection to the service, or makes one.
+    /// Handles a new call from the server: checks access, then finds or opens a connection to the
+    /// service.
     pub(super) fn begin_call(
         &mut self,
         tunnel: ConnId,
@@ -208,7 +216,8 @@ impl Agent {
         end: bool,
     ) {
         let Some(settings) = self.listeners.get(listener) else { return };
-        // Nobody sends a longer body with an offer, because it has to be held.
+        // The body of an upgrade request must be buffered, so ignore the upgrade if the body
+        // exceeds `replay_bytes`. Real clients do not send such requests.
         let offers = !end && head.fields.get("upgrade").is_some();
         let body = offers.then(|| narrow(framing::offered_body(&head.fields)));
         let body = body.filter(|body| *body <= self.limits.replay_bytes);
@@ -257,7 +266,7 @@ impl Agent {
         }
     }
 
-    /// What people will be told of a request.
+    /// Creates the access log record for a request.
     fn record(&self, head: &RequestHead, http2: bool) -> Record {
         let id = head.fields.get("x-request-id").map(call::text).unwrap_or_default();
         let mut record = Record::new(self.clock.now(), id, Some(head.method.clone()));
@@ -266,7 +275,7 @@ impl Agent {
         record
     }
 
-    /// The server said the next word of a call.
+    /// Handles a stream event that the server sent for a call.
     pub(super) fn said(&mut self, id: CallId, word: Word) {
         match word {
             Word::Request { .. } | Word::Response { .. } => {}
@@ -323,7 +332,7 @@ impl Agent {
         self.after_word(id);
     }
 
-    /// Counts a piece of a body.
+    /// Counts transferred body bytes, and marks the call's tunnel as busy after every `BUSY_BYTES`.
     pub(super) fn moved(&mut self, id: CallId, count: usize) {
         let Some(call) = self.calls.get_mut(id) else { return };
         call.moved = call.moved.saturating_add(wide(count));
@@ -337,7 +346,7 @@ impl Agent {
     fn trailers(&mut self, id: CallId, mut fields: Fields) {
         let Some(call) = self.calls.get_mut(id) else { return };
         if matches!(call.manner, Manner::Upgrade | Manner::Raw) {
-            // Raw bytes have no trailers: they are the end.
+            // An upgraded connection cannot carry trailers, so treat them as the end of the stream.
             return self.data(id, BytesMut::new(), true);
         }
         rules::strip_trailers(&mut fields);
@@ -358,7 +367,7 @@ impl Agent {
         }
     }
 
-    /// Passes a word on to the service, if the call is on a connection.
+    /// Forwards a stream event to the service, if the call has an open connection.
     fn pass(&mut self, id: CallId, word: Word) {
         let now = self.clock.now();
         if let Some(Path::Open { conn, stream }) = self.calls.get_mut(id).map(|call| call.path)
@@ -369,7 +378,7 @@ impl Agent {
         }
     }
 
-    /// Has the call's connection drained, and ends the call if that was its last word.
+    /// Queues the call's connection for polling, and finishes the call if it is now complete.
     fn after_word(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let over = call.is_over();
@@ -381,7 +390,7 @@ impl Agent {
         }
     }
 
-    /// The server gave up on a call.
+    /// Handles the server's reset of a call.
     fn canceled(&mut self, id: CallId, reason: Reason) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let tunnel = self.conns.get_mut(call.tunnel).and_then(Conn::tunnel_mut);
@@ -403,20 +412,20 @@ impl Agent {
         self.finish(id, Some(reason));
     }
 
-    /// Says the next word of a call to the server.
+    /// Sends a stream event for a call to the server.
     pub(super) fn say(&mut self, id: CallId, word: Word) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (tunnel, stream) = (call.tunnel, call.stream);
         self.tell_rpc(tunnel, rpc::Input::Say { stream, word });
     }
 
-    /// Cuts a call short, and tells the server.
+    /// Aborts a call and sends a reset to the server.
     pub(super) fn reset(&mut self, id: CallId, reason: Reason, started: bool) {
         self.say(id, Word::Reset(Reset { reason, started }));
         self.finish(id, Some(reason));
     }
 
-    /// Forgets a call that is over, and logs it.
+    /// Removes a finished call and emits its access log event.
     pub(super) fn finish(&mut self, id: CallId, reason: Option<Reason>) {
         let now = self.clock.now();
         let Some(call) = self.calls.remove(id) else { return };

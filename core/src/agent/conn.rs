@@ -1,4 +1,4 @@
-//! One connection of an agent, whoever is at its other end.
+//! A common wrapper for an agent's connections, both to the server and to services.
 
 use super::call::CallId;
 use super::service::ServiceConnection;
@@ -15,47 +15,48 @@ use crate::{http1, http2, tunnel};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 
-/// A connection and what its driver was told of it.
+/// One of the agent's connections, with its scheduling and I/O state.
 #[derive(Debug)]
 pub(super) struct Conn {
-    /// What the driver knows of it.
+    /// The read and write interest last reported to the driver.
     told: Interest,
-    /// Whether it stands in the list of those to be drained.
+    /// Whether the connection is in the agent's queue of connections to poll.
     pub(super) queued: bool,
-    /// The earliest wake-up that the agenda holds for it.
+    /// The earliest deadline scheduled for the connection in the agent's timer queue.
     pub(super) wanted: Option<Instant>,
-    /// Why it broke, once it did: then the driver has dropped it already.
+    /// The I/O error, if the connection failed. The driver has then already closed the socket.
     pub(super) lost: Option<Fault>,
-    /// Whether it is connected as soon as its socket is.
+    /// Whether the connection is plain TCP, and so is ready without a TLS or proxy handshake.
     plain: bool,
-    /// What it is for.
+    /// The connection's role and protocol state.
     pub(super) kind: Kind,
 }
 
-/// What a connection is for.
+/// The role of a connection, with its protocol state.
 #[derive(Debug)]
 pub(super) enum Kind {
-    /// To the server: a tunnel, or to become one.
+    /// A connection to the server, which is or will become a tunnel.
     Uplink(Uplink),
-    /// To a local service, by HTTP/1.
+    /// An HTTP/1 connection to a local service.
     Service(Box<ServiceConnection>),
-    /// To a local service, by HTTP/2.
+    /// An HTTP/2 connection to a local service.
     Shared(Box<SharedConnection>),
 }
 
 impl Conn {
-    /// A connection that is being dialled.
+    /// Creates the state for a connection that is being dialed.
     pub(super) fn new(kind: Kind, wire: Wire) -> Self {
         let plain = wire == Wire::Plain;
         Self { told: Interest::default(), queued: false, wanted: None, lost: None, plain, kind }
     }
 
-    /// Whether it is connected as soon as its socket is.
+    /// Returns `true` if the connection is plain TCP, and so is ready without a TLS or proxy
+    /// handshake.
     pub(super) const fn is_plain(&self) -> bool {
         self.plain
     }
 
-    /// Whether it is not connected yet.
+    /// Returns `true` if the connection is not established yet.
     pub(super) fn is_dialing(&self) -> bool {
         match &self.kind {
             Kind::Uplink(uplink) => uplink.is_dialing(),
@@ -64,7 +65,7 @@ impl Conn {
         }
     }
 
-    /// The call for which it is being dialled to a service, which is told no more of it.
+    /// Detaches and returns the call for which this service connection is being dialed.
     pub(super) fn take_dialer(&mut self) -> Option<CallId> {
         match &mut self.kind {
             Kind::Uplink(_) => None,
@@ -73,7 +74,8 @@ impl Conn {
         }
     }
 
-    /// Passes on a word of a call that is on it: if it carries several, of that on this stream.
+    /// Forwards a call's stream event to the service. `stream` identifies the call on an HTTP/2
+    /// connection.
     pub(super) fn say(&mut self, now: Instant, stream: http2::StreamId, word: Word) {
         match &mut self.kind {
             Kind::Uplink(_) => {}
@@ -82,7 +84,7 @@ impl Conn {
         }
     }
 
-    /// Passes on what the socket did.
+    /// Passes a socket event to the connection's state machine.
     pub(super) fn feed(&mut self, now: Instant, event: Event) {
         match &mut self.kind {
             Kind::Uplink(uplink) => uplink.stage.event(now, event),
@@ -91,15 +93,15 @@ impl Conn {
         }
     }
 
-    /// Tells the driver what has changed. Call it after each input too: the driver may look at
-    /// the room before it takes our actions.
+    /// Reports changes in read and write interest to the driver. Call this after each input too,
+    /// because the driver may check the read capacity before it polls for actions.
     pub(super) fn tell<L>(&mut self, conn: ConnId, actions: &mut VecDeque<Action<L>>) {
         let mut told = self.told;
         told.tell(conn, self.outbox(), self.room(), actions);
         self.told = told;
     }
 
-    /// Lets the child fire what is due.
+    /// Fires the expired timers of the connection's state machine.
     pub(super) fn tick(&mut self, now: Instant) {
         match &mut self.kind {
             Kind::Uplink(uplink) => uplink.stage.tick(now),
@@ -116,7 +118,7 @@ impl Conn {
         }
     }
 
-    /// What waits to be written.
+    /// Returns the bytes waiting to be written to the connection.
     pub(super) fn outbox(&self) -> Option<&Outbox> {
         match &self.kind {
             Kind::Uplink(uplink) => uplink.stage.outbox(),
@@ -125,10 +127,10 @@ impl Conn {
         }
     }
 
-    /// Whether it was closed before all was written that had been said.
+    /// Returns `true` if the connection was closed with output still unsent.
     pub(super) fn was_cut(&self) -> bool {
         match &self.kind {
-            // The frames of a tunnel say themselves where they end.
+            // Tunnel frames are self-delimiting, so the peer detects truncation by itself.
             Kind::Uplink(_) => false,
             Kind::Service(service) => {
                 service.http.as_ref().is_some_and(http1::client::Machine::was_cut)
@@ -139,7 +141,7 @@ impl Conn {
         }
     }
 
-    /// Whether it is to a service, and nothing is under way on it.
+    /// Returns `true` for a service connection with no calls in flight.
     pub(super) fn is_idle(&self) -> bool {
         match &self.kind {
             Kind::Uplink(_) => false,
@@ -152,7 +154,7 @@ impl Conn {
         }
     }
 
-    /// How many bytes would be taken now.
+    /// Returns how many bytes the connection can accept from its socket now.
     pub(super) fn room(&self) -> usize {
         match &self.kind {
             Kind::Uplink(uplink) => uplink.stage.room(),
@@ -161,13 +163,14 @@ impl Conn {
         }
     }
 
-    /// Whether it is to a service that has yet to end a response by HTTP/1.
+    /// Returns `true` for an HTTP/1 service connection that is waiting for the rest of a response.
     pub(super) fn awaits_rest(&self) -> bool {
         let Kind::Service(service) = &self.kind else { return false };
         service.http.as_ref().is_some_and(http1::client::Machine::awaits_response)
     }
 
-    /// The time limit that the agent itself has set on it.
+    /// Returns the deadline that the agent has set for the connection, such as its connect or idle
+    /// timeout.
     pub(super) fn due(&self) -> Option<Instant> {
         match &self.kind {
             Kind::Uplink(uplink) => uplink.due,
@@ -176,7 +179,8 @@ impl Conn {
         }
     }
 
-    /// When it wants to be woken, by the agent's limit or its child's.
+    /// Returns the earlier of the agent's deadline for the connection and its state machine's
+    /// deadline.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let child = match &self.kind {
             Kind::Uplink(uplink) => uplink.stage.deadline(),
@@ -189,7 +193,7 @@ impl Conn {
         child.into_iter().chain(self.due()).min()
     }
 
-    /// The connection to the server that this is, if so.
+    /// Returns the uplink state, if this is a connection to the server.
     pub(super) fn uplink(&self) -> Option<&Uplink> {
         match &self.kind {
             Kind::Uplink(uplink) => Some(uplink),
@@ -197,7 +201,7 @@ impl Conn {
         }
     }
 
-    /// The same, to change it.
+    /// Returns the uplink state mutably, if this is a connection to the server.
     pub(super) fn uplink_mut(&mut self) -> Option<&mut Uplink> {
         match &mut self.kind {
             Kind::Uplink(uplink) => Some(uplink),
@@ -205,27 +209,27 @@ impl Conn {
         }
     }
 
-    /// The call on it, if it is to a service by HTTP/1.
+    /// Returns the current call, if this is an HTTP/1 service connection.
     pub(super) fn call(&self) -> Option<CallId> {
         if let Kind::Service(service) = &self.kind { service.call } else { None }
     }
 
-    /// The connection to a service by HTTP/1 that this is, if so.
+    /// Returns the HTTP/1 state, if this is an HTTP/1 service connection.
     pub(super) fn service_mut(&mut self) -> Option<&mut ServiceConnection> {
         if let Kind::Service(service) = &mut self.kind { Some(service) } else { None }
     }
 
-    /// The connection to a service by HTTP/2 that this is, if so.
+    /// Returns the HTTP/2 state, if this is an HTTP/2 service connection.
     pub(super) fn shared(&self) -> Option<&SharedConnection> {
         if let Kind::Shared(shared) = &self.kind { Some(shared) } else { None }
     }
 
-    /// The same, to change it.
+    /// Returns the HTTP/2 state mutably, if this is an HTTP/2 service connection.
     pub(super) fn shared_mut(&mut self) -> Option<&mut SharedConnection> {
         if let Kind::Shared(shared) = &mut self.kind { Some(shared) } else { None }
     }
 
-    /// The tunnel that this is, if so.
+    /// Returns the tunnel state machine, if this connection is an open tunnel.
     pub(super) fn tunnel_mut(&mut self) -> Option<&mut tunnel::Machine<CallId>> {
         self.uplink_mut().and_then(Uplink::tunnel_mut)
     }
@@ -234,12 +238,12 @@ impl Conn {
 impl Prefetch for Conn {
     #[inline]
     fn prefetch(&self, depth: usize) {
-        // Others carry many calls each, and stay in the cache.
+        // Tunnels and HTTP/2 connections carry many calls each, so they stay in the CPU cache.
         if let Kind::Service(service) = &self.kind {
             service.prefetch(depth);
         }
     }
 }
 
-/// The end of time, which is when a time-out that is switched off would be due.
+/// The maximum instant, which is the deadline of a disabled timeout.
 const NEVER: Instant = Instant::from_nanos(u64::MAX);

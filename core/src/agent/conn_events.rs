@@ -1,4 +1,4 @@
-//! What the driver says of a connection, passed on by its kind; and its removal.
+//! Dispatches the driver's connection events by connection kind, and removes closed connections.
 
 use super::conn::{Conn, Kind};
 use super::{Agent, Alarm};
@@ -40,7 +40,7 @@ impl Agent {
         }
     }
 
-    /// The keys of a connection will be used up.
+    /// Retires a connection whose encryption keys are approaching their usage limit.
     pub(super) fn expire(&mut self, conn: ConnId) {
         match self.conns.get_mut(conn).map(|held| &mut held.kind) {
             Some(Kind::Uplink(_)) => self.move_away(conn),
@@ -62,14 +62,16 @@ impl Agent {
         }
     }
 
-    /// Forgets a connection, and has the driver drop it unless it has done so.
+    /// Removes a connection, and asks the driver to close its socket unless the socket has already
+    /// failed.
     pub(super) fn remove(&mut self, conn: ConnId) {
         let Some(held) = self.conns.remove(conn) else { return };
         self.agenda.forget(Alarm::Conn(conn));
         self.ids.release(conn);
         if held.lost.is_none() {
             if held.is_idle() {
-                // A service that is done with takes a reset for a fault.
+                // Close an idle connection with a FIN, because the service would treat a reset as
+                // an error.
                 self.actions.push_back(Action::Finish(conn));
             }
             host::close(conn, held.was_cut(), &mut self.actions);

@@ -1,12 +1,13 @@
-//! Attempts to register that are under way, and registrations that wait for theirs.
+//! Limits the number of concurrent connection attempts to the server.
 //!
-//! An agent of many endpoints that dialled for all of them at once would fill the server's queue
-//! of connections, and most of its dials would time out. So they take turns, in the order in
-//! which they came to want one: one whose attempt failed waits behind all others.
+//! If an agent with many endpoints dialed for all of them at once, it would overflow the server's
+//! accept queue and most attempts would time out. Registrations therefore wait in a FIFO queue, and
+//! one whose attempt fails rejoins at the back.
 //!
-//! A proxy may not take the agent's user and password. Many wrong ones in a row lock their user out,
-//! and not of the proxy alone. So a single attempt shows whether it does before the others begin, and
-//! while it does not there is one now and then, for however many endpoints.
+//! The queue also acts as a circuit breaker for proxy authentication. Repeated wrong passwords can
+//! lock the user's account, and not only at the proxy. A single trial attempt therefore checks the
+//! credentials before other attempts start. While the proxy rejects them, the agent makes only an
+//! occasional attempt, however many endpoints it has.
 
 use super::registration::{Counts, Registration, Stage};
 use super::{Agent, Alarm};
@@ -15,25 +16,28 @@ use crate::time::Instant;
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-/// Turns to dial.
+/// The queue of registrations that are waiting to dial, and the count of attempts in progress.
 #[derive(Debug)]
 pub(super) struct Dials {
-    /// Of a proxy, if there is one.
+    /// The state of proxy authentication, or `None` if no proxy is configured.
     access: Option<Access>,
     under_way: usize,
-    /// Registrations, each at most once in one of the two.
+    /// The indexes of waiting registrations. Each appears at most once in `waiting` and `spare`
+    /// combined.
     waiting: VecDeque<usize>,
-    /// Those whose endpoints are online by another node: they come last.
+    /// Waiting registrations whose endpoints are already online through another node. They have
+    /// lower priority.
     spare: VecDeque<usize>,
 }
 
-/// Whether a proxy lets the agent through, as far as that is known.
+/// Whether the proxy accepts the agent's credentials.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Access {
-    /// One attempt is to show it.
+    /// The credentials are untested, so only one trial attempt runs at a time.
     Unknown,
     Granted,
-    /// It refused the user and the password so many times in a row, and is left alone until then.
+    /// The proxy rejected the credentials. No attempt is made before `until`, and `times` counts
+    /// the earlier consecutive rejections.
     Refused {
         times: u32,
         until: Instant,
@@ -41,18 +45,19 @@ enum Access {
 }
 
 impl Dials {
-    /// None yet, of an agent that dials a proxy or its server itself.
+    /// Creates an empty queue. `by_proxy` is set if the agent connects through a proxy.
     pub(super) fn new(by_proxy: bool) -> Self {
         let access = by_proxy.then_some(Access::Unknown);
         Self { access, under_way: 0, waiting: VecDeque::new(), spare: VecDeque::new() }
     }
 
-    /// Has a registration wait for its turn.
+    /// Adds a registration to the back of the queue.
     fn queue(&mut self, at: usize, is_spare: bool) {
         if is_spare { &mut self.spare } else { &mut self.waiting }.push_back(at);
     }
 
-    /// The registration whose turn it is, if fewer than `limit` attempts are under way.
+    /// Dequeues the next registration, if fewer than `limit` attempts are in progress and proxy
+    /// authentication allows another.
     fn next(&mut self, now: Instant, limit: usize) -> Option<usize> {
         let limit = if !self.refused_for(now).is_zero() {
             0
@@ -65,31 +70,35 @@ impl Dials {
         free.then(|| self.waiting.pop_front().or_else(|| self.spare.pop_front())).flatten()
     }
 
-    /// Whether an attempt is to show alone that the proxy lets the agent through.
+    /// Returns `true` if the proxy has not accepted the credentials, so attempts must run one at a
+    /// time.
     fn is_trial(&self) -> bool {
         self.access.is_some_and(|access| access != Access::Granted)
     }
 
-    /// The way to the server is open. Says whether that is news, by which others may have their turn.
+    /// Records that a connection reached the server. Returns `true` if this ends the trial, so that
+    /// queued registrations can dial.
     fn granted(&mut self) -> bool {
         let news = self.is_trial();
         self.access = self.access.map(|_| Access::Granted);
         news
     }
 
-    /// A connection broke: maybe because the proxy has changed its mind.
+    /// Requires a new trial attempt after a lost connection, because the proxy may have stopped
+    /// accepting the credentials.
     pub(super) fn doubt(&mut self) {
         if self.access == Some(Access::Granted) {
             self.access = Some(Access::Unknown);
         }
     }
 
-    /// The proxy does not take the user and the password. Returns until when it is left alone: for
-    /// `least`, and four times as long with each further time. So there are never five attempts in a
-    /// quarter of an hour, for which many directories lock a user out.
+    /// Records that the proxy rejected the credentials, and returns the time of the next attempt.
+    ///
+    /// The delay starts at `least` and quadruples with each rejection. That keeps the agent below
+    /// five attempts in 15 minutes, the lockout threshold of many directory services.
     fn refused(&mut self, now: Instant, least: Duration) -> Instant {
         let times = match self.access {
-            // Others were under way.
+            // This attempt started before the previous rejection, so do not extend the delay.
             Some(Access::Refused { until, .. }) if now < until => return until,
             Some(Access::Refused { times, .. }) => times + 1,
             Some(Access::Unknown | Access::Granted) | None => 0,
@@ -100,7 +109,7 @@ impl Dials {
         until
     }
 
-    /// For how long nobody is to dial, because the proxy has refused the user and the password.
+    /// Returns how long dialing remains suspended because the proxy rejected the credentials.
     pub(super) fn refused_for(&self, now: Instant) -> Duration {
         match self.access {
             Some(Access::Refused { until, .. }) => until.since(now),
@@ -108,17 +117,17 @@ impl Dials {
         }
     }
 
-    /// An attempt has begun.
+    /// Counts a new attempt toward the concurrency limit.
     pub(super) fn begin(&mut self) {
         self.under_way += 1;
     }
 
-    /// An attempt counts no more: it succeeded, failed, or has taken its time.
+    /// Stops counting an attempt that has succeeded, failed or become slow.
     pub(super) fn over(&mut self) {
         self.under_way = self.under_way.saturating_sub(1);
     }
 
-    /// Nobody waits any more.
+    /// Removes all waiting registrations from the queue.
     pub(super) fn clear(&mut self) {
         self.waiting.clear();
         self.spare.clear();
@@ -126,7 +135,7 @@ impl Dials {
 }
 
 impl Agent {
-    /// Has a registration dial when its turn comes.
+    /// Queues a registration to dial the server.
     pub(super) fn queue(&mut self, at: usize) {
         self.stage(at, Stage::Queued);
         let is_spare = self.others(at).any(Registration::is_online);
@@ -134,7 +143,7 @@ impl Agent {
         self.dial_on();
     }
 
-    /// Begins as many attempts as may be under way.
+    /// Starts queued attempts, up to the concurrency limit.
     pub(super) fn dial_on(&mut self) {
         let now = self.clock.now();
         while let Some(at) = self.dials.next(now, self.limits.dials) {
@@ -149,19 +158,20 @@ impl Agent {
         }
     }
 
-    /// An attempt has come through to the server: others need not wait for it.
+    /// Handles a connection that reached the server. If it was the proxy trial, starts the queued
+    /// attempts.
     pub(super) fn way_is_open(&mut self) {
         if self.dials.granted() {
             self.dial_on();
         }
     }
 
-    /// The proxy does not take the user and the password.
+    /// Suspends dialing after the proxy rejected the agent's credentials.
     pub(super) fn leave_proxy_alone(&mut self) {
         let until = self.dials.refused(self.clock.now(), self.limits.backoff_max);
         self.agenda.want(Alarm::Dials, Some(until));
     }
 }
 
-/// Refusals in a row after which the wait grows no more.
+/// The number of times that the delay quadruples after consecutive proxy authentication failures.
 const REFUSALS_MAX: u32 = 3;

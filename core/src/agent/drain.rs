@@ -1,4 +1,4 @@
-//! How an agent stops in good order.
+//! Graceful shutdown of an agent.
 
 use super::registration::{Registration, Stage};
 use super::{Agent, Alarm, Phase};
@@ -10,7 +10,7 @@ use crate::rpc;
 use alloc::vec::Vec;
 
 impl Agent {
-    /// Stops dialling, and has the server stop sending.
+    /// Starts a graceful shutdown: stops dialing and asks the server to send no new calls.
     pub(super) fn drain(&mut self) {
         match self.phase {
             Phase::Fresh | Phase::Running => {}
@@ -48,7 +48,7 @@ impl Agent {
         }
     }
 
-    /// The time for draining is over: cuts what is left.
+    /// Aborts the remaining calls and closes all tunnels once the grace period has expired.
     pub(super) fn grace_over(&mut self) {
         let now = self.clock.now();
         let calls = self.calls.len();
@@ -62,7 +62,7 @@ impl Agent {
         }
     }
 
-    /// Nothing is left to do: closes what is open.
+    /// Closes any remaining connections and emits `Action::Done`.
     pub(super) fn end(&mut self) {
         let left: Vec<ConnId> = self.conns.ids().collect();
         for conn in left {

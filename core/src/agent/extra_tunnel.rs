@@ -1,8 +1,9 @@
-//! One more tunnel to the same node, beside one that large bodies keep busy.
+//! Opens an extra tunnel to the same node while large bodies keep the existing tunnels busy.
 //!
-//! Whatever is said by a tunnel waits behind what its socket has taken before, and behind each packet
-//! that was lost. Over a short way nobody notices. Over a long one a small answer would come several
-//! round trips late, so the next calls go by a connection of their own for as long as that is of use.
+//! A tunnel runs over TCP and so suffers from head-of-line blocking: new data waits behind
+//! everything in the socket buffer and behind every lost packet. On a low-latency link the delay is
+//! negligible, but on a high-latency link a small response can arrive several round trips late. An
+//! extra tunnel gives new calls their own connection for as long as that helps.
 
 use super::conn::Conn;
 use super::registration::{Registration, Stage};
@@ -14,7 +15,8 @@ use crate::time::Instant;
 use core::time::Duration;
 
 impl Agent {
-    /// So much of a body has gone by this tunnel that others wait behind it.
+    /// Marks a tunnel as busy with a large body. Opens an extra tunnel if the link has high latency
+    /// and all of the listener's tunnels are busy.
     pub(super) fn keeps_busy(&mut self, tunnel: ConnId) {
         let now = self.clock.now();
         let Some(uplink) = self.uplink_mut(tunnel) else { return };
@@ -27,14 +29,15 @@ impl Agent {
         if !far || online().next().is_none() || !online().all(is_busy) {
             return;
         }
-        // One is tried at a time, and none for a while after it could not be had.
+        // Try only one extra tunnel at a time, and none for a while after a failure.
         let tried = |one: &Registration| {
             one.no_extra_before > now || one.extra && !one.is_online() && !one.rests()
         };
         if self.tunnels(listener).any(tried) {
             return;
         }
-        // One that waits has not found another node.
+        // A registration in backoff has not found another node, so it can be used for the extra
+        // tunnel.
         let free = |one: &Registration| {
             matches!(one.stage, Stage::Resting | Stage::Waiting(_)) && one.old.is_empty()
         };
@@ -45,8 +48,8 @@ impl Agent {
         }
     }
 
-    /// Such a tunnel is online: it is left when it was there for a while, no call is on it, and none of
-    /// its listener's is busy.
+    /// Reviews an online extra tunnel. Closes it once it has been open for `KEPT`, has no calls in
+    /// flight, and none of the listener's tunnels is busy.
     pub(super) fn keep_extra(&mut self, at: usize) {
         let now = self.clock.now();
         let Some(registration) = self.registrations.get(at) else { return };
@@ -63,8 +66,8 @@ impl Agent {
         }
     }
 
-    /// Leaves such a tunnel, unless it is the last of its listener by now. One that is not there yet
-    /// has to find a node of its own.
+    /// Drains an extra tunnel, unless it has become the listener's only tunnel. An extra tunnel
+    /// that is still connecting becomes a regular one, which must reach a different node.
     pub(super) fn leave_extra(&mut self, at: usize) {
         let alone = !self.others(at).any(Registration::is_online);
         let Some(registration) = self.registrations.get_mut(at) else { return };
@@ -82,7 +85,8 @@ impl Agent {
         }
     }
 
-    /// Such a tunnel cannot be had, or is no more: it would have been of use, and no more.
+    /// Handles a failed or lost extra tunnel. The tunnel is only an optimization, so the agent
+    /// reports nothing and postpones the next one.
     pub(super) fn lacks_extra(&mut self, at: usize, after: Duration) {
         let again = self.clock.now() + after.max(KEPT);
         let Some(registration) = self.registrations.get_mut(at) else { return };
@@ -92,11 +96,11 @@ impl Agent {
         self.look_again(listener);
     }
 
-    /// Until when the tunnel of a registration is busy.
+    /// Returns the time until which a registration's tunnel counts as busy.
     fn busy(&self, registration: &Registration) -> Option<Instant> {
         self.conns.get(registration.conn()?)?.uplink()?.busy
     }
 }
 
-/// How long such a tunnel is kept at least, and none is tried after one that failed.
+/// The minimum lifetime of an extra tunnel, and the delay before another is tried after a failure.
 const KEPT: Duration = Duration::from_mins(1);

@@ -1,21 +1,21 @@
-//! How an attempt to reach the server fails.
+//! The result of a failed attempt to connect to the server.
 
 use crate::host::Fault;
 use crate::note::Why;
 use core::time::Duration;
 
-/// How one address of the server failed, and for how long it wants to be left alone.
+/// Why connecting to one server address failed, and the retry delay that the server requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Failure {
     pub(super) why: Why,
     pub(super) after: Duration,
-    /// Whether it is only the wrong node: another registration has a tunnel to it, or it grants no
-    /// shortcut.
+    /// Whether the attempt merely reached the wrong node: one to which another registration already
+    /// has a tunnel, or one that did not grant the requested shortcut.
     pub(super) taken: bool,
 }
 
 impl Failure {
-    /// Whether a proxy does not take the user and the password.
+    /// Returns `true` if a proxy rejected the agent's username and password.
     pub(super) fn is_of_user(&self) -> bool {
         matches!(self.why, Why::Fault(Fault::Proxy(why)) if why.is_of_user())
     }

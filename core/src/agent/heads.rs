@@ -1,4 +1,4 @@
-//! What an agent changes in the heads that pass between a node and its service.
+//! Changes that the agent makes to HTTP headers between the node and the service.
 
 use super::host_rewrite::HostRewrite;
 use super::listener::Listener;
@@ -7,8 +7,9 @@ use crate::host::Wire;
 use crate::http1::rules;
 use alloc::boxed::Box;
 
-/// Makes a request's head fit for the service: what is for Pico alone goes, `Host` becomes what
-/// the listener wants. Returns what has to be taken back in the response.
+/// Prepares request headers for the service: strips hop-by-hop and Pico's internal headers, and
+/// sets `Host` as the listener is configured. Returns the rewrite to reverse in the response, if
+/// any.
 pub(super) fn prepare(
     head: &mut RequestHead,
     upgrade: bool,
@@ -23,13 +24,14 @@ pub(super) fn prepare(
         return HostRewrite::request(head, host, &listener.authority, listener.wire != Wire::Plain);
     }
     if head.fields.get("host").is_none() {
-        // A client of HTTP/1.0 may say none, and many services want one.
+        // An HTTP/1.0 client can omit `Host`, but many services require it.
         head.fields.push_front(b"Host", listener.authority.as_bytes());
     }
     None
 }
 
-/// By which connection of somebody who has signed in there a request came.
+/// Returns the ID of the client's connection, if the request uses connection-bound authentication
+/// such as NTLM.
 pub(super) fn connection(head: &RequestHead) -> Option<u64> {
     let text = head.fields.get(rules::CONNECTION)?;
     u64::from_str_radix(core::str::from_utf8(text).ok()?, 16).ok()

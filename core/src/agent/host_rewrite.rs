@@ -1,4 +1,5 @@
-//! Hosts in heads, where a service is told another one than its client asked for.
+//! Rewrites host names in request and response headers when the service receives a different `Host`
+//! than the client sent.
 
 use crate::head::{RequestHead, ResponseHead};
 use crate::http1::rules::is;
@@ -6,23 +7,24 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// What a client calls a service, and what the service calls itself.
+/// The mapping between the origin that the client requested and the service's own origin.
 #[derive(Debug)]
 pub(super) struct HostRewrite {
-    /// The origin that the client asked: its scheme and host.
+    /// The scheme of the client's origin. `client` holds its host and port.
     scheme: Vec<u8>,
     client: Vec<u8>,
-    /// The host that the service is told.
+    /// The `Host` value that is sent to the service.
     service: String,
-    /// The port at which it is reached, with its colon: it may add that to a name without one.
+    /// The service's actual port, with its colon. The service may append it to a `Host` that has no
+    /// port.
     port: Vec<u8>,
-    /// Whether it was told its own origin for the client's.
+    /// Whether the request's `Origin` was absent or was rewritten to the service's origin.
     is_origin: bool,
 }
 
 impl HostRewrite {
-    /// Puts `host` in the place of the one that the client named, wherever the client speaks of
-    /// this very origin: what it says of others stays.
+    /// Sets `Host` to `host`, and rewrites URLs with the client's own origin in `Origin`,
+    /// `Referer`, `Destination` and `If`. URLs with other origins are unchanged.
     pub(super) fn request(
         head: &mut RequestHead,
         host: &str,
@@ -44,7 +46,7 @@ impl HostRewrite {
         let mut rewrite = Self { scheme, client, service: host.into(), port, is_origin: false };
         let own = |url: &[u8]| {
             let (scheme, host, rest) = split_url(url)?;
-            // The service would take another scheme than its own for another origin.
+            // Use the service's own scheme, because it would treat any other as cross-origin.
             let own = is(scheme, &rewrite.scheme) && is(bare(host), bare(&rewrite.client));
             let service = if tls { &b"https://"[..] } else { b"http://" };
             own.then(|| [service, rewrite.service.as_bytes(), rest].concat())
@@ -62,7 +64,7 @@ impl HostRewrite {
         Some(Box::new(rewrite))
     }
 
-    /// Takes that back in what the service says of itself.
+    /// Reverses the rewrite in response headers that refer to the service's own origin.
     pub(super) fn response(&self, head: &mut ResponseHead) {
         head.fields.rewrite(|name, value| {
             if is(name, b"set-cookie") {
@@ -70,7 +72,7 @@ impl HostRewrite {
             } else if is(name, b"link") {
                 Some(bracketed(value, |url| self.url(url)))
             } else if is(name, b"refresh") {
-                // Behind the time and whatever may stand before a URL.
+                // Skip the delay and any `url=` prefix to find the start of the URL.
                 let before = value.iter().take_while(|b| !b"hH/?".contains(b)).count();
                 let (time, url) = value.split_at_checked(before)?;
                 Some([time, &self.url(url)?].concat())
@@ -82,7 +84,8 @@ impl HostRewrite {
         });
     }
 
-    /// A URL of the service as the client reaches it.
+    /// Translates a URL with the service's origin to the client's origin. Returns `None` for other
+    /// URLs.
     fn url(&self, url: &[u8]) -> Option<Vec<u8>> {
         let (_, host, rest) = split_url(url)?;
         let (name, port) = split_host(bare(host));
@@ -91,14 +94,16 @@ impl HostRewrite {
         own.then(|| [&self.scheme, &b"://"[..], &self.client, rest].concat())
     }
 
-    /// Whether the service is called so: each machine has several names for itself.
+    /// Returns `true` if `name` is the service's host name. All loopback names are treated as
+    /// equivalent.
     fn is_own(&self, name: &[u8]) -> bool {
         let own = split_host(self.service.as_bytes()).0;
         let is_loopback = |name| LOOPBACK.iter().any(|known| is(name, known));
         is(name, own) || is_loopback(name) && is_loopback(own)
     }
 
-    /// A cookie for the service's own name, or one above it, becomes one for the client's.
+    /// Rewrites a cookie's `Domain` to the client's host, if it is the service's host or a parent
+    /// domain that does not cover the client's host.
     fn cookie(&self, value: &[u8]) -> Option<Vec<u8>> {
         let own = split_host(self.service.as_bytes()).0;
         let is_above = |domain: &[u8]| {
@@ -121,13 +126,13 @@ impl HostRewrite {
     }
 }
 
-/// A value in which `change` was made to each URL behind a `<`.
+/// Applies `change` to each URL that follows a `<` in a header value, as in `Link` and `If`.
 fn bracketed(value: &[u8], change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Vec<u8> {
     let parts = value.split(|b| *b == b'<');
     parts.map(|part| change(part).unwrap_or_else(|| part.to_vec())).collect::<Vec<_>>().join(&b'<')
 }
 
-/// The scheme of a URL of HTTP, which may be left out; its host and port; and what follows.
+/// Splits an HTTP, HTTPS or scheme-relative URL into its scheme, its authority and the remainder.
 fn split_url(url: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (scheme, rest) = url.split_at_checked(url.iter().position(|b| b":/".contains(b))?)?;
     let http = is(scheme, b"http") || is(scheme, b"https");
@@ -137,20 +142,21 @@ fn split_url(url: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     Some((scheme, authority, rest))
 }
 
-/// A host and port without the port that nobody writes.
+/// Strips a default port (`:80` or `:443`) from an authority.
 fn bare(authority: &[u8]) -> &[u8] {
     let usual = [&b":80"[..], b":443"];
     usual.iter().find_map(|port| authority.strip_suffix(*port)).unwrap_or(authority)
 }
 
-/// A host, and its port with the colon.
+/// Splits an authority into the host and the port, which keeps its colon.
 fn split_host(authority: &[u8]) -> (&[u8], &[u8]) {
     let colon = authority.iter().rposition(|b| *b == b':').filter(|_| !authority.ends_with(b"]"));
     authority.split_at(colon.unwrap_or(authority.len()))
 }
 
 const LOOPBACK: [&[u8]; 5] = [b"localhost", b"127.0.0.1", b"[::1]", b"0.0.0.0", b"[::]"];
-/// Bytes of a scheme, the longest name of a host and a port. A response may repeat them many times.
+/// The maximum length of the client's scheme, host and port. It is limited because a rewritten
+/// response can repeat them many times.
 const ORIGIN_MAX: usize = 5 + 255 + 6;
 
 #[cfg(test)]
@@ -265,7 +271,8 @@ mod tests {
         }
     }
 
-    /// A node ends the tunnel by which a value comes that is none.
+    /// A node closes a tunnel that carries an invalid header value, so a rewrite must never produce
+    /// one.
     #[test]
     fn what_is_rewritten_is_a_value_still() {
         let (_, rewrite) = told(&[]);

@@ -1,19 +1,23 @@
-//! What the rest of its process says to an agent.
+//! Control messages from the rest of the process to an agent.
 
 use super::Token;
 use crate::endpoints::Users;
 
-/// What an agent hears from its process.
+/// A control message for an [`Agent`](super::Agent).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Letter {
-    /// Stop in good order: the server is told to send no more, calls under way finish, and after
-    /// the grace period what is left is cut. Ends in [`Action::Done`](crate::host::Action::Done).
+    /// Shut down gracefully. The agent asks the server to send no new calls, lets calls in flight
+    /// finish, and aborts any that remain after the grace period. It then emits
+    /// [`Action::Done`](crate::host::Action::Done).
     Drain,
-    /// Refuse what comes from now on, or take it again. Tunnels stay, and so do calls under way.
+    /// Refuse new calls (`true`) or accept them again (`false`). Tunnels and calls in flight are
+    /// unaffected.
     Pause(bool),
-    /// The next attempt shows another token. Where one was refused, that is at once.
+    /// Replace the agent's token. Registrations whose previous token was rejected retry
+    /// immediately.
     Token(Token),
-    /// Where its owner lets the first of these in ([`Settings::service_rules`](super::Settings::service_rules)), it is the second from
-    /// now on. Like a token, they are kept to the end of the process.
+    /// Replace the first list of Basic authentication users with the second, in every rule of
+    /// [`Settings::service_rules`](super::Settings::service_rules) that uses it. Like tokens, the
+    /// lists live until the process exits.
     Users(&'static [Users; 2]),
 }

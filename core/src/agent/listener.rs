@@ -1,4 +1,4 @@
-//! A listener: an endpoint, the service behind it, and the connections to that.
+//! The runtime state of a listener, which maps an endpoint to a local service.
 
 use super::Agent;
 use super::names::NameId;
@@ -17,37 +17,37 @@ use alloc::boxed::Box;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
-/// One endpoint and the way to its service, however many tunnels serve it.
+/// An endpoint and its service, shared by all tunnels that serve the endpoint.
 #[derive(Debug)]
 pub(super) struct Listener {
-    /// Its name.
+    /// The endpoint ID.
     pub(super) endpoint: EndpointId,
-    /// Where its service is.
+    /// The service's entry in the DNS cache.
     pub(super) service: NameId,
-    /// How that is spoken with.
+    /// The transport for HTTP/1 connections to the service.
     pub(super) wire: Wire,
-    /// By which version of HTTP.
+    /// The HTTP version to use with the service.
     protocol: Protocol,
-    /// What `Host` becomes, unless it stays.
+    /// The value that replaces the `Host` header, or `None` to keep the client's.
     pub(super) host: Option<String>,
-    /// The service's host and port, for requests without `Host`.
+    /// The service's host and port, used for requests without a `Host` header.
     pub(super) authority: String,
-    /// What people know the service by.
+    /// The service's display name.
     pub(super) name: String,
-    /// Who may ask it for what, if its owner says so.
+    /// The access rule that the agent enforces for the service, if any.
     pub(super) rule: Option<Box<EndpointRule>>,
-    /// By which URLs clients reach it, as a node says; and whether people have yet to be told.
+    /// The endpoint's public URLs as sent by a node, and whether they have yet to be reported.
     urls: (Vec<String>, bool),
-    /// How long the service keeps its connections.
+    /// The observed keep-alive behavior of the service.
     pub(super) persistence: Persistence,
-    /// Those that many calls share.
+    /// The HTTP/2 connections to the service, and the calls waiting for one.
     pub(super) sharing: Sharing,
-    /// Whether the last dial to the service failed.
+    /// Whether the last attempt to connect to the service failed.
     pub(super) unreachable: bool,
 }
 
 impl Listener {
-    /// As it was configured; its service's name is `service`.
+    /// Creates a listener from its settings. `service` is the service's entry in the DNS cache.
     pub(super) fn new(
         settings: settings::Listener,
         service: NameId,
@@ -79,8 +79,9 @@ impl Listener {
         }
     }
 
-    /// The wire by which a request with these fields goes out by HTTP/2, if it does. Whoever has
-    /// signed in on a connection has one to himself, as does an upgrade.
+    /// Returns the transport to use if a request with these headers goes to the service over
+    /// HTTP/2. Upgrades and requests with connection-bound authentication always use HTTP/1,
+    /// because they need a dedicated connection.
     pub(super) fn http2(&self, fields: &Fields, upgrade: bool) -> Option<Wire> {
         let alone = upgrade || fields.get(rules::CONNECTION).is_some();
         let wire = match self.protocol {
@@ -91,14 +92,14 @@ impl Listener {
         wire.filter(|_| !alone)
     }
 
-    /// What people know it by: its endpoint, and the service behind that.
+    /// Returns the endpoint ID and the service's display name, for use in events.
     pub(super) fn names(&self) -> (String, String) {
         (self.endpoint.to_string(), self.name.clone())
     }
 }
 
 impl Agent {
-    /// A node says by which URLs clients reach a listener.
+    /// Stores the public URLs that a node sent for a listener, and reports them if they changed.
     pub(super) fn urls_told(&mut self, listener: usize, urls: Vec<String>) {
         let Some(held) = self.listeners.get_mut(listener) else { return };
         if held.urls.0 != urls {
@@ -107,7 +108,7 @@ impl Agent {
         }
     }
 
-    /// Tells people what nodes have said of that, once the listener is online.
+    /// Reports a listener's public URLs if they have changed and the listener is online.
     pub(super) fn tell_urls(&mut self, listener: usize) {
         let online = self.tunnels(listener).any(Registration::is_online);
         let Some(held) = self.listeners.get_mut(listener).filter(|_| online) else { return };

@@ -1,12 +1,19 @@
-//! The agent: registers endpoints with a server and forwards their requests to local services.
+//! The agent, which registers endpoints with a server and forwards their requests to local
+//! services.
 //!
-//! It is one machine with connections of two kinds. *Uplinks* go to the server: an HTTP/1 client
-//! asks for a WebSocket, which becomes a tunnel. *Local* connections go to the services: by HTTP/1
-//! each carries one call at a time and is pooled between two, by HTTP/2 many calls share one. A
-//! call lives in a table of its own, because it outlives the connections that are tried for it.
+//! [`Agent`] is a single state machine with two kinds of connections:
 //!
-//! Children are only fed while inputs are handled; what they ask for is taken when the agent is
-//! polled, or when [many](crate::prefetch::CACHED) were fed, so that they share frames and writes.
+//! - *Uplinks* connect to the server. Each starts as an HTTP/1 WebSocket handshake and then becomes
+//!   a tunnel.
+//! - *Local* connections connect to the services. An HTTP/1 connection carries one call at a time
+//!   and is pooled between calls. An HTTP/2 connection multiplexes many calls.
+//!
+//! Calls are stored in their own table, because a call can outlive the connections that are tried
+//! for it.
+//!
+//! Handling an input only feeds it to the connection's state machine. The resulting actions are
+//! collected when the agent is polled, or once a [full batch](crate::prefetch::CACHED) of
+//! connections has received input, so that several calls share frames and writes.
 
 mod access;
 mod backlog;
@@ -63,82 +70,85 @@ use names::{NameId, Names};
 use pool::Pool;
 use registration::Registration;
 
-/// One agent, or one worker's share of it.
+/// The state machine of an agent, or of one worker's share of an agent's listeners.
 ///
-/// It resolves and dials from the first [`poll`](Machine::poll) on. It ends, with
-/// [`Action::Done`] as its last action, when it was drained or when the server has refused every
-/// listener for good; [`failed`](Self::failed) tells which.
+/// The agent starts resolving and connecting on the first [`poll`](Machine::poll). It finishes,
+/// with [`Action::Done`] as its last action, after a graceful shutdown or when the server has
+/// permanently rejected every listener. [`failed`](Self::failed) distinguishes the two cases.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct Agent {
     clock: Monotonic,
     limits: Arc<Limits>,
-    /// The same, for connections to services: how long a response may take is for the server to
-    /// say, which resets the call.
+    /// The limits for service connections, with the response timeout disabled. The server enforces
+    /// that timeout by resetting the call.
     patient: Arc<Limits>,
     phase: Phase,
     seed: Seed,
     dice: Dice,
-    /// Tunnels so far, each with a seed of its own.
+    /// The number of tunnels opened so far, used to derive a separate seed for each.
     tunnels: u64,
 
-    /// Whom it dials to reach the server: the server, or a proxy.
+    /// The name to dial for an uplink: the server's, or the proxy's if one is configured.
     server: NameId,
-    /// How it is spoken with.
+    /// The transport for uplinks.
     wire: Wire,
-    /// The proxy's name, if it is one.
+    /// The proxy's host and port, if a proxy is configured.
     proxy: Option<String>,
     prefix: String,
     authority: String,
     token: Option<String>,
-    /// How many tokens it had before this one.
+    /// The generation of the current token: how many times the token has been replaced.
     tokens: usize,
-    /// Whether another token may come, so that a refusal of this one is not final.
+    /// Whether the token can be replaced at runtime, in which case a rejected token is not fatal.
     fresh_tokens: bool,
     identity: Identity,
     grace: Duration,
     log_requests: bool,
     log_queries: bool,
-    /// Whether its owner lets no calls through.
+    /// Whether the user has paused the agent, so that it refuses new calls.
     paused: bool,
 
     listeners: Vec<listener::Listener>,
-    /// The tunnels that they have, or may have: the first ones of all listeners, then the second.
+    /// One registration for each tunnel that a listener can have: the first registration of every
+    /// listener, then the second of every listener, and so on.
     registrations: Vec<Registration>,
     shortcuts: Vec<shortcuts::Shortcut>,
-    /// Whether something may have to be done about them.
+    /// Whether the shortcuts need to be reviewed.
     shortcuts_changed: bool,
-    /// Listeners that have not ended.
+    /// The number of listeners that have not stopped.
     active: usize,
-    /// Listeners that were refused for good.
+    /// The number of listeners that the server has permanently rejected.
     rejections: usize,
-    /// Whether any listener was ever served.
+    /// Whether any listener has ever been online.
     served: bool,
     names: Names,
-    /// Of the services that were dialled so far.
+    /// The connection pool of each service that has been dialed.
     pools: BTreeMap<NameId, Pool>,
     dials: Dials,
     calls: Calls,
 
     ids: ConnIds,
     conns: ConnMap<Conn>,
-    /// Connections to the server.
+    /// The number of connections to the server.
     uplinks: usize,
-    /// Connections whose children may have something to say.
+    /// Connections whose state machines may have pending actions.
     dirty: VecDeque<ConnId>,
-    /// Calls of the tunnel that is being drained whose words may not bear their tag yet.
+    /// New calls on the tunnel that is being polled. Their already queued stream events may not
+    /// carry a tag yet.
     untagged: Vec<(StreamId, CallId)>,
     agenda: Agenda<Alarm>,
     actions: VecDeque<Action<Letter>>,
 }
 
-/// Where an agent is in its life.
+/// The lifecycle state of an agent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// Not polled yet.
+    /// The agent has not been polled yet.
     Fresh,
     Running,
-    /// Calls under way may go on until then; so many were cut.
+    /// The agent is shutting down gracefully. Calls in flight can continue until `until`, and `cut`
+    /// counts those that were aborted.
     Draining {
         until: Instant,
         cut: usize,
@@ -146,23 +156,24 @@ enum Phase {
     Done,
 }
 
-/// Who wants to be woken.
+/// The key of a timer in the agent's timer queue.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Alarm {
     Conn(ConnId),
     Registration(usize),
     Name(NameId),
-    /// Whoever waits for a turn to dial.
+    /// Queued registrations can dial again after a proxy authentication backoff.
     Dials,
     Shortcuts,
     Grace,
 }
 
 impl Agent {
-    /// An agent that begins at its first poll.
+    /// Creates an agent, which starts connecting when it is first polled.
     ///
     /// # Errors
-    /// Settings that cannot work are refused here and nowhere else.
+    ///
+    /// Returns an error if the settings are invalid. They are not validated again later.
     pub fn new(
         now: Instant,
         settings: Settings,
@@ -241,13 +252,13 @@ impl Agent {
         })
     }
 
-    /// Whether the server refused every listener for good, which is how an agent ends that was
-    /// not asked to.
+    /// Returns `true` if the server permanently rejected every listener. This is the only way in
+    /// which an agent with listeners stops without being asked to.
     pub fn failed(&self) -> bool {
         self.rejections > 0 && self.rejections == self.listeners.len()
     }
 
-    /// Calls under way.
+    /// Returns the number of calls in flight.
     pub fn calls(&self) -> usize {
         self.calls.len()
     }
@@ -256,7 +267,7 @@ impl Agent {
         self.listeners.get(listener).map(|l| l.endpoint.as_str().into()).unwrap_or_default()
     }
 
-    /// Has the children of `conn` drained before the agent is done with its step.
+    /// Queues `conn` so that its state machine is polled before the end of the current step.
     fn mark(&mut self, conn: ConnId) {
         if let Some(held) = self.conns.get_mut(conn)
             && !core::mem::replace(&mut held.queued, true)
@@ -265,7 +276,7 @@ impl Agent {
         }
     }
 
-    /// Takes what the children have to say until none has anything.
+    /// Polls the queued connections until none has pending actions.
     fn run(&mut self) {
         if self.phase == Phase::Fresh {
             self.phase = Phase::Running;
@@ -286,7 +297,8 @@ impl Agent {
         }
     }
 
-    /// The next connection whose children may have something to say.
+    /// Reviews the shortcuts if needed, then returns the next connection that may have pending
+    /// actions.
     fn next_dirty(&mut self) -> Option<ConnId> {
         while core::mem::take(&mut self.shortcuts_changed) {
             self.review_shortcuts();
@@ -294,7 +306,8 @@ impl Agent {
         self.dirty.pop_front()
     }
 
-    /// Tells the driver what has changed about `conn`.
+    /// Reports changes in the read and write interest of `conn` to the driver, and schedules its
+    /// deadline.
     fn settle(&mut self, conn: ConnId) {
         let Some(held) = self.conns.get_mut(conn) else { return };
         held.tell(conn, &mut self.actions);
@@ -345,13 +358,13 @@ impl Machine for Agent {
             return;
         }
         match input {
-            // An agent listens to nobody.
+            // An agent has no listening or UDP sockets, and does not use wall-clock time.
             Input::Accepted { .. }
             | Input::Unlistened(_)
             | Input::Datagram { .. }
             | Input::Wall(_) => {}
             Input::Connected { conn, .. } => {
-                // By TLS it is connected once both have agreed.
+                // A connection that uses TLS or a proxy is not ready until `Input::Negotiated`.
                 if self.conns.get(conn).is_some_and(Conn::is_plain) {
                     self.connected(conn);
                 }
@@ -424,7 +437,7 @@ impl Host for Agent {
     #[inline]
     fn prefetch(&self, conn: ConnId, depth: usize) {
         self.conns.prefetch(conn, depth);
-        // The connection itself is there by now, and names its call.
+        // At this depth the connection is already in the cache, so reading its call ID is cheap.
         if depth > 1
             && let Some(call) = self.conns.get(conn).and_then(Conn::call)
         {

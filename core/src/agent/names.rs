@@ -1,5 +1,4 @@
-//! The addresses behind the names that an agent dials: asked for once however many wait, and
-//! kept for a while.
+//! The agent's DNS cache. Concurrent lookups of the same name are coalesced into one.
 
 use super::call::CallId;
 use super::{Agent, Alarm};
@@ -12,49 +11,49 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
-/// The names of one agent: its server and its services.
+/// The DNS cache for the names of an agent's server and services.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     all: Vec<Name>,
     ids: BTreeMap<(String, u16), NameId>,
     asks: u64,
-    /// A random number, which says with which of several addresses trying begins: many agents would
-    /// all use the first.
+    /// A random number that selects the first address to try, so that agents do not all connect to
+    /// the same address.
     lot: u64,
 }
 
-/// Which name, counted from 0. The list never shrinks.
+/// The index of a name in the DNS cache. Names are never removed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct NameId(usize);
 
-/// Who waits for addresses.
+/// An operation that is waiting for a DNS lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Waiter {
-    /// A registration that wants to dial the server.
+    /// A registration that needs the server's addresses.
     Registration(usize),
-    /// A call that wants to dial its service.
+    /// A call that needs its service's addresses.
     Call(CallId),
-    /// Shortcuts that want to dial the server.
+    /// Shortcuts that need the server's addresses.
     Shortcuts,
 }
 
-/// What is known of a name.
+/// The result of looking up a name in the DNS cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Lookup {
-    /// There are addresses, at [`Names::address`].
+    /// The addresses are cached and available from [`Names::address`].
     Known,
-    /// The question was asked already; whoever waits is noted.
+    /// A lookup is already in progress, and the waiter has been added to it.
     Waiting,
-    /// Ask the driver, and give up at the time given; whoever waits is noted.
+    /// The waiter has been recorded. The caller must start a lookup with this ID and deadline.
     Ask(AskId, Instant),
 }
 
-/// How a question ended.
+/// The outcome of a DNS lookup.
 #[derive(Debug)]
 pub(super) struct Answer {
-    /// Everybody who waited, in order.
+    /// The operations that waited for the lookup, in arrival order.
     pub(super) waiters: Vec<Waiter>,
-    /// Whether the addresses differ from those known before, or why there are none.
+    /// Whether the addresses differ from the cached ones, or the error if there are no addresses.
     pub(super) result: Result<bool, Fault>,
 }
 
@@ -63,29 +62,29 @@ struct Name {
     host: String,
     port: u16,
     addresses: Vec<SocketAddr>,
-    /// Until when the addresses are good.
+    /// When the cached addresses expire.
     good_until: Until,
-    /// The open question, and when to give it up.
+    /// The ID and deadline of the lookup in progress.
     asked: Option<(AskId, Instant)>,
     waiters: Vec<Waiter>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Until {
-    /// The name is an address.
+    /// The name is an IP literal, which never expires.
     Ever,
     Time(Instant),
-    /// They did not work, or there are none.
+    /// No addresses are cached, or the cached addresses have been invalidated.
     Never,
 }
 
 impl Names {
-    /// None yet.
+    /// Creates an empty cache. `lot` is a random number that selects the first address to try.
     pub(super) fn new(lot: u64) -> Self {
         Self { lot, ..Self::default() }
     }
 
-    /// The place of `host` and `port`, added if it is new.
+    /// Returns the ID of the entry for `host` and `port`, creating the entry if needed.
     pub(super) fn add(&mut self, host: &str, port: u16) -> NameId {
         let new = NameId(self.all.len());
         let id = *self.ids.entry((host.into(), port)).or_insert(new);
@@ -104,7 +103,8 @@ impl Names {
         new
     }
 
-    /// Looks for addresses of `id` and, where none are known, has `waiter` wait for them.
+    /// Checks the cache for the addresses of `id`. On a miss, records `waiter` to be resumed when
+    /// the lookup completes.
     pub(super) fn look(
         &mut self,
         now: Instant,
@@ -128,12 +128,13 @@ impl Names {
         Lookup::Ask(ask, give_up)
     }
 
-    /// Notes that `waiter` no longer waits.
+    /// Removes `waiter` from the lookup of `id`.
     pub(super) fn leave(&mut self, id: NameId, waiter: Waiter) {
         self.name_mut(id).waiters.retain(|w| *w != waiter);
     }
 
-    /// Forgets that the addresses were good. They are still there to compare with.
+    /// Invalidates the cached addresses of `id`. They are kept as a fallback and for comparison
+    /// with the next lookup.
     pub(super) fn distrust(&mut self, id: NameId) {
         let name = self.name_mut(id);
         if name.good_until != Until::Ever {
@@ -141,7 +142,8 @@ impl Names {
         }
     }
 
-    /// Takes the driver's answer, if the question is still open.
+    /// Stores the driver's result for a lookup. Returns `None` if that lookup is no longer in
+    /// progress.
     pub(super) fn answered(
         &mut self,
         now: Instant,
@@ -152,22 +154,23 @@ impl Names {
         self.all.iter_mut().find(open).map(|name| name.conclude(now, result))
     }
 
-    /// Gives up the question about `id` if it is time.
+    /// Fails the lookup of `id` if it has timed out.
     pub(super) fn tick(&mut self, now: Instant, id: NameId) -> Option<Answer> {
         let name = self.name_mut(id);
         let due = name.asked.is_some_and(|(_, give_up)| give_up <= now);
         due.then(|| name.conclude(now, Err(Fault::TimedOut)))
     }
 
-    /// The `nth` address to try of `id`, where trying begins at address `first` and goes round.
-    /// `None` when all were tried.
+    /// Returns the `nth` address to try for `id`, in round-robin order from index `first`. Returns
+    /// `None` when all addresses have been tried.
     pub(super) fn address(&self, id: NameId, first: usize, nth: usize) -> Option<SocketAddr> {
         let addresses = &self.name(id).addresses;
         if nth >= addresses.len() {
             return None;
         }
         let at = first.wrapping_add(nth) % addresses.len();
-        // Those of one family are as good as each other; which family is better the system knows.
+        // Keep the resolver's preferred address family first, and rotate randomly within that
+        // family.
         let alike = |other: &&SocketAddr| Some(other.is_ipv4()) == self.leads(id);
         let alike = addresses.iter().take_while(alike).count();
         let lot = usize::try_from(self.lot >> 32).unwrap_or_default();
@@ -175,18 +178,18 @@ impl Names {
         addresses.get(at).copied()
     }
 
-    /// Whether the first address of a name is one of IPv4.
+    /// Returns whether the first address of a name is IPv4, or `None` if there are no addresses.
     fn leads(&self, id: NameId) -> Option<bool> {
         self.name(id).addresses.first().map(SocketAddr::is_ipv4)
     }
 
-    /// The host and port of `id`, as configured.
+    /// Returns the host and port of `id`, as configured.
     pub(super) fn place(&self, id: NameId) -> (&str, u16) {
         let name = self.name(id);
         (&name.host, name.port)
     }
 
-    /// When the open question about `id` is given up.
+    /// Returns the deadline of the lookup in progress for `id`.
     pub(super) fn give_up(&self, id: NameId) -> Option<Instant> {
         self.name(id).asked.map(|(_, give_up)| give_up)
     }
@@ -212,7 +215,8 @@ impl Name {
                 self.good_until = Until::Time(now + GOOD_FOR);
                 Ok(changed)
             }
-            // Old addresses are better than none; they are asked for again next time.
+            // Fall back to the stale addresses. They stay expired, so the next use starts a new
+            // lookup.
             Ok(_) | Err(_) if !self.addresses.is_empty() => Ok(false),
             Ok(_) => Err(Fault::NoSuchHost),
             Err(fault) => Err(fault),
@@ -222,14 +226,14 @@ impl Name {
 }
 
 impl Agent {
-    /// The driver has looked a name up.
+    /// Handles the result of a DNS lookup from the driver.
     pub(super) fn resolved(&mut self, ask: AskId, result: Result<Vec<SocketAddr>, Fault>) {
         if let Some(answer) = self.names.answered(self.clock.now(), ask, result) {
             self.spread(answer);
         }
     }
 
-    /// Tells an answer to all who waited for it.
+    /// Resumes all operations that waited for a DNS lookup.
     pub(super) fn spread(&mut self, answer: Answer) {
         for waiter in answer.waiters {
             match waiter {
@@ -240,7 +244,7 @@ impl Agent {
         }
     }
 
-    /// Looks a name up for `waiter`, and asks the driver if need be.
+    /// Looks up a name for `waiter`, and starts a DNS lookup on a cache miss.
     pub(super) fn look(&mut self, name: NameId, waiter: Waiter) -> Lookup {
         let now = self.clock.now();
         let found = self.names.look(now, name, waiter, self.limits.dial_timeout);
@@ -254,8 +258,9 @@ impl Agent {
     }
 }
 
-/// How long addresses that work are kept: about as long as a resolver's cache holds them.
+/// How long resolved addresses are cached, which is about as long as a typical resolver caches
+/// them.
 const GOOD_FOR: Duration = Duration::from_secs(30);
 
-/// More addresses of one name than anybody waits to be tried.
+/// The maximum number of addresses kept per name. Trying more would take too long to be useful.
 const ADDRESSES_MAX: usize = 16;

@@ -1,30 +1,33 @@
-//! What has been seen of how long a service keeps the idle connections of one endpoint.
+//! Estimates how long a service keeps the idle connections of one endpoint alive.
 //!
-//! Some end them without a word, and a request that meets the end of one may have been read: if it
-//! may not run twice, nobody can say whether to send it again. So such a request goes only where a
-//! connection is sure to be still there.
+//! Some services close idle connections without notice. If a request races with such a close, the
+//! agent cannot determine whether the service read it, so a non-idempotent request cannot be
+//! retried. Non-idempotent requests therefore reuse an idle connection only after the service has
+//! been seen to keep connections alive for long enough.
 
 use crate::time::Instant;
 use core::time::Duration;
 
-/// How connections have lasted so far (RFC 9112, section 9.3).
+/// The observed keep-alive behavior of a service (RFC 9112, section 9.3).
 #[derive(Default, Debug)]
 pub(super) struct Persistence {
-    /// The longest time that one was idle and still there.
+    /// The longest time for which a connection was seen to be idle and still open.
     survived: Duration,
-    /// Until when it is held against the service that it ended one, and how long that had been idle.
+    /// The most recent close of an idle connection by the service: when this observation expires,
+    /// and how long the connection had been idle.
     ended: Option<(Instant, Duration)>,
-    /// Whether it has ever answered a second request on one.
+    /// Whether the service has ever responded to a second request on the same connection.
     pub(super) answers_again: bool,
 }
 
 impl Persistence {
-    /// A connection is still there after this time.
+    /// Records that a connection was still open after being idle for `idle`.
     pub(super) fn survived(&mut self, idle: Duration) {
         self.survived = self.survived.max(idle);
     }
 
-    /// The service has ended one, and perhaps `lost` a request by that. The soonest end counts.
+    /// Records that the service closed a connection after `idle`. `lost` is set if a request was
+    /// lost as a result. An unexpired observation of a much earlier close takes precedence.
     pub(super) fn ended(&mut self, now: Instant, idle: Duration, lost: bool) {
         let until = now + if lost && !self.answers_again { NEVER_KEPT } else { REMEMBERED };
         match self.ended.filter(|(until, _)| now < *until) {
@@ -34,8 +37,8 @@ impl Persistence {
         }
     }
 
-    /// Whether one that was idle for so long is sure to be there: others were for at least twice
-    /// that, and for as long as a busy service may take to close.
+    /// Returns `true` if a connection that has been idle for `idle` is safe to reuse: other
+    /// connections have stayed open for at least twice that long plus [`SLOW_CLOSE`].
     pub(super) fn is_sure(&self, now: Instant, idle: Duration) -> bool {
         let twice = idle.saturating_mul(2);
         let lasts = |span: Duration| span >= twice.saturating_add(SLOW_CLOSE);
@@ -43,9 +46,10 @@ impl Persistence {
     }
 }
 
-/// How late a service may end a connection that it meant to end behind an answer.
+/// How long a busy service may take to close a connection that it meant to close right after a
+/// response.
 pub(super) const SLOW_CLOSE: Duration = Duration::from_millis(250);
-/// How long it is held against a service that it ended a connection; and that it lost a request so,
-/// if it has never answered a second one.
+/// How long the close of an idle connection is remembered. `NEVER_KEPT` applies instead if the
+/// close lost a request and the service has never responded twice on one connection.
 const REMEMBERED: Duration = Duration::from_mins(1);
 const NEVER_KEPT: Duration = Duration::from_hours(1);

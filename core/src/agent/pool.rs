@@ -1,8 +1,9 @@
-//! The pool of idle connections to a service: which of them a call may use, and for how long each
-//! is kept.
+//! The pool of idle HTTP/1 connections to a service: which connection a call can reuse, and how
+//! long each is kept.
 //!
-//! Endpoints of one service share its pool, so that none keeps the service's workers from the others.
-//! They share no connection: a service may take the first request for the one that says whose it is.
+//! Endpoints with the same service share a pool, so that one endpoint's idle connections cannot
+//! starve the others of service workers. They never share a connection, because a service may bind
+//! a connection to the host of its first request.
 
 use super::Agent;
 use super::backlog::Backlog;
@@ -21,26 +22,28 @@ use crate::time::Instant;
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-/// The idle connections to a service, and the new ones that may wait behind them.
+/// The idle connections to a service, and the new connections that they may be blocking.
 #[derive(Default, Debug)]
 pub(super) struct Pool {
-    /// The latest used last.
+    /// The idle connections, with the most recently used at the back.
     idle: VecDeque<Idle>,
     pub(super) backlog: Backlog,
 }
 
-/// A connection that waits for its next call.
+/// An idle connection in the pool.
 #[derive(Clone, Copy, Debug)]
 struct Idle {
     conn: ConnId,
     listener: usize,
-    /// The connection of a client who has signed in on it.
+    /// The client connection to which connection-bound authentication has tied this connection, if
+    /// any.
     client: Option<u64>,
     since: Instant,
 }
 
 impl Pool {
-    /// Takes the connection that was used last for a call's listener and client, if the call may go there.
+    /// Takes the most recently used connection with the call's listener and client, if the call can
+    /// safely reuse it.
     fn take(&mut self, now: Instant, call: &Call, seen: &mut Persistence) -> Option<ConnId> {
         let mut own =
             self.idle.iter().enumerate().filter(|(_, idle)| idle.listener == call.listener);
@@ -55,17 +58,19 @@ impl Pool {
         Some(conn)
     }
 
-    /// Which connection is closed for a new one that waits, and when: the oldest that is nobody's own,
-    /// if there is any.
+    /// Returns the idle connection to evict for a waiting new connection, and when to evict it.
+    /// Prefers the oldest connection that is not bound to a client.
     fn in_the_way(&self, now: Instant) -> Option<(Idle, Instant)> {
         let due = self.backlog.due(now)?;
         let free = self.idle.iter().find(|idle| idle.client.is_none()).map(|idle| (*idle, due));
-        // A client may be in the middle of signing in.
+        // Evict a client-bound connection later, because its client may be partway through
+        // authentication.
         let late = |idle: &Idle| (*idle, (due + SIGNED_IN).max(idle.since + SLOW_CLOSE));
         free.or_else(|| self.idle.front().map(late))
     }
 
-    /// A connection is closed. Says whether it was idle here, so that its worker is free for another.
+    /// Removes a connection from the pool. Returns `true` if it was idle, in which case closing it
+    /// frees a service worker.
     fn give_up(&mut self, now: Instant, conn: ConnId) -> bool {
         let Some(place) = self.idle.iter().position(|idle| idle.conn == conn) else { return false };
         self.idle.remove(place);
@@ -75,13 +80,13 @@ impl Pool {
 }
 
 impl Agent {
-    /// A connection to a service is being dialled, for which an idle one may have to make way.
+    /// Tracks a new service connection, for which an idle connection may have to be evicted.
     pub(super) fn await_answer(&mut self, service: NameId, conn: ConnId) {
         self.pools.entry(service).or_default().backlog.dialled(self.clock.now(), conn);
         self.make_way(service);
     }
 
-    /// A connection to a service is no more.
+    /// Removes a closed service connection from its pool.
     pub(super) fn forget_pooled(&mut self, conn: ConnId, local: &ServiceConnection) {
         let Some(pool) = self.pools.get_mut(&local.service) else { return };
         pool.backlog.forget(conn);
@@ -90,7 +95,7 @@ impl Agent {
         }
     }
 
-    /// Closes the idle connections that are in the way by now, and has the next looked at when it may be.
+    /// Evicts idle connections that are blocking new ones, and schedules the next eviction check.
     fn make_way(&mut self, service: NameId) {
         let now = self.clock.now();
         while let Some(pool) = self.pools.get_mut(&service)
@@ -110,7 +115,7 @@ impl Agent {
         }
     }
 
-    /// Puts a call on an idle connection. Says whether there was one.
+    /// Sends a call on an idle connection. Returns `false` if no suitable connection exists.
     pub(super) fn reuse(&mut self, service: NameId, id: CallId) -> bool {
         if let Some(pool) = self.pools.get(&service) {
             prefetch::ahead(self, pool.idle.iter().rev().map(|idle| idle.conn));
@@ -133,7 +138,8 @@ impl Agent {
         false
     }
 
-    /// A connection has been idle for long enough, or may be in the way.
+    /// Handles the timer of an idle connection: closes it if its idle timeout has expired, and
+    /// otherwise checks for evictions.
     pub(super) fn expire_idle(&mut self, conn: ConnId) {
         let now = self.clock.now();
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else {
@@ -148,15 +154,17 @@ impl Agent {
         self.make_way(service);
     }
 
-    /// Notes how long the service has kept a connection that it ended without an answer.
+    /// Records how long a connection had been idle when the service closed it without responding.
     pub(super) fn note_end(&mut self, conn: ConnId) {
         let now = self.clock.now();
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
         let call = local.call.and_then(|id| self.calls.get_mut(id));
         let end = match call {
-            // A service may have stopped to read long before it closes.
+            // Measure up to when the connection was reused, because a service may stop reading long
+            // before it closes.
             Some(call) => local.reused.filter(|_| call.response == Response::None),
-            // One that we have given up, or whose end was announced, was not in the pool.
+            // Without an idle timer the connection was not pooled: the agent gave it up, or the
+            // service announced the close.
             None => local.due.and(Some(now)),
         };
         if let Some(end) = end.filter(|end| local.idle_since <= *end)
@@ -166,7 +174,8 @@ impl Agent {
         }
     }
 
-    /// The exchange is over: the connection waits for the next.
+    /// Finishes an HTTP/1 exchange and returns the connection to the pool, or closes it if it
+    /// cannot be reused.
     pub(super) fn settle_exchange(&mut self, conn: ConnId, call: Option<CallId>) {
         if let Some(id) = call {
             self.finish(id, None);
@@ -177,7 +186,8 @@ impl Agent {
         local.idle_since = now;
         let lasts = !local.keep.is_zero() && !local.expires;
         if local.client.is_some() {
-            // To sign in again costs its client two more requests.
+            // Keep a client-bound connection longer: authenticating again would cost the client two
+            // more requests.
             local.keep = self.limits.idle_timeout;
         }
         local.due = Some(now + local.keep);
@@ -187,7 +197,8 @@ impl Agent {
         }
         let pool = self.pools.entry(service).or_default();
         pool.idle.push_back(Idle { conn, listener, client, since: now });
-        // By the oldest it is seen how long they last.
+        // If the pool is full, close the second-oldest connection. The oldest shows how long the
+        // service keeps connections alive.
         let next = usize::from(self.limits.pool_idle > 1);
         if pool.idle.len() > self.limits.pool_idle
             && let Some(old) = pool.idle.remove(next)
@@ -198,8 +209,8 @@ impl Agent {
     }
 }
 
-/// How long a connection whose response has these fields may stay idle: somewhat less than the
-/// service keeps it, so that a request seldom meets its end.
+/// Returns the idle timeout for a connection, based on the response's `Keep-Alive` header. The
+/// result is slightly below the service's timeout, so that a request rarely races with the close.
 pub(super) fn keep_alive(fields: &Fields, limits: &Limits) -> Duration {
     let stated = fields.all("keep-alive").flat_map(elements).find_map(|element| {
         let (name, value) = element.split_at_checked(TIMEOUT.len())?;
@@ -217,7 +228,7 @@ pub(super) fn keep_alive(fields: &Fields, limits: &Limits) -> Duration {
     }
 }
 
-/// The parameter of `Keep-Alive` that says how many seconds an idle connection is kept.
+/// The `Keep-Alive` parameter that gives the service's idle timeout in seconds.
 const TIMEOUT: &[u8] = b"timeout=";
-/// How much later one makes way on which a client has signed in.
+/// The additional delay before evicting a connection that has connection-bound authentication.
 const SIGNED_IN: Duration = Duration::from_secs(5);

@@ -1,9 +1,10 @@
-//! Several tunnels for one listener, each to another node, so that it stays online when one of
-//! them dies. (`extra_tunnel.rs` has those to the same node.)
+//! Redundant tunnels: a listener connects to several nodes so that it stays online when one fails.
+//! For additional tunnels to the same node, see `extra_tunnel.rs`.
 //!
-//! A listener has a fixed number of registrations. While none is online a single one tries, unless
-//! its address is slow. The others begin once a node has said that there are more nodes than the
-//! listener has tunnels, and rest again when there are none left for them.
+//! A listener has a fixed number of registrations. While it is offline, only one of them tries to
+//! connect, unless that attempt is slow. The others start once a node reports that the cluster has
+//! more nodes than the listener has tunnels, and become inactive when there are no nodes left for
+//! them.
 
 use super::Agent;
 use super::conn::Conn;
@@ -12,18 +13,19 @@ use crate::id::Boot;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// Tunnels that one listener can have, each to another node.
+/// The maximum number of tunnels per listener, each to a different node.
 pub const TUNNELS_MAX: usize = 8;
 
 impl Agent {
-    /// The node of a registration has said how many nodes there are to connect to.
+    /// Handles the cluster size reported by a registration's node, and adds tunnels if the cluster
+    /// has grown.
     pub(super) fn nodes_told(&mut self, at: usize, nodes: usize) {
         let Some(listener) = self.registrations.get(at).map(|one| one.listener) else { return };
         let before = self.nodes_for(listener);
         let Some(registration) = self.registrations.get_mut(at) else { return };
         let more = nodes > core::mem::replace(&mut registration.nodes, nodes);
         if more {
-            // A tunnel to another node is worth more than one beside another.
+            // A tunnel to a new node is more valuable than an extra tunnel to the same node.
             let more = self.nodes_for(listener) > before;
             for at in self.places(listener) {
                 if more && self.registrations.get(at).is_some_and(|one| one.extra) {
@@ -34,11 +36,11 @@ impl Agent {
         }
     }
 
-    /// There may be a node now for a registration that has found none: if the listener is online,
-    /// those that wait begin anew.
+    /// Restarts the waiting registrations of an online listener, because a node may have become
+    /// available for them.
     pub(super) fn look_again(&mut self, listener: usize) {
         if self.tunnels(listener).any(Registration::is_online) {
-            // One that was refused while another tried has no reason to stay away.
+            // A registration that was rejected while another was connecting can try again too.
             for at in self.with_stage(listener, |stage| *stage == Stage::Ended) {
                 self.rest(at);
             }
@@ -47,7 +49,7 @@ impl Agent {
         }
     }
 
-    /// Begins as many registrations of a listener that is online as there are nodes for.
+    /// Starts inactive registrations of an online listener until it has one per node.
     fn add_tunnels(&mut self, listener: usize) {
         let missing = self.nodes_for(listener).saturating_sub(self.trying(listener));
         let resting = self.with_stage(listener, |stage| *stage == Stage::Resting);
@@ -56,8 +58,8 @@ impl Agent {
         }
     }
 
-    /// Whether a listener that is online has more registrations than there are nodes for, and this
-    /// one is not online.
+    /// Returns `true` if this registration, which is not online, is unnecessary: its listener is
+    /// online and has more active registrations than there are nodes.
     pub(super) fn is_surplus(&self, at: usize) -> bool {
         let Some(registration) = self.registrations.get(at) else { return false };
         let listener = registration.listener;
@@ -66,8 +68,8 @@ impl Agent {
             && self.trying(listener) > self.nodes_for(listener)
     }
 
-    /// Nobody serves the listener: this registration tries for all of it, as often as any of the
-    /// others would.
+    /// Makes this registration the only one that retries for a listener with no online tunnel. It
+    /// inherits the lowest failure count, and so the shortest backoff, of the active registrations.
     pub(super) fn try_alone(&mut self, at: usize) {
         let tries = |other: &&Registration| !other.rests();
         let fewest = self.others(at).filter(tries).map(|other| other.failures).min();
@@ -77,8 +79,9 @@ impl Agent {
         self.rest_waiting(listener);
     }
 
-    /// The attempt of a registration is slow at the last of the addresses that it has `tried`: if it is the
-    /// listener's only one, another begins at the next (RFC 8305).
+    /// Handles a slow connection attempt that has `tried` this many addresses. If it is the
+    /// listener's only attempt, starts a parallel one at the next address (Happy Eyeballs, RFC
+    /// 8305).
     pub(super) fn race(&mut self, at: usize, tried: usize) {
         let Some(&Registration { listener, first, failures, races: false, .. }) =
             self.registrations.get(at)
@@ -97,8 +100,9 @@ impl Agent {
         }
     }
 
-    /// Whether another registration of the same listener has a tunnel to this run of a node. Nodes that
-    /// do not name themselves count as one, unless they say that there are more.
+    /// Returns `true` if another registration of the same listener has a tunnel to this node
+    /// instance. Nodes that send no instance ID count as a single node, unless they report a
+    /// cluster of several.
     pub(super) fn is_taken(&self, at: usize, node: Option<Boot>) -> bool {
         let alone = self.others(at).all(|other| other.nodes < 2);
         self.others(at).filter_map(Registration::conn).any(|conn| {
@@ -109,31 +113,32 @@ impl Agent {
         })
     }
 
-    /// The other registrations of the same listener.
+    /// Iterates over the other registrations of the same listener.
     pub(super) fn others(&self, at: usize) -> impl Iterator<Item = &Registration> {
         let listener = at.checked_rem(self.listeners.len()).unwrap_or_default();
         let places = self.places(listener).filter(move |other| *other != at);
         places.filter_map(|at| self.registrations.get(at))
     }
 
-    /// All registrations of a listener.
+    /// Iterates over all registrations of a listener.
     pub(super) fn tunnels(&self, listener: usize) -> impl Iterator<Item = &Registration> {
         self.places(listener).filter_map(|at| self.registrations.get(at))
     }
 
-    /// Where the registrations of a listener stand in the list: the first ones of all listeners
-    /// come first.
+    /// Iterates over the indexes of a listener's registrations, which are interleaved with those of
+    /// the other listeners.
     pub(super) fn places(&self, listener: usize) -> impl Iterator<Item = usize> + use<> {
         (listener..self.registrations.len()).step_by(self.listeners.len().max(1))
     }
 
-    /// For how many tunnels of a listener there are nodes, as those that it is connected to say.
+    /// Returns the largest cluster size reported on a listener's online tunnels.
     fn nodes_for(&self, listener: usize) -> usize {
         let online = self.tunnels(listener).filter(|one| one.is_online());
         online.map(|one| one.nodes).max().unwrap_or_default()
     }
 
-    /// How many registrations of a listener are online, or on their way to it, at a node each.
+    /// Returns the number of a listener's registrations that are online or trying to connect,
+    /// excluding extra tunnels.
     fn trying(&self, listener: usize) -> usize {
         self.tunnels(listener).filter(|one| !one.rests() && !one.extra).count()
     }
@@ -150,6 +155,6 @@ impl Agent {
     }
 }
 
-/// The longest wait of a registration while another one of its listener is online: a balancer may
-/// lead to the same node for ever, and of whoever comes anew the agent is told.
+/// The maximum backoff while another registration of the listener is online. It is long because a
+/// load balancer may always lead to the same node, and the agent is notified when a node joins.
 pub(super) const WAIT_MAX: Duration = Duration::from_mins(2);

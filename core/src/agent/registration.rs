@@ -1,4 +1,5 @@
-//! The registration of one listener with one node: when to dial, when to wait, when to stop.
+//! The lifecycle of one listener's registration with one node: connecting, backing off and
+//! stopping.
 
 use super::backoff::{SPREAD, Served, jitter};
 use super::failure::Failure;
@@ -16,65 +17,70 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// One of the tunnels by which a listener is served, or will be.
+/// The state of one of a listener's tunnels, across reconnections.
 #[derive(Debug)]
 pub(super) struct Registration {
-    /// Whose it is.
+    /// The index of the registration's listener.
     pub(super) listener: usize,
-    /// How many nodes there are to connect to, as the node says that it is connected to.
+    /// The number of nodes available to connect to, as reported by the connected node.
     pub(super) nodes: usize,
     pub(super) stage: Stage,
-    /// Whether it may be to a node that the listener has a tunnel to, which is busy.
+    /// Whether this is an extra tunnel, which can go to a node to which the listener already has a
+    /// busy tunnel.
     pub(super) extra: bool,
-    /// Until when it is not tried to have one of these.
+    /// The earliest time at which another extra tunnel can be attempted.
     pub(super) no_extra_before: Instant,
-    /// Whether its attempt races another one. It is not raced in turn, or nobody would ever wait.
+    /// Whether this attempt is racing a slow one. It is never raced itself, or the attempts would
+    /// alternate forever without backoff.
     pub(super) races: bool,
-    /// Tunnels whose node drains, or that we drain: calls under way end there.
+    /// Previous tunnels that the node or the agent is draining. Their calls in flight can still
+    /// finish.
     pub(super) old: Vec<ConnId>,
-    /// Attempts since one has held.
+    /// The number of failed attempts since a tunnel last stayed up for `backoff_reset`.
     pub(super) failures: u32,
-    /// Which of the agent's tokens its last attempt was refused for, if it was for that.
+    /// The generation of the token that was rejected, if that is why the last attempt failed.
     pub(super) refused: Option<usize>,
-    /// With which of the server's addresses an attempt begins.
+    /// The index of the server address at which the next attempt starts.
     pub(super) first: usize,
-    /// What the node of its tunnel is called, if it had one since it was last said to be down.
+    /// The name of the tunnel's node, or empty if no tunnel has been up since the last reported
+    /// failure.
     pub(super) node: String,
-    /// The address that was dialled last, unless the name has led to none since.
+    /// The address that was dialed last, or `None` if a DNS lookup has failed since.
     dialed: Option<SocketAddr>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
-    /// Others serve the listener, or try to, and there is no node for one more.
+    /// Inactive: other registrations are online or connecting, and there is no node for another
+    /// tunnel.
     Resting,
-    /// Until the next attempt.
+    /// Backing off until the next attempt.
     Waiting(Instant),
-    /// For the server's addresses.
+    /// Waiting for the DNS lookup of the server.
     Resolving,
-    /// For its turn to dial.
+    /// Waiting in the dial queue.
     Queued,
-    /// From dialling to the first round trip; so many addresses were tried before this one, and
-    /// the one of them that asked for the longest wait asked for this.
+    /// Connecting, from the dial to the first ping round trip. `tried` addresses have already
+    /// failed in this attempt, and `after` is the longest retry delay that they requested.
     Trying { conn: ConnId, tried: usize, counts: Counts, after: Duration },
-    /// A ping has crossed.
+    /// The tunnel has completed a ping round trip.
     Online { conn: ConnId, since: Instant },
-    /// Refused for good, or drained.
+    /// Permanently rejected by the server, or shut down.
     Ended,
 }
 
-/// Whether an attempt counts among those that are under way.
+/// Whether a connection attempt counts toward the limit on concurrent attempts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Counts {
-    /// Until then, at the latest.
+    /// The attempt counts until this time at the latest.
     Until(Instant),
-    /// It took too long to keep others from theirs.
+    /// The attempt is slow and no longer counts, so that it does not block other attempts.
     No,
 }
 
 impl Registration {
-    /// One that dials at `now`, or that rests until it is needed. It begins with this one of the
-    /// server's addresses.
+    /// Creates a registration that dials at `now`, or that is inactive if `now` is `None`. `first`
+    /// is the index of the first server address to try.
     pub(super) fn new(listener: usize, first: usize, now: Option<Instant>) -> Self {
         Self {
             listener,
@@ -92,38 +98,38 @@ impl Registration {
         }
     }
 
-    /// An address of the server is dialled.
+    /// Records the server address that is being dialed, and resets the cluster size.
     pub(super) const fn dials(&mut self, to: SocketAddr) {
         self.dialed = Some(to);
         self.nodes = 1;
     }
 
-    /// Whether it was asked to leave this tunnel, or is about to.
+    /// Returns `true` if `conn` is one of this registration's draining tunnels.
     pub(super) fn has_left(&self, conn: ConnId) -> bool {
         self.old.contains(&conn)
     }
 
-    /// The tunnels that it was asked to leave.
+    /// Returns this registration's draining tunnels.
     pub(super) fn left(&self) -> Vec<ConnId> {
         self.old.clone()
     }
 
-    /// Whether a ping has crossed its tunnel.
+    /// Returns `true` if the current tunnel has completed a ping round trip.
     pub(super) fn is_online(&self) -> bool {
         matches!(self.stage, Stage::Online { .. })
     }
 
-    /// Whether a tunnel of its serves, and be it one that it is to leave.
+    /// Returns `true` if the registration has an online or draining tunnel.
     pub(super) fn serves(&self) -> bool {
         !self.old.is_empty() || self.is_online()
     }
 
-    /// Whether it neither serves nor tries to.
+    /// Returns `true` if the registration is neither online nor trying to connect.
     pub(super) fn rests(&self) -> bool {
         matches!(self.stage, Stage::Resting | Stage::Ended)
     }
 
-    /// How long it will wait before it dials again, if it does.
+    /// Returns the delay until the registration dials again, or `None` if it is not reconnecting.
     fn retry(&self, now: Instant) -> Option<Duration> {
         match self.stage {
             Stage::Waiting(until) => Some(until.since(now)),
@@ -132,17 +138,17 @@ impl Registration {
         }
     }
 
-    /// How long one of the addresses that this attempt has tried wants to be left alone.
+    /// Returns the longest retry delay requested by the addresses tried in the current attempt.
     fn after(&self) -> Duration {
         if let Stage::Trying { after, .. } = self.stage { after } else { Duration::ZERO }
     }
 
-    /// Whether it has an attempt under way that counts.
+    /// Returns `true` if the current attempt counts toward the limit on concurrent attempts.
     fn is_counted(&self) -> bool {
         matches!(self.stage, Stage::Trying { counts: Counts::Until(_), .. })
     }
 
-    /// The connection by which it is, or tries to be, registered.
+    /// Returns the registration's current connection, whether connecting or online.
     pub(super) fn conn(&self) -> Option<ConnId> {
         match self.stage {
             Stage::Trying { conn, .. } | Stage::Online { conn, .. } => Some(conn),
@@ -156,7 +162,8 @@ impl Registration {
 }
 
 impl Agent {
-    /// Begins an attempt to register, if it is time for one.
+    /// Handles a registration's timer: starts an attempt after backoff, races a slow attempt, or
+    /// reviews an extra tunnel.
     pub(super) fn wake_registration(&mut self, at: usize) {
         let now = self.clock.now();
         let Some(registration) = self.registrations.get(at) else { return };
@@ -185,7 +192,7 @@ impl Agent {
         self.attempt(at);
     }
 
-    /// Begins an attempt to register.
+    /// Starts a connection attempt by resolving the server's name.
     pub(super) fn attempt(&mut self, at: usize) {
         self.stage(at, Stage::Resolving);
         match self.look(self.server, Waiter::Registration(at)) {
@@ -194,7 +201,7 @@ impl Agent {
         }
     }
 
-    /// The server's addresses came, or why there are none.
+    /// Continues a registration's attempt with the result of the server's DNS lookup.
     pub(super) fn server_resolved(&mut self, at: usize, result: Result<bool, Fault>) {
         let waits = self.registrations.get(at).is_some_and(|r| r.stage == Stage::Resolving);
         match result {
@@ -207,7 +214,8 @@ impl Agent {
         }
     }
 
-    /// One address of the server could not be dialled, or does not want us.
+    /// Handles a server address that was unreachable or rejected the tunnel, by trying the next
+    /// address.
     pub(super) fn undialed(&mut self, at: usize, failed: ConnId, failure: Failure) {
         if self.shortcut_ended(failed, failure) {
             return;
@@ -217,7 +225,8 @@ impl Agent {
             && conn == failed
         {
             if failure.is_of_user() {
-                // All addresses of the proxy know the same users.
+                // All of the proxy's addresses would reject the same credentials, so do not try the
+                // others.
                 self.leave_proxy_alone();
                 return self.set_back(at, failure);
             }
@@ -226,7 +235,8 @@ impl Agent {
         }
     }
 
-    /// The first round trip by `conn` is complete. Says whether that is news.
+    /// Marks a registration as online after a ping round trip on its connection. Returns `true` if
+    /// it was connecting until now.
     pub(super) fn came_online(&mut self, at: usize, online: ConnId) -> bool {
         let since = self.clock.now();
         let stage = self.registrations.get(at).map(|registration| registration.stage);
@@ -237,8 +247,8 @@ impl Agent {
         news
     }
 
-    /// The node behind `conn` is leaving: finds another first, and leaves this tunnel to the
-    /// calls under way.
+    /// Handles a node's request to move off the tunnel `conn`. The registration reconnects while
+    /// the old tunnel keeps serving calls.
     pub(super) fn peer_drains(&mut self, at: usize, conn: ConnId, node: String) {
         let now = self.clock.now();
         self.names.distrust(self.server);
@@ -274,7 +284,7 @@ impl Agent {
         }
     }
 
-    /// A connection that had been dialled is over.
+    /// Handles the close of an established connection to the server.
     pub(super) fn uplink_ended(&mut self, at: usize, ended: ConnId, why: Why) {
         if self.shortcut_ended(ended, why.into()) {
             return;
@@ -293,14 +303,15 @@ impl Agent {
             && !self.tunnels(listener).any(Registration::serves)
             && let Some(retry) = self.tunnels(listener).filter_map(|one| one.retry(now)).min()
         {
-            // Since then others were dialled.
+            // Other addresses have been dialed since this tunnel opened, so report the server's
+            // name instead.
             self.registrations.get_mut(at).into_iter().for_each(|one| one.dialed = None);
             self.offline(at, why, retry);
         }
     }
 
-    /// The server refused the endpoint in a way that trying again does not heal. It is refused
-    /// for good unless another node serves it, which may know better.
+    /// Handles a rejection that retrying cannot fix. The rejection is permanent unless the listener
+    /// is online through another node, which suggests that the rejecting node is wrong.
     pub(super) fn rejected(&mut self, at: usize, conn: ConnId, status: u16, code: String) {
         let Some(registration) = self.registrations.get(at) else { return };
         if registration.conn() != Some(conn) {
@@ -319,7 +330,7 @@ impl Agent {
         self.actions.push_back(Action::Note(Note::Rejected { endpoint, service, status, code }));
     }
 
-    /// Has a registration that rested begin.
+    /// Activates an inactive registration after a random delay.
     pub(super) fn begin(&mut self, at: usize) {
         self.registrations.get_mut(at).into_iter().for_each(|one| {
             (one.failures, one.extra) = (0, false);
@@ -328,12 +339,13 @@ impl Agent {
         self.wait(at, wait);
     }
 
-    /// Has one that waits rest until it is needed.
+    /// Deactivates a registration until it is needed.
     pub(super) fn rest(&mut self, at: usize) {
         self.stage(at, Stage::Resting);
     }
 
-    /// Dials the next address of the server; `failure` is what happened to the last one.
+    /// Dials the server's next address, or backs off if none is left. `failure` is the result of
+    /// the previous address.
     pub(super) fn dial_next(&mut self, at: usize, tried: usize, counts: Counts, failure: Failure) {
         let Some(first) = self.registrations.get(at).map(|one| one.first) else { return };
         if let Some(conn) = self.dial_server(at, first, tried) {
@@ -345,7 +357,7 @@ impl Agent {
         }
     }
 
-    /// Moves a registration on, and others to their turns if that makes room.
+    /// Sets a registration's stage, and starts queued attempts if that frees a dial slot.
     pub(super) fn stage(&mut self, at: usize, stage: Stage) {
         let Some(registration) = self.registrations.get_mut(at) else { return };
         let counted = registration.is_counted();
@@ -366,7 +378,7 @@ impl Agent {
         }
     }
 
-    /// An attempt failed, or a tunnel that was up is down.
+    /// Handles a failed attempt or a lost tunnel: reports it and schedules the retry.
     fn set_back(&mut self, at: usize, failure: Failure) {
         let now = self.clock.now();
         let (served, surplus) = (self.served_but_by(at), self.is_surplus(at));
@@ -376,7 +388,8 @@ impl Agent {
             return self.lacks_extra(at, failure.after);
         }
         if !registration.is_online() && (surplus || raced && served == Served::No) {
-            // Another has done without it, or will say how it went.
+            // No retry is needed: another registration is online, or is connecting and will report
+            // its own result.
             return self.rest(at);
         }
         if registration.has_held(now, self.limits.backoff_reset) {
@@ -387,11 +400,12 @@ impl Agent {
         }
         let Some(registration) = self.registrations.get_mut(at) else { return };
         if registration.is_online() && served == Served::Beside {
-            // There was a node for it: what failed before says little.
+            // This tunnel was online, so a node exists for it and earlier failures should not delay
+            // it much.
             registration.failures = registration.failures.min(3);
         }
         let retry = if registration.refused.is_some_and(|token| token != self.tokens) {
-            // Another one has come meanwhile.
+            // The rejected token has since been replaced, so retry immediately.
             Duration::ZERO
         } else {
             registration.backoff(&mut self.dice, &self.limits, failure.after, served)
@@ -399,7 +413,7 @@ impl Agent {
         let retry = retry.max(self.dials.refused_for(now));
         let node = core::mem::take(&mut registration.node);
         match served {
-            // There is nothing wrong.
+            // Reaching a node that already has a tunnel is not an error, so report nothing.
             _ if failure.taken => {}
             Served::Beside => {
                 let (endpoint, service) = self.names_of(at);
@@ -413,7 +427,8 @@ impl Agent {
         self.wait(at, retry);
     }
 
-    /// Who serves the listener of a registration, if its present connection does not.
+    /// Returns how a registration's listener is served, not counting the registration's current
+    /// connection.
     fn served_but_by(&self, at: usize) -> Served {
         let own = self.registrations.get(at).is_some_and(|one| !one.old.is_empty());
         if self.others(at).any(Registration::is_online) {
@@ -432,21 +447,21 @@ impl Agent {
         self.actions.push_back(Action::Note(note));
     }
 
-    /// Has a registration begin an attempt after this time.
+    /// Schedules a registration's next attempt after the delay `wait`.
     pub(super) fn wait(&mut self, at: usize, wait: Duration) {
         let until = self.clock.now() + wait;
         self.agenda.want(Alarm::Registration(at), Some(until));
         self.stage(at, Stage::Waiting(until));
     }
 
-    /// What people know the listener of a registration by.
+    /// Returns the endpoint ID and service name of a registration's listener, for use in events.
     pub(super) fn names_of(&self, at: usize) -> (String, String) {
         let listener = self.registrations.get(at).and_then(|one| self.listeners.get(one.listener));
         listener.map(Listener::names).unwrap_or_default()
     }
 
-    /// The address that was dialled, or the name for which none was found; of a proxy, behind whom it
-    /// is to lead to.
+    /// Describes the server for use in events: the address that was dialed, or the name if there is
+    /// none. With a proxy, the format is `SERVER via proxy PROXY`.
     fn server_of(&self, at: usize) -> String {
         let dialed = self.registrations.get(at).and_then(|one| one.dialed);
         let dialed = dialed.map(|address| address.to_string());
@@ -460,12 +475,12 @@ impl Agent {
 }
 
 impl Registration {
-    /// Whether its connection has been up for long enough to start over with short waits.
+    /// Returns `true` if the tunnel has been online for long enough to reset the backoff.
     fn has_held(&self, now: Instant, enough: Duration) -> bool {
         matches!(self.stage, Stage::Online { since, .. } if now.since(since) >= enough)
     }
 }
 
-/// Tunnels of one registration that may be draining at once; a server that has us come and go faster
-/// than that has its oldest closed.
+/// The maximum number of draining tunnels per registration. If the server requests moves faster
+/// than tunnels drain, the oldest is closed.
 const OLD_MAX: usize = 4;

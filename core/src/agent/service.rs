@@ -1,4 +1,4 @@
-//! Connections to the local services, and what the HTTP/1 machines on them say.
+//! HTTP/1 connections to local services, and the forwarding of responses to the server.
 
 use super::Agent;
 use super::call::{CallId, Manner, Path, Tail};
@@ -22,30 +22,33 @@ use alloc::string::ToString as _;
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 
-/// One connection to a local service.
+/// An HTTP/1 connection to a local service.
 #[derive(Debug)]
 pub(super) struct ServiceConnection {
-    /// Whose pool it belongs to.
+    /// The service whose pool the connection belongs to.
     pub(super) service: NameId,
-    /// Whose calls it carries.
+    /// The index of the listener whose calls the connection carries.
     pub(super) listener: usize,
-    /// The call on it.
+    /// The call that is currently using the connection.
     pub(super) call: Option<CallId>,
-    /// Its machine, once it is connected.
+    /// The HTTP/1 client state machine, or `None` while connecting.
     pub(super) http: Option<client::Machine>,
-    /// When dialling has taken too long, or idleness.
+    /// The deadline of the connect timeout or the idle timeout.
     pub(super) due: Option<Instant>,
-    /// When it was given its present call, if it has carried another before.
+    /// When the current call was assigned, if the connection has carried an earlier call.
     pub(super) reused: Option<Instant>,
-    /// Whether a client signed in on it: the service may take it for that client's from then on.
+    /// Whether connection-bound authentication was used, after which the service may attribute
+    /// every request on the connection to that client.
     pub(super) signed_in: bool,
-    /// The connection of that client, which it serves alone.
+    /// The client connection to which this connection is exclusively bound.
     pub(super) client: Option<u64>,
-    /// Whether its keys will be used up, so that it carries no further call.
+    /// Whether the encryption keys are near their usage limit, so that the connection must not be
+    /// reused.
     pub(super) expires: bool,
-    /// Since when it is idle.
+    /// When the connection last became idle.
     pub(super) idle_since: Instant,
-    /// How long it may stay idle. Not at all, until the service has taken a request's body.
+    /// The idle timeout. After a request with a body it is zero, which prevents reuse, until the
+    /// response shows that the service read the body.
     pub(super) keep: Duration,
 }
 
@@ -66,19 +69,19 @@ impl ServiceConnection {
         }
     }
 
-    /// Whether any byte of the present call may have reached the service.
+    /// Returns `true` if any byte of the current request may have reached the service.
     pub(super) fn has_sent(&self) -> bool {
         self.http.as_ref().is_some_and(client::Machine::has_sent)
     }
 
-    /// Passes on what the socket did.
+    /// Passes a socket event to the HTTP/1 state machine.
     pub(super) fn feed(&mut self, now: Instant, event: Event) {
         if let Some(http) = &mut self.http {
             http.handle(now, event.into());
         }
     }
 
-    /// Passes on a word of the request.
+    /// Passes a stream event from the caller to the HTTP/1 state machine.
     pub(super) fn say(&mut self, now: Instant, word: Word) {
         let Some(http) = &mut self.http else { return };
         let input = match word {
@@ -86,7 +89,7 @@ impl ServiceConnection {
             Word::Trailers(fields) => client::Input::Trailers(fields),
             Word::Credit(more) => client::Input::Credit(more),
             Word::Reset(_) => client::Input::Abort,
-            // Requests begin otherwise, and nobody answers a service.
+            // Request heads go through `send_request`, and responses are never sent to a service.
             Word::Request { .. } | Word::Response { .. } => return,
         };
         http.handle(now, input);
@@ -101,7 +104,7 @@ impl Prefetch for ServiceConnection {
 }
 
 impl Agent {
-    /// The service's answer was refused.
+    /// Reports that the service sent an invalid response.
     pub(super) fn note_defect(&mut self, id: CallId, defect: Defect) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let Some(listener) = self.listeners.get(call.listener) else { return };
@@ -109,9 +112,9 @@ impl Agent {
         self.actions.push_back(Action::Note(Note::BadResponse { endpoint, service, defect }));
     }
 
-    /// The driver has lost a connection to a service.
+    /// Handles an I/O error on an HTTP/1 service connection.
     pub(super) fn local_lost(&mut self, conn: ConnId, fault: Fault) {
-        // Under TLS anybody on the way may have made it up.
+        // Trust a reset only on plain TCP. With TLS it is unauthenticated and could be forged.
         let is_reset = fault == Fault::Reset && self.conns.get(conn).is_some_and(Conn::is_plain);
         let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
         if let Some(http) = local.and_then(|local| local.http.as_mut()) {
@@ -132,7 +135,7 @@ impl Agent {
         }
     }
 
-    /// Dialling took too long, or the connection was idle for long enough.
+    /// Handles the connect timeout or idle timeout of a service connection.
     pub(super) fn local_expired(&mut self, conn: ConnId) {
         if self.conns.get(conn).is_some_and(Conn::is_dialing) {
             self.local_undialed(conn, Fault::TimedOut);
@@ -141,8 +144,8 @@ impl Agent {
         }
     }
 
-    /// Gives a call's request to the machine of its connection. What a second try would need is
-    /// kept where one is possible: the service may close an idle connection at any moment.
+    /// Sends a call's request on an HTTP/1 connection. On a reused connection, keeps a copy for a
+    /// retry, because the service can close an idle connection at any moment.
     pub(super) fn send_request(&mut self, conn: ConnId, id: CallId) {
         let now = self.clock.now();
         let Some(call) = self.calls.get_mut(id) else { return };
@@ -178,7 +181,7 @@ impl Agent {
         self.mark(conn);
     }
 
-    /// Takes all that the machine on `conn` asks for.
+    /// Polls the HTTP/1 state machine of `conn` and handles all its actions.
     pub(super) fn drain_local(&mut self, conn: ConnId) {
         loop {
             let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
@@ -228,7 +231,8 @@ impl Agent {
         }
     }
 
-    /// A response's head has come by HTTP/1: what it says of the connection is seen to.
+    /// Handles HTTP/1 response headers: updates the connection's keep-alive and upgrade state, then
+    /// forwards them.
     fn response(&mut self, conn: ConnId, id: CallId, head: ResponseHead, end: bool) {
         let now = self.clock.now();
         let Some(call) = self.calls.get_mut(id) else { return };
@@ -251,20 +255,23 @@ impl Agent {
         if upgraded {
             call.manner = Manner::Raw;
             if let Some(mut replay) = replay {
-                // What went before as the request's body is no part of the new protocol.
+                // Skip the request body, which was already sent and is not part of the upgraded
+                // protocol.
                 replay.body.advance(call.body.0.min(replay.body.len()));
                 send_body(http, now, replay.body, replay.tail);
                 self.mark(conn);
             }
         } else if !interim {
-            // Some services leave the body of what they refuse unread, and take it for the next
-            // request: its client's own, unless we send another's there.
+            // Some services do not read the body of a request that they reject, and then parse it
+            // as the next request. Reusing the connection for another client would allow request
+            // smuggling.
             let unread = keep.is_zero() && !head.status.is_success() && call.client.is_none();
             if !unread {
                 *keep = keep_alive(&head.fields, &self.limits);
             }
             if call.manner == Manner::Upgrade {
-                // The rest of its body is still to come.
+                // The upgrade was declined. The request is complete unless part of its body is
+                // still outstanding.
                 call.asked |= call.body.1 == 0;
                 call.manner = Manner::Once;
             }
@@ -274,7 +281,7 @@ impl Agent {
         self.pass_head(id, head, end);
     }
 
-    /// Passes on a response's head, interim or final.
+    /// Forwards the headers of an interim or final response to the server.
     pub(super) fn pass_head(&mut self, id: CallId, mut head: ResponseHead, end: bool) {
         let upgraded = head.status == http::StatusCode::SWITCHING_PROTOCOLS;
         let interim = head.status.is_informational() && !upgraded;
@@ -298,8 +305,9 @@ impl Agent {
         }
     }
 
-    /// Says a head or trailers, and tells people if the node takes none so large. The call may be forgotten
-    /// by the time that it would hear of its reset.
+    /// Sends response headers or trailers to the server, and reports an error if they exceed the
+    /// node's size limit. The check is made here because the call may be removed before its reset
+    /// is polled.
     pub(super) fn say_fields(&mut self, id: CallId, word: Word) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (conn, stream) = (call.tunnel, call.stream);
@@ -339,7 +347,7 @@ impl Agent {
         }
     }
 
-    /// Request bytes have gone to the service: the caller may send as many more.
+    /// Returns credit to the caller for request bytes that were written to the service.
     pub(super) fn taken(&mut self, id: CallId, count: usize) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let known = call.skip.min(count);
@@ -360,8 +368,8 @@ impl Agent {
         }
     }
 
-    /// The connection failed under a call: tries once more if nothing can run twice by it, or
-    /// tells the server.
+    /// Handles a connection failure during a call. Retries on a new connection if that is safe, and
+    /// otherwise resets the call.
     pub(super) fn broken(&mut self, id: CallId, reason: Reason, reused: bool, sent: bool) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let again = reused
@@ -376,15 +384,16 @@ impl Agent {
             call.retries += 1;
             self.connect(id);
         } else if call.response < Response::Begun && reason == Reason::WriteTimeout {
-            // A node would take that reason for one of its tunnel.
+            // Send `UpstreamTimeout`, because the node would attribute `WriteTimeout` to the
+            // tunnel.
             self.say(id, Word::Reset(Reset { reason: Reason::UpstreamTimeout, started }));
             self.finish(id, Some(reason));
         } else if call.response < Response::Begun {
-            // Unless the request was at fault: whatever came, it was not a response.
+            // Report `BadResponse`, unless the request's own framing caused the failure.
             let told = reason == Reason::BadFraming;
             self.reset(id, if told { reason } else { Reason::BadResponse }, started);
         } else if call.response == Response::Ended {
-            // The service did not want the rest of the request.
+            // The service responded in full and closed without reading the rest of the request.
             self.say(id, rest_unwanted());
             self.finish(id, None);
         } else {
@@ -393,7 +402,7 @@ impl Agent {
     }
 }
 
-/// The service has answered, and wants no more of the request.
+/// Returns the reset that stops the rest of a request after the service has responded in full.
 pub(super) fn rest_unwanted() -> Word {
     Word::Reset(Reset { reason: Reason::Closed, started: true })
 }

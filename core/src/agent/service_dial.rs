@@ -1,4 +1,4 @@
-//! How a call comes by a connection to its service: an idle one, or one that is dialled.
+//! Obtains a service connection for a call, by reusing an idle connection or dialing a new one.
 
 use super::Agent;
 use super::call::{CallId, Path};
@@ -17,7 +17,7 @@ use alloc::string::ToString as _;
 use alloc::sync::Arc;
 
 impl Agent {
-    /// Finds a connection for a call, or has one made.
+    /// Assigns a call to an existing service connection, or opens a new one.
     pub(super) fn connect(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let Some(service) = self.listeners.get(call.listener).map(|one| one.service) else {
@@ -31,7 +31,7 @@ impl Agent {
         }
     }
 
-    /// Looks for an address of the call's service, to dial it.
+    /// Resolves the name of a call's service, and dials it if the addresses are cached.
     pub(super) fn reach(&mut self, id: CallId) {
         let Some(service) = self.service_of(id) else { return };
         match self.look(service, Waiter::Call(id)) {
@@ -40,7 +40,7 @@ impl Agent {
         }
     }
 
-    /// The addresses of a call's service came, or why there are none.
+    /// Continues a call with the result of its service's DNS lookup.
     pub(super) fn service_resolved(&mut self, id: CallId, result: Result<bool, Fault>) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let Path::Resolving { stale } = call.path else { return };
@@ -50,7 +50,7 @@ impl Agent {
         }
     }
 
-    /// Dials the next address of a call's service, after `tried` others, of which the last ended
+    /// Dials the next address of a call's service. `tried` addresses have already failed, the last
     /// with `fault`.
     fn dial_service(&mut self, id: CallId, tried: usize, cached: bool, fault: Fault) {
         let Some(service) = self.service_of(id) else { return };
@@ -74,7 +74,8 @@ impl Agent {
         self.mark(conn);
     }
 
-    /// No address worked: asks for new ones, if those were old.
+    /// Handles the failure of all of a service's addresses. If they came from the cache, resolves
+    /// the name again before failing the call.
     fn service_exhausted(&mut self, id: CallId, cached: bool, fault: Fault) {
         let Some(service) = self.service_of(id) else { return };
         self.names.distrust(service);
@@ -109,7 +110,7 @@ impl Agent {
         }
     }
 
-    /// A connection to a service is there: its call begins.
+    /// Sends the waiting call's request on a newly established HTTP/1 connection.
     pub(super) fn local_connected(&mut self, conn: ConnId) {
         let now = self.clock.now();
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
@@ -127,7 +128,7 @@ impl Agent {
         }
     }
 
-    /// A connection to a service never came to be.
+    /// Handles a failed attempt to connect to a service, by trying the next address.
     pub(super) fn local_undialed(&mut self, conn: ConnId, fault: Fault) {
         let call = self.conns.get_mut(conn).and_then(Conn::take_dialer);
         self.remove(conn);

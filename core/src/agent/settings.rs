@@ -1,4 +1,4 @@
-//! What an agent is told before it begins.
+//! The configuration of an agent.
 
 use crate::endpoints::EndpointRule;
 use crate::head::{valid_target, valid_value};
@@ -12,49 +12,50 @@ use core::net::Ipv6Addr;
 use core::time::Duration;
 use thiserror::Error;
 
-/// Everything that one agent works by, checked by [`Agent::new`](super::Agent::new).
+/// The configuration of one agent, which [`Agent::new`](super::Agent::new) validates.
 ///
-/// A process may split its listeners over several agents, one per worker, that share the rest.
+/// A process can split its listeners across several agents, one per worker, with otherwise
+/// identical settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settings {
-    /// Whom it connects to.
+    /// The server to connect to.
     pub server: Server,
-    /// How it speaks with it.
+    /// The transport to the server.
     pub wire: Wire,
-    /// The proxy behind which that is, if it is behind one.
+    /// The HTTP proxy through which to connect, if any.
     pub proxy: Option<Proxy>,
-    /// What it shows for itself, if the server asks for tokens.
+    /// The bearer token to present, if the server requires one.
     pub token: Option<String>,
-    /// Whether the token may change while it runs ([`Letter::Token`](super::Letter::Token)): then
-    /// one that is refused is no reason to give up.
+    /// Whether the token can be replaced at runtime with [`Letter::Token`](super::Letter::Token).
+    /// If so, the agent keeps retrying when a token is rejected.
     pub fresh_tokens: bool,
-    /// Who it is, for people.
+    /// The human-readable identity that the agent sends to the server.
     pub identity: Identity,
-    /// What it serves. May be empty: then it is done at once.
+    /// The endpoints to serve. If the list is empty, the agent finishes immediately.
     pub listeners: Vec<Listener>,
-    /// How it speaks with the service of each of them, in their order. Where there is none:
-    /// [`Wire::Plain`].
+    /// The transport to each listener's service, in the order of `listeners`. Missing entries
+    /// default to [`Wire::Plain`].
     pub service_wires: Vec<Wire>,
-    /// By which version of HTTP it does, in their order. Where there is none: [`Protocol::Auto`] by
-    /// a plain wire, and else [`Protocol::Http1`].
+    /// The HTTP version for each listener's service, in the order of `listeners`. Missing entries
+    /// default to [`Protocol::Auto`] on a plain transport, and otherwise to [`Protocol::Http1`].
     pub service_protocols: Vec<Protocol>,
-    /// Who may ask each of them for what, in their order: less than the node allows, or the same where
-    /// there is none.
+    /// The access rule for each listener's service, in the order of `listeners`. A rule can only
+    /// restrict what the node allows. A missing entry adds no restriction.
     pub service_rules: Vec<Option<EndpointRule>>,
-    /// Tunnels that each listener has, each to another node, where there are as many: from 1 to
-    /// [`TUNNELS_MAX`](super::TUNNELS_MAX).
+    /// The number of tunnels per listener, from 1 to [`TUNNELS_MAX`](super::TUNNELS_MAX). Each goes
+    /// to a different node, if the cluster has enough nodes.
     pub tunnels: usize,
-    /// How long a drain waits for calls under way before it cuts them.
+    /// How long a graceful shutdown waits for calls in flight before aborting them.
     pub grace: Duration,
-    /// Whether each finished call becomes a [`Note::Request`](crate::note::Note::Request).
+    /// Whether to emit a [`Note::Request`](crate::note::Note::Request) for each finished call.
     pub log_requests: bool,
-    /// Whether paths stand there with their query, which may hold secrets.
+    /// Whether logged paths include the query string, which can contain secrets.
     pub log_queries: bool,
 }
 
 impl Settings {
-    /// The settings that differ least from the defaults: no token, two tunnels for each listener,
-    /// a grace period of one minute, no request log.
+    /// Creates settings with the defaults: no token, two tunnels per listener, a grace period of
+    /// one minute, and no request logging.
     pub fn new(server: Server, identity: Identity, listeners: Vec<Listener>) -> Self {
         let grace = Duration::from_mins(1);
         Self {
@@ -75,7 +76,7 @@ impl Settings {
         }
     }
 
-    /// Refuses what could not work, or would write malformed heads.
+    /// Rejects settings that cannot work or that would produce malformed HTTP requests.
     pub fn check(&self) -> Result<(), SettingsError> {
         check_place(&self.server.host, self.server.port)?;
         if let Some(proxy) = &self.proxy {
@@ -104,109 +105,112 @@ impl Settings {
     }
 }
 
-/// What people know a service by, which is spoken with so: `host:port`, or a URL if it is of TLS.
+/// Returns the display name of a service: `host:port` on a plain transport, and otherwise an
+/// `https://` URL.
 pub fn service_name(service: &Service, wire: Wire) -> String {
     let authority = authority(&service.host, service.port, wire);
     if wire == Wire::Plain { authority } else { format!("https://{authority}") }
 }
 
-/// The node, or what stands before the nodes, that an agent connects to.
+/// The address that an agent connects to: a node, or a load balancer in front of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Server {
     /// A host name or an IP address, without brackets.
     pub host: String,
     /// The upstream port.
     pub port: u16,
-    /// What goes before `/pico/v1/listener/…`, if a proxy serves it below a path: empty, or a
-    /// path that begins with `/`.
+    /// The path prefix before `/pico/v1/listener/…`, for a server that a reverse proxy exposes
+    /// under a subpath. Must be empty or start with `/`.
     pub prefix: String,
 }
 
-/// A proxy, which is dialled in the server's place.
+/// An HTTP proxy that the agent dials instead of the server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Proxy {
     /// A host name or an IP address, without brackets.
     pub host: String,
-    /// Its port.
+    /// The proxy's port.
     pub port: u16,
-    /// Has it open the way, and then speaks with the server as [`Settings::wire`] does.
+    /// The transport that connects through the proxy and then applies [`Settings::wire`] to the
+    /// server.
     pub wire: Wire,
 }
 
-/// One endpoint and the service behind it.
+/// An endpoint and the local service that handles its requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listener {
-    /// The name under which clients reach it.
+    /// The endpoint ID that clients use to reach the service.
     pub endpoint: EndpointId,
-    /// Where requests go.
+    /// The service to which requests are forwarded.
     pub service: Service,
-    /// What the service sees as `Host`.
+    /// The `Host` header that the service receives.
     pub host_header: HostHeader,
 }
 
-/// A local service.
+/// The address of a local service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Service {
     /// A host name or an IP address, without brackets.
     pub host: String,
-    /// Its port.
+    /// The service's port.
     pub port: u16,
 }
 
 impl Service {
-    /// `host:port`, as it stands in a `Host` field and in what people are told.
+    /// Returns `host:port` as it appears in a `Host` header and in logs.
     pub fn authority(&self) -> String {
         authority(&self.host, self.port, Wire::Plain)
     }
 }
 
-/// By which version of HTTP a service is spoken with.
+/// The HTTP version that an agent uses with a service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Protocol {
-    /// Calls by gRPC, which exist in HTTP/2 only, by that and this wire; all else by HTTP/1.
+    /// HTTP/2 over this transport for gRPC requests, which require it, and HTTP/1 for all others.
     Auto(Wire),
-    /// HTTP/1.
+    /// HTTP/1 for all requests.
     Http1,
-    /// HTTP/2 by this wire, but for upgrades.
+    /// HTTP/2 over this transport, except for upgrades and connection-bound authentication.
     Http2(Wire),
 }
 
-/// What becomes of a request's `Host`.
+/// How the agent sets the `Host` header of requests to a service.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum HostHeader {
-    /// It stays as the client sent it.
+    /// Keep the value that the client sent.
     #[default]
     Keep,
-    /// It becomes the service's host and port.
+    /// Replace the value with the service's host and port.
     Rewrite,
-    /// It becomes this.
+    /// Replace the value with this string.
     Value(String),
 }
 
-/// Why settings were refused.
+/// Why an agent's settings are invalid.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum SettingsError {
-    /// A host that is empty or holds what no host name holds.
+    /// A host is empty, too long, or contains characters that are not allowed in a host name.
     #[error("expected a host name or an IP address, not {0:?}")]
     Host(String),
-    /// Port 0, which nobody can listen on.
+    /// The port of this host is 0.
     #[error("expected a port from 1 to 65535 for {0}")]
     Port(String),
-    /// No tunnels, or too many.
+    /// The number of tunnels is out of range.
     #[error("expected 1 to {max} tunnels for each listener, not {0}", max = super::TUNNELS_MAX)]
     Tunnels(usize),
-    /// A path prefix that is not a plain path.
+    /// The server's path prefix is not an absolute path, or has a query or fragment.
     #[error("expected a path that begins with '/', not {0:?}")]
     Prefix(String),
-    /// A token that no header can carry. It is a secret and not shown.
+    /// The token is not valid in an HTTP header. The error omits the token, which is a secret.
     #[error("the token must be visible ASCII without blanks")]
     Token,
-    /// A `Host` that no header can carry.
+    /// The `Host` value configured for this endpoint is not valid in an HTTP header.
     #[error("the host header for endpoint {0} must be a header value")]
     HostHeader(String),
 }
 
-/// `host:port` as it stands in a `Host` field: an IPv6 address in brackets, the usual port left out.
+/// Formats `host:port` for a `Host` header. Puts an IPv6 address in brackets and omits the
+/// transport's default port.
 pub(super) fn authority(host: &str, port: u16, wire: Wire) -> String {
     let literal = host.parse::<Ipv6Addr>().is_ok();
     let usual = if wire == Wire::Plain { 80 } else { 443 };

@@ -1,10 +1,12 @@
-//! Connections to services that many calls share, by HTTP/2.
+//! HTTP/2 connections to local services, each shared by many calls.
 //!
-//! A call goes on the first one that has room. If none has, it waits for the next, which is dialled
-//! for one of those who wait: however many calls begin at once, one connection at a time is made.
+//! A call uses the first connection that has a stream available. If none has, the call waits for a
+//! new connection, which is dialed on behalf of one of the waiting calls. Only one connection is
+//! dialed at a time, however many calls start at once.
 //!
-//! A service that has fallen silent may be gone or busy, and nobody can tell. So what it has is left to
-//! it, and new calls wait for the first word: of the service on that connection, or on another one.
+//! A service that stops responding may be down or just busy, and the agent cannot distinguish the
+//! two. Calls in flight therefore stay on their connection, and new calls wait until the service
+//! sends data on that connection or on a new one.
 
 use super::Agent;
 use super::call::{CallId, Path, Tail};
@@ -24,45 +26,47 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// The shared connections to a service, and who waits for one.
+/// The HTTP/2 connections to a service, and the calls that are waiting for one.
 #[derive(Default, Debug)]
 pub(super) struct Sharing {
-    /// Those that are there.
+    /// The established connections.
     conns: Vec<ConnId>,
-    /// The call for which one is being made.
+    /// The call on whose behalf a new connection is being dialed.
     dialer: Option<CallId>,
-    /// Calls for which none had room.
+    /// Calls that are waiting for a connection with an available stream.
     waiting: VecDeque<CallId>,
-    /// How many have ended one after the other while calls waited, and took none of them.
+    /// The number of consecutive connections that closed without carrying any of the waiting calls.
     useless: u8,
 }
 
 impl Sharing {
-    /// A connection is no more.
+    /// Removes a closed connection.
     pub(super) fn forget(&mut self, conn: ConnId) {
         self.conns.retain(|other| *other != conn);
     }
 }
 
-/// So many connections are tried, and then all who wait are told that there is no service.
+/// After this many consecutive connections close unused, all waiting calls fail as
+/// `ServiceUnreachable`.
 const USELESS_MAX: u8 = 2;
-/// How often a request is made again that a service has not taken: some take few on each connection.
+/// The maximum number of retries of a request that the service refused unprocessed. Some services
+/// accept only a few requests per connection.
 const REFUSALS_MAX: u8 = 8;
 
-/// One such connection.
+/// An HTTP/2 connection to a local service.
 #[derive(Debug)]
 pub(super) struct SharedConnection {
-    /// To whose service.
+    /// The index of the listener whose service this connection leads to.
     pub(super) listener: usize,
-    /// For whom it is dialled.
+    /// The call on whose behalf the connection is being dialed.
     pub(super) dialer: Option<CallId>,
-    /// Its machine, once it is connected.
+    /// The HTTP/2 client state machine, or `None` while connecting.
     pub(super) http: Option<Machine>,
-    /// The calls on it.
+    /// The calls in flight, keyed by stream.
     calls: BTreeMap<StreamId, CallId>,
-    /// Whether it ever had one.
+    /// Whether the connection has ever carried a call.
     used: bool,
-    /// When dialling has taken too long, or idleness.
+    /// The deadline of the connect timeout or the idle timeout.
     pub(super) due: Option<Instant>,
 }
 
@@ -72,12 +76,12 @@ impl SharedConnection {
         Self { listener, dialer, http: None, calls: BTreeMap::new(), used: false, due: Some(due) }
     }
 
-    /// Passes on what the socket did.
+    /// Passes a socket event to the HTTP/2 state machine.
     pub(super) fn feed(&mut self, now: Instant, event: Event) {
         self.tell(now, event.into());
     }
 
-    /// Passes on a word of the request on this stream.
+    /// Passes a stream event from the caller to the HTTP/2 stream `stream`.
     pub(super) fn say(&mut self, now: Instant, stream: StreamId, word: Word) {
         let input = match word {
             Word::Data { bytes, end } => Input::Data { stream, bytes, end },
@@ -87,7 +91,7 @@ impl SharedConnection {
                 self.calls.remove(&stream);
                 Input::Abort(stream)
             }
-            // Requests begin with their stream, and nobody answers a service.
+            // Request heads go through `begin_stream`, and responses are never sent to a service.
             Word::Request { .. } | Word::Response { .. } => return,
         };
         self.tell(now, input);
@@ -101,7 +105,7 @@ impl SharedConnection {
 }
 
 impl Agent {
-    /// Puts a call on a connection that others may share, or has it wait for one.
+    /// Assigns a call to an HTTP/2 connection, or queues it until one is available.
     pub(super) fn share(&mut self, at: usize, id: CallId) {
         if let Some(listener) = self.listeners.get_mut(at) {
             listener.sharing.waiting.push_back(id);
@@ -109,7 +113,8 @@ impl Agent {
         }
     }
 
-    /// Puts those who wait on connections that have room, and has another made if there is none.
+    /// Assigns waiting calls to connections with available streams, and dials a new connection if
+    /// there are none.
     fn serve_waiting(&mut self, at: usize) {
         while let Some(sharing) = self.listeners.get_mut(at).map(|listener| &mut listener.sharing)
             && let Some(id) = sharing.waiting.front().copied()
@@ -121,7 +126,8 @@ impl Agent {
                 })
             };
             let silent = open().any(|(_, http)| http.is_silent());
-            // A busy service would not look at another connection either, though its system takes it.
+            // While the service is unresponsive, wait for its preface on a new connection: the
+            // kernel accepts connections even if the service is too busy to read them.
             let greets = |http: &Machine| silent && !http.is_silent() && !http.is_greeted();
             let room = open().find_map(|(conn, http)| {
                 let stream = http.next_stream()?;
@@ -139,7 +145,8 @@ impl Agent {
                 if sharing.useless < USELESS_MAX {
                     self.reach(id);
                 } else {
-                    // Somebody takes connections in the stead of a service that is gone.
+                    // Something, such as a port forwarder, accepts connections for a service that
+                    // is down.
                     sharing.useless = 0;
                     self.unreachable_service(id, Fault::Reset);
                 }
@@ -149,8 +156,8 @@ impl Agent {
         }
     }
 
-    /// A call is over or elsewhere: if a connection was being made for it, the next one who waits
-    /// sees to that.
+    /// Handles a call that no longer needs a connection. If one was being dialed on its behalf, the
+    /// next waiting call takes over.
     pub(super) fn stop_dialing(&mut self, at: usize, id: CallId) {
         if let Some(listener) = self.listeners.get_mut(at)
             && listener.sharing.dialer == Some(id)
@@ -160,20 +167,20 @@ impl Agent {
         }
     }
 
-    /// No connection can be made for a call. Returns it, and whoever waits for the same one and would
-    /// only find out the same; but for those who have found room on another by now.
+    /// Handles a failure to connect on behalf of a call. Returns the calls to fail: that call and
+    /// all waiting calls, except those that now fit on an existing connection.
     pub(super) fn shared_undialed(&mut self, at: usize, id: CallId) -> VecDeque<CallId> {
         if let Some(listener) = self.listeners.get_mut(at) {
             listener.sharing.waiting.push_front(id);
         }
-        // Nothing is dialled by this: that is still being done for the call.
+        // This does not start another dial, because `dialer` is still set.
         self.serve_waiting(at);
         let Some(listener) = self.listeners.get_mut(at) else { return VecDeque::new() };
         listener.sharing.dialer = None;
         core::mem::take(&mut listener.sharing.waiting)
     }
 
-    /// A connection is there.
+    /// Starts HTTP/2 on a newly established connection and assigns waiting calls to it.
     pub(super) fn shared_connected(&mut self, conn: ConnId) {
         let now = self.clock.now();
         let Some(held) = self.conns.get_mut(conn) else { return };
@@ -190,7 +197,7 @@ impl Agent {
                 listener.sharing.waiting.push_front(id);
             }
         }
-        // It waits like the others from now on: the connection is not its own.
+        // The connection is now shared, so the call that dialed it waits like any other.
         if let Some(call) = dialer.and_then(|id| self.calls.get_mut(id)) {
             call.path = Path::Resolving { stale: None };
         }
@@ -198,8 +205,8 @@ impl Agent {
         self.serve_waiting(at);
     }
 
-    /// Gives a call's request to the machine of a connection. What another try would need is
-    /// kept: a service may refuse a request, or leave before it has seen it.
+    /// Sends a call's request on a new HTTP/2 stream. Keeps a copy for a retry, because the service
+    /// can refuse the stream or shut down before processing it.
     fn begin_stream(&mut self, conn: ConnId, stream: StreamId, id: CallId) {
         let now = self.clock.now();
         let Some(call) = self.calls.get_mut(id) else { return };
@@ -228,7 +235,7 @@ impl Agent {
         self.mark(conn);
     }
 
-    /// Takes all that the machine on `conn` asks for.
+    /// Polls the HTTP/2 state machine of `conn` and handles all its actions.
     pub(super) fn drain_shared(&mut self, conn: ConnId) {
         while let Some(shared) = self.conns.get_mut(conn).and_then(Conn::shared_mut)
             && let Some(http) = &mut shared.http
@@ -265,7 +272,8 @@ impl Agent {
                 }
                 client::Action::Failed { stream, reason, started } => {
                     if let Some(id) = shared.calls.remove(&stream) {
-                        // A service that refuses where there is room sheds load, and is spared.
+                        // A service that refuses a stream below its concurrency limit is shedding
+                        // load, so retry at most once.
                         let sheds = http.next_stream().is_some();
                         if let Some(call) = self.calls.get_mut(id) {
                             call.replay.take_if(|_| sheds && call.retries > 0);
@@ -281,7 +289,8 @@ impl Agent {
                 client::Action::Finish => self.actions.push_back(Action::Finish(conn)),
                 client::Action::Closed(reason) => {
                     let at = shared.listener;
-                    // Whoever does not greet in time may only be busy.
+                    // A timeout before the service's preface does not count as a failure: the
+                    // service may just be busy.
                     let is_late = matches!(reason, Reason::UpstreamTimeout | Reason::IdleTimeout);
                     let is_useless = !shared.used && !is_late;
                     self.remove(conn);
@@ -298,8 +307,8 @@ impl Agent {
         self.settle_shared(conn);
     }
 
-    /// An exchange is over. If its response came before the end of its request, the service did not
-    /// want the rest.
+    /// Handles a finished HTTP/2 stream. If the response completed before the request did, stops
+    /// the rest of the request.
     fn exchanged(&mut self, id: CallId) {
         if self.calls.get_mut(id).is_some_and(|call| call.response == Response::Ended) {
             self.say(id, rest_unwanted());
@@ -307,8 +316,9 @@ impl Agent {
         }
     }
 
-    /// There may be room again for somebody who waits. If there is nobody, an idle connection is
-    /// kept for a while: who ends it says by that which requests it has not taken.
+    /// Starts the idle timeout of an unused connection, and assigns waiting calls to available
+    /// streams. Keeping the connection is safe, because a service that closes it reports
+    /// unprocessed requests in `GOAWAY`.
     fn settle_shared(&mut self, conn: ConnId) {
         let now = self.clock.now();
         let Some(shared) = self.conns.get_mut(conn).and_then(Conn::shared_mut) else { return };
@@ -319,7 +329,7 @@ impl Agent {
         self.serve_waiting(at);
     }
 
-    /// Begins nothing more on a connection, which ends with the last call on it.
+    /// Drains an HTTP/2 connection: it accepts no new calls and closes after its last one.
     pub(super) fn leave_shared(&mut self, conn: ConnId) {
         let now = self.clock.now();
         if let Some(shared) = self.conns.get_mut(conn).and_then(Conn::shared_mut) {
@@ -328,7 +338,7 @@ impl Agent {
         }
     }
 
-    /// The driver has lost a connection.
+    /// Handles an I/O error on an HTTP/2 service connection.
     pub(super) fn shared_lost(&mut self, conn: ConnId, fault: Fault) {
         let now = self.clock.now();
         if let Some(held) = self.conns.get_mut(conn) {

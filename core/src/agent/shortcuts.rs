@@ -1,6 +1,8 @@
-//! Shortcuts: more tunnels, to the nodes from which many calls of a tunnel come (`spec/shortcuts.md`).
+//! Shortcuts: additional tunnels to the entry nodes that forward many calls to one of the agent's
+//! tunnels (`spec/shortcuts.md`).
 //!
-//! No registration knows of one, so whatever becomes of it changes nothing about who is online.
+//! Shortcuts are tracked separately from registrations, so their state never affects whether a
+//! listener is online.
 
 use super::conn::Conn;
 use super::failure::Failure;
@@ -14,36 +16,37 @@ use crate::tunnel::shortcut::ShortcutField;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// One that a node has offered.
+/// A shortcut that a node has offered.
 #[derive(Debug)]
 pub(super) struct Shortcut {
-    /// The tunnel for which it stands in, and whose that is.
+    /// The tunnel that the shortcut substitutes for. `registration` owns that tunnel.
     tunnel: ConnId,
     registration: usize,
     field: ShortcutField,
-    /// How often the server was dialled for it.
+    /// The number of connection attempts made for the shortcut.
     dials: usize,
     stage: Stage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// It waits for the server's addresses: those of its tunnel may be days old.
+    /// Waiting for a DNS lookup of the server, because the tunnel's addresses may be days old.
     Resolving,
-    /// It waits for its turn to dial.
+    /// Waiting to dial, because only one shortcut connects at a time.
     Queued,
-    /// From dialling to the answer.
+    /// Connecting, from the dial to the handshake response.
     Trying(ConnId),
-    /// It is kept until then, and longer if it has brought many more calls than these by that time.
+    /// Open until at least `until`. The shortcut is kept longer if by then it has carried
+    /// `CALLS_MIN` calls beyond the count `calls`.
     Open { conn: ConnId, until: Instant, calls: u64 },
-    /// Calls under way end on it.
+    /// Draining: calls in flight can still finish.
     Leaving(ConnId),
-    /// It is not tried again until then.
+    /// Failed, and not retried before this time.
     Failed(Instant),
 }
 
 impl Shortcut {
-    /// Its connection, if it has one.
+    /// Returns the shortcut's connection, if it has one.
     const fn conn(&self) -> Option<ConnId> {
         match self.stage {
             Stage::Trying(conn) | Stage::Open { conn, .. } | Stage::Leaving(conn) => Some(conn),
@@ -53,8 +56,8 @@ impl Shortcut {
 }
 
 impl Agent {
-    /// The node of a tunnel says whether there should be a shortcut to this other one; if not, only a
-    /// spliced one is meant.
+    /// Handles a shortcut offer on `tunnel`. If `wanted` is set, opens a shortcut to the entry node
+    /// `first`. Otherwise drains the existing shortcut, but only if it is spliced.
     pub(super) fn shortcut_offered(&mut self, tunnel: ConnId, first: Boot, wanted: bool) {
         let Some(uplink) = self.uplink_mut(tunnel) else { return };
         let (registration, Some(holder)) = (uplink.registration, uplink.boot) else { return };
@@ -64,7 +67,8 @@ impl Agent {
         });
         let may_have_more = self.registrations.len() > self.listeners.len();
         if let Some(Shortcut { stage: Stage::Open { conn, until, .. }, .. }) = known {
-            // It may get no calls yet, because other tunnels of the holder have none.
+            // Extend the shortcut's lifetime. It may be receiving no calls only because the owning
+            // node's other tunnels have no shortcuts yet.
             *until = self.clock.now() + KEPT;
             let conn = *conn;
             if !wanted && self.uplink_mut(conn).is_some_and(|its| its.boot == Some(holder)) {
@@ -81,7 +85,8 @@ impl Agent {
         }
     }
 
-    /// The server's addresses are as fresh as they can be had.
+    /// Queues the shortcuts that were waiting for the server's DNS lookup, whether or not it
+    /// succeeded.
     pub(super) fn shortcuts_resolved(&mut self) {
         for one in self.shortcuts.iter_mut().filter(|one| one.stage == Stage::Resolving) {
             one.stage = Stage::Queued;
@@ -89,21 +94,23 @@ impl Agent {
         self.shortcuts_changed = true;
     }
 
-    /// What is asked for on this connection, if it is dialled for a shortcut.
+    /// Returns the shortcut header to send on `conn`, or `None` if `conn` is not a shortcut.
     pub(super) fn shortcut_field(&self, conn: ConnId) -> Option<ShortcutField> {
         self.shortcuts.iter().find(|one| one.conn() == Some(conn)).map(|one| one.field)
     }
 
-    /// A node has granted it.
+    /// Marks a shortcut as open after a node granted it.
     pub(super) fn shortcut_opened(&mut self, conn: ConnId) {
         let until = self.clock.now() + KEPT;
         self.move_shortcut(conn, |_| Stage::Open { conn, until, calls: 0 });
     }
 
-    /// A connection is over. Says whether it was that of a shortcut.
+    /// Updates the shortcut whose connection `conn` has closed. Returns `false` if `conn` was not a
+    /// shortcut.
     pub(super) fn shortcut_ended(&mut self, conn: ConnId, failure: Failure) -> bool {
         let now = self.clock.now();
-        // Another address, or another node behind it, may do.
+        // Retry after a wrong node or a connection error: the next attempt may reach another
+        // address or node.
         let unreached = matches!(failure.why, Why::Fault(_)) && self.proxy.is_none();
         let known = self.move_shortcut(conn, |stage| match stage {
             Stage::Trying(_) if failure.taken || unreached => Stage::Queued,
@@ -120,7 +127,8 @@ impl Agent {
         known
     }
 
-    /// Leaves this connection in good order, if it is that of a shortcut.
+    /// Drains `conn` if it is an open shortcut, or closes it if it is a shortcut that is still
+    /// connecting.
     pub(super) fn leave_shortcut(&mut self, conn: ConnId) {
         let now = self.clock.now();
         if self.uplink_mut(conn).is_some_and(|uplink| uplink.stage.is_open()) {
@@ -132,7 +140,7 @@ impl Agent {
         }
     }
 
-    /// Leaves those that are of no more use, and dials for the next one.
+    /// Closes shortcuts that are no longer useful, and dials the next queued shortcut.
     pub(super) fn review_shortcuts(&mut self) {
         let now = self.clock.now();
         let (mut all, mut useless) = (core::mem::take(&mut self.shortcuts), Vec::new());
@@ -174,8 +182,9 @@ impl Agent {
         }
     }
 
-    /// Dials the server's next address. Nobody can say which node is behind it, so it tries for a while
-    /// to reach the first node itself, before it is content with a splice.
+    /// Dials the server's next address for a shortcut. The agent cannot choose which node it
+    /// reaches, so it makes several attempts to reach the entry node directly before it accepts a
+    /// splice.
     fn dial_shortcut(&mut self, shortcut: &mut Shortcut) -> Option<ConnId> {
         let nodes = self.registrations.get(shortcut.registration)?.nodes;
         let direct = 2 * nodes.clamp(2, super::TUNNELS_MAX);
@@ -188,7 +197,8 @@ impl Agent {
         Some(self.dial_uplink(shortcut.registration, to))
     }
 
-    /// Moves the shortcut of this connection on. Says whether there is one.
+    /// Applies `next` to the stage of the shortcut on `conn`. Returns `false` if `conn` is not a
+    /// shortcut.
     fn move_shortcut(&mut self, conn: ConnId, next: impl FnOnce(Stage) -> Stage) -> bool {
         let found = self.shortcuts.iter_mut().find(|one| one.conn() == Some(conn));
         self.shortcuts_changed |= found.is_some();
@@ -196,9 +206,9 @@ impl Agent {
     }
 }
 
-/// How long a shortcut is kept at least, and none is tried in the place of one that failed.
+/// The minimum lifetime of a shortcut, and the delay before a failed shortcut can be tried again.
 const KEPT: Duration = Duration::from_mins(1);
-/// Calls in that time for which it is kept as long again.
+/// The number of calls that a shortcut must carry per `KEPT` period to stay open.
 const CALLS_MIN: u64 = 100;
-/// Shortcuts in any stage.
+/// The maximum number of shortcuts, in any stage.
 const SHORTCUTS_MAX: usize = 32;

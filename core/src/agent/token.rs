@@ -1,4 +1,4 @@
-//! What an agent shows for itself, which may change while it runs.
+//! The agent's bearer token, which can be replaced at runtime.
 
 use super::Agent;
 use super::registration::{Registration, Stage};
@@ -6,8 +6,10 @@ use crate::head::valid_target;
 use crate::{auth, rpc};
 use core::time::Duration;
 
-/// What an agent shows for itself. It is a secret and not shown to people; a process has few of
-/// them, and keeps each to its end.
+/// A bearer token with which an agent authenticates. Its `Debug` output omits the value, which is a
+/// secret.
+///
+/// The string is `'static` because a process uses few tokens and keeps each until it exits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Token(pub &'static str);
 
@@ -18,8 +20,8 @@ impl core::fmt::Debug for Token {
 }
 
 impl Agent {
-    /// Shows another token from now on, also to the nodes that it has tunnels to. Whoever waits
-    /// because one was refused begins anew at once.
+    /// Replaces the agent's token and sends the new one on all open tunnels. Registrations that are
+    /// backing off after a rejected token retry immediately.
     pub(super) fn take_token(&mut self, Token(token): Token) {
         let is_new = self.token.as_deref() != Some(token);
         let can_be_shown = (1..=auth::TOKEN_MAX).contains(&token.len());

@@ -1,4 +1,4 @@
-//! A connection to the server: dialled, then shaken hands with, then a tunnel.
+//! Connections to the server: dialing, the WebSocket handshake, and the resulting tunnel.
 
 use super::Agent;
 use super::call::CallId;
@@ -24,28 +24,30 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// One connection to the server, for one registration.
+/// A connection to the server on behalf of one registration.
 #[derive(Debug)]
 pub(super) struct Uplink {
-    /// Whose it is.
+    /// The index of the registration that owns the connection.
     pub(super) registration: usize,
-    /// When dialling, or all up to the first round trip, has taken too long.
+    /// The deadline for connecting, for the handshake and first ping, or for draining a tunnel that
+    /// has been replaced.
     pub(super) due: Option<Instant>,
     pub(super) stage: Stage<Dial, CallId>,
-    /// Which run of a node it is connected to, if that says so.
+    /// The instance ID of the connected node, if the node sent one.
     pub(super) boot: Option<Boot>,
-    /// Until when it counts as busy with large bodies, if it ever was.
+    /// The time until which the tunnel counts as busy with large bodies, or `None` if it never was.
     pub(super) busy: Option<Instant>,
-    /// Which of the agent's tokens it has shown.
+    /// The generation of the token that was presented in the handshake.
     token: usize,
-    /// What the node calls itself.
+    /// The name of the connected node.
     node: String,
-    /// Whether our drain is over, and the tunnel to be closed once all is handed on.
+    /// Whether the agent's drain has completed, so that the tunnel closes once its last frames are
+    /// queued.
     drained: bool,
 }
 
 impl Uplink {
-    /// A connection that is being dialled until `due`.
+    /// Creates an uplink that is being dialed, with the connect deadline `due`.
     pub(super) fn new(now: Instant, registration: usize, due: Instant) -> Self {
         let stage = Stage::Opening(Dial::Connecting(now));
         let node = String::new();
@@ -61,33 +63,33 @@ impl Uplink {
         }
     }
 
-    /// Whether it has not yet connected.
+    /// Returns `true` if the connection is not established yet.
     pub(super) fn is_dialing(&self) -> bool {
         matches!(self.stage, Stage::Opening(Dial::Connecting(_)))
     }
 
-    /// The tunnel, once there is one.
+    /// Returns the tunnel state machine, once the handshake has completed.
     pub(super) fn tunnel_mut(&mut self) -> Option<&mut tunnel::Machine<CallId>> {
         if let Stage::Open(tunnel) = &mut self.stage { Some(tunnel) } else { None }
     }
 }
 
-/// What one of the children asks for.
+/// An action from an uplink's handshake or tunnel state machine.
 enum Step {
     Handshake(HandshakeEvent),
     Tunnel(tunnel::Action<CallId>),
 }
 
 impl Agent {
-    /// Dials the server for a registration, which has tried `tried` addresses in this attempt.
-    /// `None` when there is no other address.
+    /// Dials the next server address for a registration that has already tried `tried` addresses in
+    /// this attempt. Returns `None` if no address is left.
     pub(super) fn dial_server(&mut self, at: usize, first: usize, tried: usize) -> Option<ConnId> {
         let to = self.names.address(self.server, first, tried)?;
         self.registrations.get_mut(at).into_iter().for_each(|one| one.dials(to));
         Some(self.dial_uplink(at, to))
     }
 
-    /// Dials this address of the server for a registration, or for a shortcut of its tunnel.
+    /// Dials the server address `to` for a registration, or for a shortcut of its tunnel.
     pub(super) fn dial_uplink(&mut self, at: usize, to: SocketAddr) -> ConnId {
         let due = self.clock.now() + self.limits.dial_timeout;
         let conn = self.ids.issue();
@@ -100,7 +102,7 @@ impl Agent {
         conn
     }
 
-    /// The socket is there: asks for the WebSocket.
+    /// Starts the WebSocket handshake on a newly established connection.
     pub(super) fn ask_for_tunnel(&mut self, conn: ConnId) {
         let (now, shortcut) = (self.clock.now(), self.shortcut_field(conn));
         let Some(uplink) = self.conns.get_mut(conn).and_then(Conn::uplink_mut) else { return };
@@ -123,7 +125,7 @@ impl Agent {
         self.mark(conn);
     }
 
-    /// Takes all that the children of `conn` ask for.
+    /// Polls the handshake or tunnel state machine of `conn` and handles all its actions.
     pub(super) fn drain_uplink(&mut self, conn: ConnId) {
         let now = self.clock.now();
         while let Some(uplink) = self.uplink_mut(conn) {
@@ -154,7 +156,7 @@ impl Agent {
         self.untagged.clear();
     }
 
-    /// The driver has lost the connection.
+    /// Handles an I/O error on a connection to the server.
     pub(super) fn uplink_lost(&mut self, conn: ConnId, fault: Fault) {
         let now = self.clock.now();
         self.drain_uplink(conn);
@@ -169,7 +171,7 @@ impl Agent {
         }
     }
 
-    /// The time that the agent itself allows has run out.
+    /// Handles the expiry of an uplink's `due` deadline.
     pub(super) fn uplink_expired(&mut self, conn: ConnId) {
         let Some(uplink) = self.conns.get_mut(conn).and_then(Conn::uplink_mut) else { return };
         uplink.due = None;
@@ -191,7 +193,7 @@ impl Agent {
         match event {
             HandshakeEvent::Agreed(head) => self.agreed(conn, &head.fields),
             HandshakeEvent::Refused(refusal) => self.refused(conn, &refusal),
-            // It ended before it was answered, and no tunnel with it.
+            // The connection closed during the handshake, before a tunnel existed.
             HandshakeEvent::Failed(Reason::ConnectionLost) => {
                 self.not_opened(conn, Why::Reason(Reason::UpstreamLost));
             }
@@ -200,8 +202,9 @@ impl Agent {
         }
     }
 
-    /// The server opens the tunnel: it is used, unless the listener has one to the same node, or it
-    /// is not the shortcut that was asked for.
+    /// Handles a successful WebSocket handshake. Closes the connection instead of opening a tunnel
+    /// if the listener already has a tunnel to this node, or if the requested shortcut was not
+    /// granted.
     fn agreed(&mut self, conn: ConnId, answer: &Fields) {
         let (boot, shortcut) = (node::read_boot(answer), self.shortcut_field(conn));
         let Some(uplink) = self.uplink_mut(conn) else { return };
@@ -217,7 +220,7 @@ impl Agent {
         if shortcut.is_some() {
             self.shortcut_opened(conn);
         } else if boot.is_some() && !taken {
-            // It has found another node.
+            // An extra tunnel that reached a new node becomes a regular tunnel.
             self.registrations.get_mut(at).into_iter().for_each(|one| one.extra = false);
         }
         self.open(conn);
@@ -233,8 +236,8 @@ impl Agent {
         uplink.stage = Stage::Open(Box::new(tunnel));
     }
 
-    /// Ends a connection that has not become a tunnel, and its listener's attempt with it. What
-    /// was read of a refusal says more than why no more of it was.
+    /// Closes a connection whose handshake did not complete, and fails the attempt. A partially
+    /// received rejection takes precedence over `why`, because it is more informative.
     fn not_opened(&mut self, conn: ConnId, why: Why) {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let at = uplink.registration;
@@ -247,7 +250,7 @@ impl Agent {
         self.uplink_ended(at, conn, why);
     }
 
-    /// The server does not want this tunnel.
+    /// Handles an HTTP error response to the WebSocket handshake.
     fn refused(&mut self, conn: ConnId, refusal: &Refusal) {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let (at, status, token) = (uplink.registration, refusal.status, uplink.token);
@@ -257,11 +260,13 @@ impl Agent {
             return;
         }
         let code = refusal.code();
-        // What is not a node's word is that of a proxy before it, which may be wrong for a moment.
+        // Only a node's rejection is permanent. Any other comes from a proxy in front of it and may
+        // be transient.
         let lasts = Refusal::lasts(status) && is_of_node(&code, &refusal.body);
-        // Where others did understand us, one that does not may speak TLS by now, and be alone in it.
+        // If the agent has been online before, `bad_request` is not permanent: this one node may
+        // have switched to TLS.
         let lasts = lasts && !(self.served && code == Reason::BadRequest.told().code);
-        // Another token may be taken, and cover more.
+        // If the token can be replaced, a later token may be accepted or grant more endpoints.
         let by_token = self.fresh_tokens && matches!(status, 401 | 403);
         if let Some(registration) = self.registrations.get_mut(at).filter(|_| by_token) {
             registration.refused = Some(token);
@@ -273,7 +278,7 @@ impl Agent {
         }
     }
 
-    /// The RPC machine of a tunnel wants something.
+    /// Handles an action from a tunnel's RPC state machine.
     fn called(&mut self, conn: ConnId, at: usize, action: rpc::Action<CallId>) {
         match action {
             rpc::Action::Ready(peer) => {
@@ -295,7 +300,8 @@ impl Agent {
                     self.said(call, word);
                 }
             }
-            // It shows that the shortcut stands; of the rest the registration's own tunnel tells.
+            // On a shortcut these events only confirm that it is up. Their contents are taken from
+            // the registration's own tunnel.
             rpc::Action::RoundTrip(_) | rpc::Action::Nodes(_) | rpc::Action::Urls(_)
                 if self.shortcut_field(conn).is_some() =>
             {
@@ -324,8 +330,8 @@ impl Agent {
         }
     }
 
-    /// Finds another tunnel, and then leaves this one: its node asks for that, or its keys will be
-    /// used up.
+    /// Opens a replacement tunnel and then drains this one, because its node requested that or its
+    /// encryption keys are near their usage limit.
     pub(super) fn move_away(&mut self, conn: ConnId) {
         if self.shortcut_field(conn).is_some() {
             return self.leave_shortcut(conn);
@@ -336,8 +342,8 @@ impl Agent {
         self.peer_drains(at, conn, node);
     }
 
-    /// Closes a tunnel that is drained. Only now that the last frames have become messages: what
-    /// is not sent when a tunnel is closed never will be.
+    /// Closes the tunnel if it has drained, and returns whether it did. Call this only after the
+    /// last RPC frames have become WebSocket messages, because closing discards any that have not.
     fn close_drained(&mut self, conn: ConnId) -> bool {
         let drained = self.uplink_mut(conn).map(|uplink| core::mem::take(&mut uplink.drained));
         if drained == Some(true) {
@@ -346,7 +352,7 @@ impl Agent {
         drained == Some(true)
     }
 
-    /// Tells the peer of a tunnel goodbye.
+    /// Starts the WebSocket close handshake on a tunnel.
     pub(super) fn close_tunnel(&mut self, conn: ConnId, reason: Reason) {
         let now = self.clock.now();
         if let Some(tunnel) = self.conns.get_mut(conn).and_then(Conn::tunnel_mut) {
@@ -355,7 +361,7 @@ impl Agent {
         }
     }
 
-    /// Says something to the RPC machine of a tunnel.
+    /// Passes an input to a tunnel's RPC state machine.
     pub(super) fn tell_rpc(&mut self, conn: ConnId, input: rpc::Input<CallId>) {
         let now = self.clock.now();
         if let Some(tunnel) = self.conns.get_mut(conn).and_then(Conn::tunnel_mut) {
@@ -364,7 +370,7 @@ impl Agent {
         }
     }
 
-    /// Says something to those of all tunnels.
+    /// Passes an input to the RPC state machine of every tunnel.
     pub(super) fn tell_tunnels(&mut self, input: impl Fn() -> rpc::Input<CallId>) {
         let conns: Vec<_> = self.conns.ids().collect();
         for conn in conns {
@@ -372,19 +378,19 @@ impl Agent {
         }
     }
 
-    /// Its owner lets no calls through from now on, or does again.
+    /// Pauses or resumes the agent, and notifies the connected nodes of the change.
     pub(super) fn pause(&mut self, paused: bool) {
         if core::mem::replace(&mut self.paused, paused) != paused {
             self.tell_tunnels(|| rpc::Input::Paused(paused));
         }
     }
 
-    /// A registration is online: tells people, and sees to the others of its listener.
+    /// Reports that a registration came online, and updates the listener's other registrations.
     fn tell_online(&mut self, conn: ConnId, at: usize, rtt: Duration) {
         let node = self.uplink_mut(conn).map(|uplink| uplink.node.clone()).unwrap_or_default();
         let beside = self.others(at).any(Registration::is_online);
         if self.registrations.get(at).is_some_and(|one| one.extra) && beside {
-            // People know that the listener is online there.
+            // An extra tunnel is not reported: the listener is already online at this node.
             return self.keep_extra(at);
         }
         let (endpoint, service) = self.names_of(at);
@@ -407,7 +413,8 @@ impl Agent {
         self.look_again(listener);
     }
 
-    /// Its listener is online: the tunnels that this registration was asked to leave end soon.
+    /// Schedules a registration's replaced tunnels to drain after `leave_delay`, now that the
+    /// listener is online again.
     pub(super) fn leave_later(&mut self, at: usize) {
         let due = self.clock.now() + self.limits.leave_delay;
         let left = self.registrations.get(at).map(Registration::left).unwrap_or_default();
@@ -417,7 +424,7 @@ impl Agent {
         }
     }
 
-    /// Has the node stop sending on a tunnel that it asked to leave, if there is another by now.
+    /// Drains a replaced tunnel, provided that the listener has another online tunnel.
     fn leave(&mut self, conn: ConnId) {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let at = uplink.registration;
@@ -427,7 +434,7 @@ impl Agent {
         }
     }
 
-    /// Sets the agent's own time limit for `conn`, in place of any earlier one.
+    /// Sets the agent's deadline for the uplink `conn`, replacing any previous one.
     fn set_due(&mut self, conn: ConnId, due: Option<Instant>) {
         if let Some(uplink) = self.uplink_mut(conn) {
             uplink.due = due;
@@ -439,7 +446,8 @@ impl Agent {
     }
 }
 
-/// Whether a refusal is a node's: gateways have codes too, and a newer node some that we do not know.
+/// Returns `true` if an error response came from a Pico node. The error code alone does not settle
+/// that: API gateways also send codes, and a newer node can send unknown ones.
 fn is_of_node(code: &str, body: &[u8]) -> bool {
     let known = Reason::ALL.iter().any(|reason| reason.told().code == code);
     let has = |key: &[u8]| memchr::memmem::find(body, key).is_some();

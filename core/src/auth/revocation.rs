@@ -1,7 +1,8 @@
-//! What an operator ends before its time: tokens, and tunnels (`spec/tokens.md`).
+//! Revocation of tokens and tunnels by an operator (`spec/tokens.md`).
 //!
-//! Nodes tell each other of revocations as they tell of endpoints, by entries of their directories
-//! ([`entry`](Revocation::entry)). So nodes that know nothing of them pass them on too.
+//! Revocations are gossiped in the same way as endpoints, as entries in each node's directory (see
+//! [`entry`](Revocation::entry)). Nodes that do not support revocation therefore still propagate
+//! them.
 
 use super::Grant;
 use crate::routing::EndpointId;
@@ -11,49 +12,51 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt::Write as _;
 
-/// Something that was ended.
+/// A record that an operator has revoked tokens or tunnels.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Revocation {
-    /// What was ended.
+    /// The kind of object that was revoked.
     pub of: Revoked,
-    /// The one that was ended.
+    /// The token ID, subject or endpoint that was revoked.
     pub name: RevokedName,
-    /// When, in seconds since 1970. What is newer is not concerned.
+    /// The time of the revocation, in Unix seconds. Tokens issued later are not affected.
     pub at: u32,
-    /// When it can be forgotten, in seconds since 1970: what it has ended is over by then anyway.
+    /// When the record can be discarded, in Unix seconds. Everything that it revokes has expired by
+    /// then.
     pub until: u32,
 }
 
-/// What can be ended.
+/// The kind of object that a [`Revocation`] applies to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Revoked {
-    /// The token with this ID (`jti`), whenever it was issued.
+    /// The token with the given ID (`jti`), regardless of when it was issued.
     Token,
-    /// Tokens of this subject (`sub`).
+    /// Tokens with the given subject (`sub`).
     Subject,
-    /// What tokens allow at this endpoint.
+    /// The access that tokens grant to the given endpoint.
     Endpoint,
-    /// The tunnels of this endpoint.
+    /// The open tunnels of the given endpoint.
     Tunnels,
 }
 
-/// The name of what was ended, as an entry of a directory can hold it.
+/// A token ID, subject or endpoint, encoded to fit in a gossip directory entry.
 ///
-/// Other characters than lower-case letters, digits, `-`, `.` and `_` are written as `~` and two
-/// hexadecimal digits. Of one that is too long even so, the end is replaced by a hash. Who finds
-/// another name with the same hash has found one that is revoked too.
+/// Bytes other than lowercase letters, digits, `-`, `.` and `_` are escaped as `~` and two hex
+/// digits. If the result is too long, its tail is replaced with a hash. The hash does not need to
+/// resist collisions: a name that collides with a revoked name is only revoked too.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RevokedName(Arc<str>);
 
 impl Revocation {
-    /// The entry of a directory that says it.
+    /// Encodes the revocation as a gossip directory entry.
     pub fn entry(&self) -> EndpointId {
         let of = char::from(self.of.letter());
         let text = format!("{PREFIX}{of}.{:08x}.{:08x}.{}", self.at, self.until, self.name.0);
         EndpointId::parse(text.as_bytes()).expect("it has at most 128 unreserved characters")
     }
 
-    /// Whether it ends a tunnel of this endpoint, which is open by a token that allows this, or by none.
+    /// Returns `true` if the revocation closes a tunnel for `endpoint` that was authorized by
+    /// `grant` (`None` for a tunnel without a token).
     pub fn ends(&self, endpoint: &EndpointId, grant: Option<&Grant>) -> bool {
         let is = |name: &str| RevokedName::new(name) == self.name;
         let is_old = |grant: &Grant| grant.issued <= u64::from(self.at);
@@ -65,7 +68,7 @@ impl Revocation {
         }
     }
 
-    /// What an entry says, if it is one of these.
+    /// Decodes a gossip directory entry. Returns `None` if the entry is not a revocation.
     pub fn read(entry: &EndpointId) -> Option<Self> {
         let mut parts = entry.as_str().strip_prefix(PREFIX)?.splitn(4, '.');
         let letter = parts.next()?.as_bytes();
@@ -81,7 +84,7 @@ impl Revocation {
 }
 
 impl Revoked {
-    /// All that there are.
+    /// All variants.
     pub const ALL: [Self; 4] = [Self::Token, Self::Subject, Self::Endpoint, Self::Tunnels];
 
     const fn letter(self) -> u8 {
@@ -93,7 +96,7 @@ impl Revoked {
         }
     }
 
-    /// The word for it, as operators say it.
+    /// Returns the name of this kind in the admin API and in logs.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Token => "token",
@@ -105,7 +108,7 @@ impl Revoked {
 }
 
 impl RevokedName {
-    /// As it stands for this text.
+    /// Encodes `text`, escaping and truncating it as needed.
     pub fn new(text: &str) -> Self {
         let mut name = String::new();
         for byte in text.bytes() {
@@ -124,7 +127,7 @@ impl RevokedName {
         Self(name.into())
     }
 
-    /// The text for which it stands, or how that begins.
+    /// Returns the decoded name. A truncated name ends with an ellipsis.
     pub fn text(&self) -> String {
         let (name, cut) = self.0.split_once("~~").map_or((&*self.0, ""), |(name, _)| (name, "…"));
         let mut parts = name.split('~');
@@ -138,11 +141,11 @@ impl RevokedName {
     }
 }
 
-/// How entries begin that name no endpoint.
+/// The prefix that distinguishes revocations from endpoints in a gossip directory.
 const PREFIX: &str = "~.";
-/// Bytes of the longest name: with what stands before it, it is as long as an endpoint ID may be.
+/// The maximum length of an encoded name, such that the whole entry fits in an endpoint ID.
 const BYTES_MAX: usize = 128 - (PREFIX.len() + 2 + 9 + 9);
-/// Of the hash FNV-1a.
+/// The parameters of the 64-bit FNV-1a hash.
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 

@@ -1,5 +1,4 @@
-//! A body between two connections: within the credit of the one that takes it, and held for a
-//! second try while that is allowed.
+//! Buffers a body between two connections, enforcing flow control and keeping a copy for retries.
 
 use crate::head::Fields;
 use crate::outbox::{COPY_MAX, enqueue, split_front};
@@ -8,29 +7,29 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
 
-/// A body on its way into a call, or out of one.
+/// A request or response body passing through a call.
 ///
-/// The *sender* is read from; the *taker* is written to and says how much it would take.
+/// The body is read from a *sender* and written to a *receiver*, which grants flow-control credit.
 #[derive(Debug)]
 pub(crate) struct Body {
-    /// Pieces that wait for credit.
+    /// Chunks that are waiting for credit.
     queue: VecDeque<BytesMut>,
-    /// Bytes that the taker would still take.
+    /// The receiver's unused credit, in bytes.
     allowed: usize,
-    /// Bytes that the taker of this attempt has asked for in all.
+    /// The total credit that the receiver has granted in the current attempt.
     asked: usize,
-    /// Bytes that the sender's side was allowed to read in all, over all attempts.
+    /// The total credit passed on to the sender, across all attempts.
     granted: usize,
     end: End,
     said_end: bool,
-    /// What was pushed so far, while it may be wanted again.
+    /// A copy of all data pushed so far, kept while a retry is possible.
     replay: Option<BytesMut>,
     replay_left: usize,
-    /// Times that the credit was used up before the body was over.
+    /// The number of times that credit ran out before the end of the body.
     stalls: u64,
 }
 
-/// How far the sender's side of the body is.
+/// Whether the sender has finished the body, and if so whether with trailers.
 #[derive(Debug)]
 enum End {
     Open,
@@ -39,7 +38,8 @@ enum End {
 }
 
 impl Body {
-    /// A body: none if `end`. Up to `replay` bytes of what was sent are held for a second try.
+    /// Creates a body, which is empty and complete if `end` is set. Up to `replay` bytes are kept
+    /// for retries.
     pub(crate) fn new(end: bool, replay: Option<usize>) -> Self {
         Self {
             queue: VecDeque::new(),
@@ -54,7 +54,8 @@ impl Body {
         }
     }
 
-    /// The taker would take `more` bytes. Returns how many more the sender's side may read.
+    /// Adds `more` bytes of credit from the receiver. Returns the additional credit to grant the
+    /// sender.
     pub(crate) fn credit(&mut self, more: usize) -> usize {
         self.allowed = self.allowed.saturating_add(more);
         self.asked = self.asked.saturating_add(more);
@@ -63,7 +64,7 @@ impl Body {
         extra
     }
 
-    /// The sender's side read a piece.
+    /// Queues a chunk from the sender.
     pub(crate) fn push(&mut self, bytes: BytesMut, end: bool) {
         if end {
             self.end = End::Plain;
@@ -79,7 +80,7 @@ impl Body {
             Some(_) | None => self.settle(),
         }
         match self.queue.back_mut() {
-            // Many small pieces would weigh more than what they hold.
+            // Coalesce small chunks, whose overhead would otherwise exceed their contents.
             Some(last) if last.len() + bytes.len() <= JOINED_MAX => {
                 last.extend_from_slice(&bytes);
             }
@@ -87,7 +88,8 @@ impl Body {
         }
     }
 
-    /// Does what [`push`](Self::push) and then [`next`](Self::next) do. Most pieces need not wait.
+    /// Equivalent to [`push`](Self::push) followed by [`next`](Self::next), with a fast path for
+    /// the common case in which the chunk does not need to be queued.
     #[inline]
     pub(crate) fn pass(&mut self, bytes: BytesMut, end: bool) -> Option<Word> {
         if self.queue.is_empty()
@@ -103,43 +105,43 @@ impl Body {
         self.next()
     }
 
-    /// The sender's side read the trailer section.
+    /// Ends the body with trailers from the sender.
     pub(crate) fn trailers(&mut self, fields: Fields) {
         self.end = End::Trailers(Box::new(fields));
     }
 
-    /// There will be no second try: forgets what is held for one.
+    /// Discards the replay buffer, once a retry is no longer possible.
     pub(crate) fn settle(&mut self) {
         self.replay = None;
     }
 
-    /// Whether all of the body so far can be sent to another taker: it is held, or the last one has
-    /// asked for nothing.
+    /// Returns `true` if the body can be resent from the start: either it is in the replay buffer,
+    /// or the current receiver has granted no credit and so received nothing.
     pub(crate) fn is_whole(&self) -> bool {
         self.asked == 0 || self.replay.is_some()
     }
 
-    /// Whether the sender has said all of it.
+    /// Returns `true` if the sender has finished the body.
     pub(crate) fn has_ended(&self) -> bool {
         !matches!(self.end, End::Open)
     }
 
-    /// Whether the taker would take more than there is.
+    /// Returns `true` if the receiver has unused credit and is waiting for the sender.
     pub(crate) fn is_ahead(&self) -> bool {
         self.allowed > 0 && self.queue.is_empty()
     }
 
-    /// Times that the credit was used up before the body was over.
+    /// Returns the number of times that credit ran out before the end of the body.
     pub(crate) fn stalls(&self) -> u64 {
         self.stalls
     }
 
-    /// Whether the taker was told all of it.
+    /// Returns `true` if the whole body, including its end, has been passed to the receiver.
     pub(crate) fn is_over(&self) -> bool {
         self.said_end
     }
 
-    /// Starts over, for another taker. Returns whether the new request has no body.
+    /// Rewinds the body for a retry with a new receiver. Returns `true` if the body is empty.
     pub(crate) fn restart(&mut self) -> bool {
         if let Some(held) = &self.replay {
             self.queue.clear();
@@ -151,7 +153,7 @@ impl Body {
         self.said_end
     }
 
-    /// The next word that the taker may be told.
+    /// Returns the next stream event for the receiver, as far as its credit allows.
     pub(crate) fn next(&mut self) -> Option<Word> {
         if let Some(piece) = self.queue.front_mut() {
             let fits = piece.len().min(self.allowed);
@@ -176,7 +178,7 @@ impl Body {
         Some(word)
     }
 
-    /// Spends credit on the next bytes.
+    /// Deducts `bytes` from the receiver's credit and wraps them in a data event.
     fn spend(&mut self, bytes: BytesMut) -> Word {
         self.allowed -= bytes.len();
         let end = self.queue.is_empty() && matches!(self.end, End::Plain);
@@ -186,7 +188,7 @@ impl Body {
     }
 }
 
-/// Waiting pieces are joined up to this size.
+/// Queued chunks are coalesced up to this size, in bytes.
 const JOINED_MAX: usize = 4 * COPY_MAX;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! A call: one request and its response on their way through a node.
+//! A call: one request and its response passing through a node.
 //!
-//! A [`Call`] knows neither HTTP/1 nor sockets. Its connection tells it what the caller says
-//! ([`asked`](Call::asked)), where it goes ([`placed`](Call::placed)) and what the callee says
-//! ([`answered`](Call::answered)). What is to be done then is appended to a list that the
-//! connection keeps for all its calls, be it one or a thousand.
+//! A [`Call`] is independent of sockets and of the HTTP version. Its connection passes it stream
+//! events from the caller ([`asked`](Call::asked)), the routing result ([`placed`](Call::placed))
+//! and stream events from the callee ([`answered`](Call::answered)). The call appends the resulting
+//! actions to a queue that all calls on the connection share.
 
 mod body;
 mod record;
@@ -28,125 +28,134 @@ use core::time::Duration;
 use http::StatusCode;
 use retry::{Failed, reason_for_client};
 
-/// One request and what becomes of it.
+/// The state of one proxied request and its response.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(crate) struct Call {
     caller: Caller,
     stage: Stage,
-    /// The node for which its place stands in, if that is a shortcut.
+    /// If the target is a shortcut, the owning node whose tunnel the shortcut substitutes for.
     holder: Option<Boot>,
-    /// The request, while it may be sent once more.
+    /// The endpoint and request head, kept while a retry is possible.
     again: Option<(EndpointId, RequestHead)>,
-    /// How often it was because it had been refused.
+    /// The number of retries after a refusal.
     refusals: u8,
-    /// Whether it was because it had been lost.
+    /// Whether the call has already been retried after a failure other than a refusal.
     was_lost: bool,
-    /// Where it would be refused again: by agents that cannot reach their service or are paused, and by
-    /// those who serve its endpoint no more.
+    /// Targets that would refuse the call again: agents that are paused or cannot reach their
+    /// service, and targets that no longer serve the endpoint.
     refused_at: Vec<Tried>,
-    /// The request's body.
+    /// The request body.
     upload: Body,
-    /// The response's, if the caller takes it by credit.
+    /// The response body. Used only if the caller is another node, which applies flow control to
+    /// it.
     download: Body,
-    /// Whether any of the request may have reached a service.
+    /// Whether any part of the request may have reached a service.
     started: bool,
-    /// Bytes of its bodies that went by its place since it was last said that this is busy.
+    /// Body bytes transferred, in both directions, since the target was last reported as busy.
     moved: u64,
     response: Response,
-    /// Whether the caller was told to go on with its body: some wait for that.
+    /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
     continued: bool,
-    /// Whether the request asks for an upgrade.
+    /// Whether the request asks for a protocol upgrade.
     upgrade: bool,
-    /// Bytes that the body of such a request still lacks. What follows them is of the new protocol.
+    /// The number of body bytes still expected in an upgrade request. Later bytes belong to the
+    /// upgraded protocol.
     lacking: u64,
-    /// The callee has answered in full and wants no more, which is said behind the answer.
+    /// The reset by which the callee, having responded in full, declined the rest of the request.
+    /// It is forwarded after the response.
     stop_sending: Option<Reset>,
-    /// When the response's head must have come, unless it is the caller's turn then.
+    /// The deadline for the response headers. It does not apply while the call is waiting for the
+    /// client's body.
     due: Option<Instant>,
-    /// What is told and counted of it.
+    /// The call's data for the access log and metrics.
     pub(crate) record: Record,
 }
 
-/// Who calls.
+/// The origin of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Caller {
-    /// A client. This node answers for the call: it tries again what may run twice, ends what the
-    /// callee did not want, and waits for so long for a response.
+    /// A client, with its response timeout. This node is responsible for the call: it retries
+    /// idempotent requests, cancels a request body that the callee does not need, and enforces the
+    /// timeout.
     Client(Duration),
-    /// Another node, which answers for the call itself. It takes the response by credit.
+    /// Another node, which is responsible for the call itself and applies flow control to the
+    /// response.
     Node,
 }
 
-/// What a call asks for, in this order.
+/// An operation that a call requests from its connection. Actions must be executed in order.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// Look for a place that serves the endpoint, and say it by [`Call::placed`].
+    /// Choose a target that serves the endpoint, and report it with [`Call::placed`].
     Seek {
-        /// Whose.
+        /// The requested endpoint.
         endpoint: EndpointId,
-        /// Where the call has failed before.
+        /// The previous failed attempt, if this is a retry.
         tried: Option<Tried>,
-        /// The request.
+        /// The request head.
         head: RequestHead,
-        /// Whether no body follows.
+        /// Whether the request has no body.
         end: bool,
     },
-    /// Say this to the callee at that place.
+    /// Send this stream event to the callee at this target.
     Say(Place, Word),
-    /// The call is over at that place.
+    /// The call is no longer in flight at this target.
     Leave(Place),
-    /// The agent at that place cannot reach its service, or is paused: others are better for a while.
+    /// Prefer other targets for a while, because this target's agent is paused or cannot reach its
+    /// service.
     Avoid(Place),
-    /// So much of a body has gone by this place that others wait behind it.
+    /// Mark this target as busy: a large body is causing head-of-line blocking on its connection.
     Busy(Place),
-    /// Say this to the caller. `Credit` is how many more bytes it may send; `Reset` says that the
-    /// response was cut, or for another node why there is none.
+    /// Send this stream event to the caller. `Credit` lets the caller send more of the request
+    /// body. `Reset` aborts the response or, if the caller is a node, reports why there is no
+    /// response.
     Tell(Word),
-    /// Answer the client in the service's stead, and say how by [`Call::refused`].
+    /// Send the client an error response on behalf of the service, and report it with
+    /// [`Call::refused`].
     Refuse(Reason),
-    /// Another node's call is over, and was answered in full or not. A client's is over when its
-    /// connection has sent all.
+    /// A call from another node has finished. The flag is set if the response was complete. A
+    /// client's call instead finishes when its connection has written the whole response.
     Over(bool),
 }
 
-/// Where a call goes, and its request as it goes there, which is kept for a second try.
+/// The target chosen for a call, with the request head as sent there, which is kept for retries.
 #[derive(Debug)]
 pub(crate) struct Placement {
     pub(crate) place: Place,
-    /// The node for which that stands in, if it is a shortcut.
+    /// If the target is a shortcut, the owning node whose tunnel the shortcut substitutes for.
     pub(crate) holder: Option<Boot>,
     pub(crate) endpoint: EndpointId,
     pub(crate) head: RequestHead,
 }
 
-/// Where a call stands at its callee.
+/// The state of a call on the callee's side.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// A place is being looked for, after the call failed at another.
+    /// A target is being chosen. Contains the previous failure if this is a retry.
     Seeking(Option<Failed>),
-    /// It is under way there.
+    /// The call is in flight at this target.
     Live(Place),
-    /// It is over, or never was.
+    /// The call has finished or has not started.
     Over,
 }
 
-/// How far a response is, as its reader sees it.
+/// How much of a response has been sent to the caller.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Response {
-    /// Nothing was sent.
+    /// No part of the response has been sent.
     None,
-    /// An interim response was.
+    /// An interim (1xx) response has been sent.
     Interim,
-    /// The final head was.
+    /// The headers of the final response have been sent.
     Begun,
-    /// Everything was.
+    /// The complete response has been sent.
     Ended,
 }
 
 impl Call {
-    /// A request whose head has just come, without a body if that is its `end`. Of a client's, up
-    /// to `replay_bytes` of the body are held for a second try.
+    /// Creates a call for a request whose headers have just arrived. `end` is set if the request
+    /// has no body. For a client's request, up to `replay_bytes` of the body are kept for retries.
     pub(crate) fn new(
         caller: Caller,
         end: bool,
@@ -177,7 +186,7 @@ impl Call {
         }
     }
 
-    /// Sends the request on its way.
+    /// Starts the call: requests a target and starts the response timeout.
     pub(crate) fn begin(
         &mut self,
         now: Instant,
@@ -194,8 +203,9 @@ impl Call {
         out.push_back(Action::Seek { endpoint, tried: None, head, end });
     }
 
-    /// Where the call goes, or why it goes nowhere. Returns whether it goes there: its caller may have
-    /// left while a place was being looked for.
+    /// Handles the routing result: the chosen target, or the reason that there is none. Returns
+    /// `true` if the request should be sent to the target, which is not the case if the caller has
+    /// left in the meantime.
     pub(crate) fn placed(
         &mut self,
         now: Instant,
@@ -228,7 +238,7 @@ impl Call {
         goes
     }
 
-    /// The caller says a word.
+    /// Handles a stream event from the caller.
     pub(crate) fn asked(&mut self, now: Instant, word: Word, out: &mut VecDeque<Action>) {
         match word {
             Word::Data { .. } | Word::Trailers(_)
@@ -256,7 +266,7 @@ impl Call {
                 self.leave(out);
                 return out.push_back(Action::Over(self.download.is_over()));
             }
-            // A caller does not answer, and calls by opening.
+            // A caller never sends a response, and its request head arrives through `begin`.
             Word::Request { .. } | Word::Response { .. } => return,
         }
         if let Stage::Live(place) = self.stage {
@@ -264,7 +274,8 @@ impl Call {
         }
     }
 
-    /// The client's socket took bytes of the response's body: the callee may send as many more.
+    /// Grants the callee `count` bytes of credit after that much of the response body was written
+    /// to the client's socket.
     pub(crate) fn took(&mut self, count: usize, out: &mut VecDeque<Action>) {
         if let Stage::Live(place) = self.stage
             && self.response < Response::Ended
@@ -273,8 +284,8 @@ impl Call {
         }
     }
 
-    /// The client was answered here and by no service: with this status and body, to say why or
-    /// because the request goes no further.
+    /// Records a response that this node generated itself, either an error or a final answer to a
+    /// request that is not forwarded. `body` is the length of its body.
     pub(crate) fn refused(
         &mut self,
         now: Instant,
@@ -289,7 +300,7 @@ impl Call {
         self.record.bytes_out = wide(body);
     }
 
-    /// Ends the call at its callee, if it is under way, and says why.
+    /// Resets the call at the callee with `reason`, if the call is in flight.
     pub(crate) fn cancel(&mut self, reason: Reason, out: &mut VecDeque<Action>) {
         if let Stage::Live(place) = self.stage {
             let word = Word::Reset(Reset { reason, started: true });
@@ -298,16 +309,21 @@ impl Call {
         self.leave(out);
     }
 
-    /// The client is gone. A body that it has sent in full still goes to the service: some do not wait
-    /// for the answer. By HTTP/2 they would not be told from those who cancel.
+    /// Handles a client disconnect.
+    ///
+    /// A request whose body was sent in full is still delivered to the service, because some
+    /// clients do not wait for the response. This does not apply to HTTP/2, where such a client
+    /// cannot be distinguished from one that cancels.
     pub(crate) fn abandon(&mut self, out: &mut VecDeque<Action>) {
         let uploaded = self.record.bytes_in > 0 && self.upload.is_over() && !self.upgrade;
         let delivers = uploaded && !self.record.http2 && self.response <= Response::Interim;
         self.cancel(if delivers { Reason::Closed } else { Reason::Canceled }, out);
     }
 
-    /// Fails a client's call that has had no response in time: the service is late, unless all
-    /// waits for the client, who `owes` some of the body; its next piece begins the wait anew.
+    /// Fails a client's call if the response timeout has expired.
+    ///
+    /// The timeout is ignored if the call is only waiting for more of the client's body (`owes`).
+    /// The next body chunk restarts it.
     pub(crate) fn tick(&mut self, now: Instant, owes: bool, out: &mut VecDeque<Action>) {
         if self.due.take_if(|due| *due <= now).is_some() && !(owes && self.upload.is_ahead()) {
             self.cancel(Reason::UpstreamTimeout, out);
@@ -315,27 +331,27 @@ impl Call {
         }
     }
 
-    /// When it wants to be ticked. Another node's calls have no such time.
+    /// Returns the response deadline. Calls from other nodes have none.
     pub(crate) const fn deadline(&self) -> Option<Instant> {
         self.due
     }
 
-    /// Where it was refused, and would be again.
+    /// Returns the targets that refused the call and would refuse it again.
     pub(crate) fn refused_at(&self) -> &[Tried] {
         &self.refused_at
     }
 
-    /// How far the response is.
+    /// Returns how much of the response has been sent.
     pub(crate) const fn response(&self) -> Response {
         self.response
     }
 
-    /// Times that a body had used up its credit.
+    /// Returns the number of times that the request or response body ran out of credit.
     pub(crate) fn stalls(&self) -> u64 {
         self.upload.stalls() + self.download.stalls()
     }
 
-    /// Sends on what the callee would take of the request's body.
+    /// Forwards as much of the request body as the callee's credit allows.
     fn send(&mut self, now: Instant, place: Place, out: &mut VecDeque<Action>) {
         let mut moved = false;
         while let Some(word) = self.upload.next() {
@@ -351,7 +367,7 @@ impl Call {
         }
     }
 
-    /// Starts the wait for the response's head, from the last request byte that went on.
+    /// Starts or restarts the response timeout, which runs from the last forwarded request byte.
     fn await_response(&mut self, now: Instant) {
         if let Caller::Client(patience) = self.caller
             && self.response <= Response::Interim
@@ -360,7 +376,8 @@ impl Call {
         }
     }
 
-    /// Ends the call at its callee if both sides have said all. Returns whether it is over.
+    /// Finishes the call at the callee if the request and response are both complete. Returns
+    /// `true` if it did.
     fn settle(&mut self, out: &mut VecDeque<Action>) -> bool {
         if self.response < Response::Ended
             || !(self.upload.is_over() || self.stop_sending.is_some())
@@ -377,8 +394,8 @@ impl Call {
         true
     }
 
-    /// Tells the client that its request failed: by an answer if none has begun, else by a
-    /// response that is visibly cut.
+    /// Reports a failure to the client: with an error response if the response has not started, and
+    /// otherwise by visibly aborting the response.
     fn fail(&mut self, reason: Reason, out: &mut VecDeque<Action>) {
         if self.response <= Response::Interim {
             return out.push_back(Action::Refuse(reason));
@@ -387,7 +404,7 @@ impl Call {
         out.push_back(Action::Tell(Word::Reset(Reset { reason, started: true })));
     }
 
-    /// A piece of a body goes by its place.
+    /// Counts transferred body bytes, and reports the target as busy after every [`BUSY_BYTES`].
     fn moved(&mut self, count: u64, out: &mut VecDeque<Action>) {
         self.moved = self.moved.saturating_add(count);
         if let Stage::Live(place) = self.stage
@@ -398,20 +415,21 @@ impl Call {
         }
     }
 
-    /// The call is over at its callee, if it was there.
+    /// Marks the call as finished and releases its target, if it has one.
     fn leave(&mut self, out: &mut VecDeque<Action>) {
         if let Stage::Live(place) = core::mem::replace(&mut self.stage, Stage::Over) {
             out.push_back(Action::Leave(place));
         }
     }
 
-    /// Whether the request has offered an upgrade that was refused, and all of its body is there.
+    /// Returns `true` if the service declined the request's upgrade and the whole request body has
+    /// arrived.
     fn is_refused_offer(&self) -> bool {
         let refused = self.response >= Response::Begun && !self.is_raw();
         self.upgrade && refused && self.lacking == 0
     }
 
-    /// Whether it was upgraded: each direction ends for itself.
+    /// Returns `true` if the connection was upgraded, so that each direction closes independently.
     fn is_raw(&self) -> bool {
         self.upgrade && self.record.status == 101
     }
@@ -426,20 +444,23 @@ impl Prefetch for Call {
     }
 }
 
-/// Whether an interim response goes on to a reader who may be `full`: no credit bounds them. The
-/// first 100 does in any case, because some wait for it before they send a body; `continued` says
-/// whether it has.
+/// Returns `true` if an interim (1xx) response should be forwarded.
+///
+/// Interim responses are not flow controlled, so they are dropped while the receiver's buffer is
+/// `full`. The first `100 Continue` is always forwarded, because some clients wait for it before
+/// they send a body. `continued` tracks whether that has happened.
 pub(crate) fn passes(status: StatusCode, continued: &mut bool, full: bool) -> bool {
     let needed = status == StatusCode::CONTINUE && !core::mem::replace(continued, true);
     needed || !full
 }
 
-/// How many bytes of a body a word carries.
+/// Returns the number of body bytes in a stream event.
 fn length(word: &Word) -> usize {
     if let Word::Data { bytes, .. } = word { bytes.len() } else { 0 }
 }
 
-/// Bytes of a call's bodies with which a connection is busy for longer than others should wait.
+/// The number of body bytes in one call after which its connection counts as busy, because other
+/// calls would suffer head-of-line blocking.
 pub(crate) const BUSY_BYTES: u64 = 1 << 20;
-/// For how long it counts as busy then.
+/// How long a connection counts as busy after a call has transferred [`BUSY_BYTES`].
 pub(crate) const BUSY: Duration = Duration::from_secs(10);

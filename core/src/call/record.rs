@@ -1,4 +1,4 @@
-//! What is told and counted of a call.
+//! Per-call data for the access log and metrics.
 
 use crate::head::RequestHead;
 use crate::note;
@@ -10,83 +10,84 @@ use core::net::IpAddr;
 use core::time::Duration;
 use http::{Method, StatusCode};
 
-/// What is told and counted of one call. Its texts are filled only where requests are logged.
+/// The data collected about one call for the access log and metrics. The string fields are filled
+/// in only if request logging is enabled.
 #[derive(Debug, Default)]
 pub(crate) struct Record {
-    /// The request's ID, for its service, its client and the log.
+    /// The request ID, which is sent to the service and the client, and logged.
     pub(crate) id: String,
-    /// The endpoint.
+    /// The endpoint ID.
     pub(crate) endpoint: String,
-    /// Who has asked.
+    /// The client's IP address.
     pub(crate) client: Option<IpAddr>,
-    /// Whose token was shown.
+    /// The subject of the client's token.
     pub(crate) subject: Option<String>,
-    /// The method; unknown for what was refused before it was a request.
+    /// The HTTP method, or `None` if the request was rejected before it was parsed.
     pub(crate) method: Option<Method>,
-    /// The target's path.
+    /// The request path.
     pub(crate) path: String,
-    /// Whether it came by HTTP/2, or goes to its service so.
+    /// Whether the client used HTTP/2. On an agent, whether the request to the service uses HTTP/2.
     pub(crate) http2: bool,
-    /// The final status.
+    /// The status code of the final response.
     pub(crate) status: u16,
-    /// Why it failed.
+    /// Why the call failed, if it did.
     pub(crate) reason: Option<Reason>,
-    /// Which rule or quota has refused it, if one has.
+    /// The access rule or quota that rejected the request, if any.
     pub(crate) refused_by: Option<String>,
-    /// Body bytes from the caller.
+    /// The number of body bytes received from the caller.
     pub(crate) bytes_in: u64,
-    /// Body bytes to the caller.
+    /// The number of body bytes sent to the caller.
     pub(crate) bytes_out: u64,
-    /// When its head was complete.
+    /// When the request headers were complete.
     since: Instant,
-    /// How long after that its response's head was there.
+    /// The time from `since` until the response headers arrived.
     first: Option<Duration>,
-    /// Where it was sent last.
+    /// The target of the most recent attempt.
     pub(crate) place: Option<Place>,
 }
 
-/// What is counted of a client's request that is over.
+/// The metrics of a finished client request.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// The final status; 0 if there was none.
+    /// The status code of the final response, or 0 if there was none.
     pub(crate) status: u16,
-    /// Why it failed, if it did.
+    /// Why the request failed, if it did.
     pub(crate) reason: Option<Reason>,
-    /// When the response's head was there, if it ever was.
+    /// The time until the response headers arrived, if they did.
     pub(crate) first: Option<Duration>,
-    /// When it was over.
+    /// The total duration of the request.
     pub(crate) whole: Duration,
-    /// Body bytes from the client, and to it.
+    /// The number of body bytes received from the client and sent to it, in that order.
     pub(crate) bytes: (u64, u64),
-    /// Times that a body had used up its credit.
+    /// The number of times that the request or response body ran out of credit.
     pub(crate) stalls: u64,
 }
 
 impl Record {
-    /// A call that begins now.
+    /// Creates the record of a call that starts at `now`.
     pub(crate) fn new(now: Instant, id: String, method: Option<Method>) -> Self {
         Self { since: now, id, method, ..Self::default() }
     }
 
-    /// Whether the request may run twice (RFC 9110, section 9.2.2).
+    /// Returns `true` if the request method is idempotent (RFC 9110, section 9.2.2).
     pub(crate) fn is_idempotent(&self) -> bool {
         self.method.as_ref().is_some_and(Method::is_idempotent)
     }
 
-    /// The final response begins.
+    /// Records the status code and start time of the final response.
     pub(crate) fn respond(&mut self, now: Instant, status: StatusCode) {
         self.status = status.as_u16();
         self.first = Some(now - self.since);
     }
 
-    /// What is counted of it, now that it is over.
+    /// Returns the metrics of a call that finished at `now`.
     pub(crate) fn outcome(&self, now: Instant, stalls: u64) -> Outcome {
         let Self { status, reason, first, .. } = *self;
         let bytes = (self.bytes_in, self.bytes_out);
         Outcome { status, reason, first, whole: now - self.since, bytes, stalls }
     }
 
-    /// The line for the log, now that it is over.
+    /// Converts the record of a call that finished at `now` into an access log event.
     pub(crate) fn note(self, now: Instant) -> note::Request {
         note::Request {
             id: self.id,
@@ -109,14 +110,14 @@ impl Record {
     }
 }
 
-/// The path of a request, as it is told to people.
+/// Returns the request path without its query string, for logging.
 pub(crate) fn path(head: &RequestHead) -> String {
     let path = head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
     text(path)
 }
 
-/// Bytes of a head, as they are told to people.
+/// Converts header bytes to a string for logging, replacing invalid UTF-8.
 pub(crate) fn text(bytes: &[u8]) -> String {
-    // The lossy way takes twice as long where nothing is lost.
+    // Try the strict conversion first: `from_utf8_lossy` takes twice as long on valid input.
     core::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), String::from)
 }

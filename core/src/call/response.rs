@@ -1,4 +1,4 @@
-//! What the callee says of a call, on its way to the caller.
+//! Forwards the callee's response to the caller.
 
 use super::{Action, Body, Call, Caller, Response, Stage, length, passes};
 use crate::head::ResponseHead;
@@ -11,8 +11,10 @@ use bytes::BytesMut;
 use http::StatusCode;
 
 impl Call {
-    /// The callee says a word. A caller that is `full`, because more waits for it than should, goes
-    /// without interim responses, which no credit bounds; but not without its first 100.
+    /// Handles a stream event from the callee.
+    ///
+    /// `full` indicates that the caller's output buffer is over its limit. Interim responses are
+    /// not flow controlled and are then dropped, except for the first `100 Continue`.
     pub(crate) fn answered(
         &mut self,
         now: Instant,
@@ -28,7 +30,8 @@ impl Call {
             Word::Credit(more) => {
                 let extra = self.upload.credit(more);
                 if self.caller == Caller::Node {
-                    // It has begun there, and is not tried again.
+                    // Credit means that the callee has started the call, so it can no longer be
+                    // retried.
                     self.again = None;
                 }
                 if extra > 0 && self.caller != Caller::Node {
@@ -58,12 +61,12 @@ impl Call {
                 self.response_ended(out);
             }
             Word::Reset(reset) => self.failed(now, place, reset, out),
-            // A callee does not call: the RPC machine refuses such a frame.
+            // A callee never sends a request: the RPC state machine rejects such a frame.
             Word::Request { .. } => {}
         }
     }
 
-    /// Sends on what another node would take of the response's body.
+    /// Forwards as much of the response body as the calling node's credit allows.
     pub(super) fn deliver(&mut self, out: &mut VecDeque<Action>) {
         while let Some(word) = self.download.next() {
             self.relay(word, out);
@@ -73,7 +76,8 @@ impl Call {
         }
     }
 
-    /// Tells another node some of the body, and lets the callee send as much more.
+    /// Forwards a chunk of the response body to the calling node, and grants the callee the same
+    /// amount of credit.
     #[inline]
     fn relay(&self, word: Word, out: &mut VecDeque<Action>) {
         let taken = length(&word);
@@ -96,7 +100,8 @@ impl Call {
     ) {
         let switching = head.status == StatusCode::SWITCHING_PROTOCOLS;
         let for_client = self.caller != Caller::Node;
-        // By HTTP/2 any success would say that the upgrade is granted (RFC 8441, section 5).
+        // In HTTP/2, the client would take any 2xx status to mean that the upgrade succeeded (RFC
+        // 8441, section 5).
         let seems_granted = self.upgrade && self.record.http2 && head.status.is_success();
         if for_client && (switching && !self.upgrade || seems_granted) {
             self.cancel(Reason::ProtocolError, out);
@@ -116,7 +121,8 @@ impl Call {
         self.record.respond(now, head.status);
         out.push_back(Action::Tell(Word::Response { head, end }));
         if self.is_refused_offer() {
-            // What was meant for the new protocol has nowhere to go.
+            // The upgrade was declined, so end the request and discard data meant for the new
+            // protocol.
             self.upload.push(BytesMut::new(), true);
             if let Stage::Live(place) = self.stage {
                 self.send(now, place, out);
@@ -128,8 +134,8 @@ impl Call {
         }
     }
 
-    /// The caller was told all of the response. If a client has not said all of its request,
-    /// nobody wants the rest.
+    /// Handles the end of the response. If a client is still sending its request body, cancels the
+    /// rest, which is no longer needed.
     fn response_ended(&mut self, out: &mut VecDeque<Action>) {
         self.response = Response::Ended;
         if !self.settle(out) && self.caller != Caller::Node && !self.is_raw() {

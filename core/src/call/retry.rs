@@ -1,4 +1,4 @@
-//! What a failed call comes to: a second try, or a reason for its client.
+//! Decides whether to retry a failed call, and otherwise which error to return to the client.
 
 use super::{Action, Call, Caller, Response, Stage};
 use crate::id::Boot;
@@ -8,7 +8,7 @@ use crate::rpc::{Reset, Word};
 use crate::time::Instant;
 use alloc::collections::VecDeque;
 
-/// How a call was cut short at a place.
+/// A failed attempt: the target and the reset that ended the call there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Failed {
     pub(super) place: Place,
@@ -16,7 +16,7 @@ pub(super) struct Failed {
 }
 
 impl Failed {
-    /// Whether somebody has said no before anything of it had started there.
+    /// Returns `true` if the target explicitly refused the call before starting it.
     fn is_refusal(self) -> bool {
         !self.reset.started && !self.is_lost()
     }
@@ -25,8 +25,8 @@ impl Failed {
         matches!(self.reset.reason, Reason::UpstreamLost | Reason::ConnectionLost)
     }
 
-    /// What matters of it to where the call may go next. `started` says whether any of the request
-    /// may have reached a service by then.
+    /// Classifies the failure for choosing the next target. `started` indicates that part of the
+    /// request may have reached a service.
     fn tried(self, caller: Caller, started: bool) -> Tried {
         let Self { place, reset: Reset { reason, .. } } = self;
         let failure = if caller == Caller::Node {
@@ -41,15 +41,16 @@ impl Failed {
         Tried { place, failure }
     }
 
-    /// The same, where the place is a shortcut that stands in for a tunnel of this node.
+    /// Classifies a failure on a shortcut that substitutes for a tunnel of the node `holder`.
     fn tried_by_shortcut(self, holder: Boot) -> Tried {
-        // The holder has the same service, and may be what has broken the shortcut.
+        // These failures also count against the owning node: it leads to the same service, and may
+        // be the reason that the shortcut broke.
         let shared = self.is_cut_off() || self.reset.reason == Reason::ServiceUnreachable;
         let place = if self.is_refusal() && !shared { self.place } else { Place::Node(holder) };
         Tried { place, failure: Failure::Lost }
     }
 
-    /// Whether its tunnel broke under it, or fell silent.
+    /// Returns `true` if the call's tunnel was lost or stopped responding.
     fn is_cut_off(self) -> bool {
         self.is_lost()
             || matches!(self.reset.reason, Reason::HeartbeatTimeout | Reason::WriteTimeout)
@@ -57,7 +58,7 @@ impl Failed {
 }
 
 impl Call {
-    /// The callee cut the call short.
+    /// Handles a reset from the callee by retrying the call or reporting the failure to the caller.
     pub(super) fn failed(
         &mut self,
         now: Instant,
@@ -78,7 +79,8 @@ impl Call {
         self.refused_at.extend(refused.then_some(Tried { place, ..tried }));
         self.leave(out);
         if let Some((endpoint, mut head)) = again {
-            // Another node was told the endpoint, and the next place may be none.
+            // Remove the endpoint header that was added for another node: the next target may be a
+            // local tunnel.
             head.fields.retain_of_hop(|name| name != HEADER.as_bytes());
             if self.holder.is_none() || reset.started {
                 self.refusals += u8::from(failed.is_refusal());
@@ -93,7 +95,8 @@ impl Call {
             if self.response < Response::Ended {
                 self.fail(reason_for_client(reset.reason, self.started), out);
             } else if self.is_raw() {
-                // The service's FIN was passed on, but nobody takes the client's bytes any more.
+                // The service's FIN was already forwarded, but the client must also stop sending,
+                // because nothing receives its data anymore.
                 out.push_back(Action::Tell(Word::Reset(reset)));
             }
             return;
@@ -106,9 +109,11 @@ impl Call {
         }
     }
 
-    /// Whether a call that failed so may be tried again: nothing of its response was seen, its whole
-    /// body so far is held, and it never started, or running it twice does no harm. Where it was
-    /// lost and not refused, it is tried once more and no more often.
+    /// Returns `true` if the call can be retried after this failure.
+    ///
+    /// A retry requires that no response has been seen, that the request body can be replayed, and
+    /// that the request is idempotent or never started. A refused call is retried up to
+    /// [`REFUSALS_MAX`] times, and a lost call only once.
     fn may_retry(&self, failed: Failed) -> bool {
         let idempotent = self.caller != Caller::Node && self.record.is_idempotent();
         let harmless = !self.started || idempotent;
@@ -118,17 +123,19 @@ impl Call {
         live && harmless && left && untold
     }
 
-    /// The holder, while a place is being looked for after a shortcut was lost: with its agent or with that
-    /// node, or alone.
+    /// Returns the owning node if a new target is being chosen because a shortcut was lost. The
+    /// cause may be a failure of the agent, of that node, or of the shortcut alone.
     pub(crate) fn holder_of_lost_shortcut(&self) -> Option<Boot> {
         self.holder
             .filter(|_| matches!(self.stage, Stage::Seeking(Some(failed)) if failed.is_cut_off()))
     }
 }
 
-/// What a client is told when its call failed for `reason`, and whether it may have reached the
-/// service by then: the reasons that speak of the service and the cluster pass, those that speak
-/// of a tunnel become the loss of the upstream, or its being nowhere.
+/// Maps the `reason` for a failed call to the error that the client receives. `started` indicates
+/// that the request may have reached the service.
+///
+/// Errors that concern the service or the cluster are passed through. Tunnel-level errors become
+/// `UpstreamLost` or `NoUpstream`.
 pub(super) fn reason_for_client(reason: Reason, started: bool) -> Reason {
     let passes = matches!(
         reason,
@@ -142,22 +149,24 @@ pub(super) fn reason_for_client(reason: Reason, started: bool) -> Reason {
     if passes {
         reason
     } else if started {
-        // It was cut short where it had started, whatever the next place said.
+        // An attempt may have reached the service, so report a lost upstream even if a later
+        // attempt was refused.
         Reason::UpstreamLost
     } else if matches!(reason, Reason::Overloaded | Reason::StreamLimit) {
         Reason::Overloaded
     } else if matches!(reason, Reason::Draining | Reason::Paused) {
-        // An agent, or another node that drains: this one knows of itself.
+        // The refusal came from an agent or another draining node. This node's own drain is handled
+        // elsewhere.
         reason
     } else {
-        // Nobody who serves the endpoint could be reached: the client may ask again, whatever it
-        // asks for.
+        // No upstream could be reached, so the client can safely retry even a non-idempotent
+        // request.
         Reason::NoUpstream
     }
 }
 
-/// How often a call is tried again that was refused before anything of it had started: an agent may
-/// have several tunnels, each of which refuses what the others do.
+/// The maximum number of retries of a call that was refused before it started. More than one is
+/// needed because an agent can have several tunnels, all of which refuse for the same reason.
 const REFUSALS_MAX: u8 = 3;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What an operator says of endpoints at the port for clients (`spec/access.md`).
+//! Per-endpoint access rules and custom domains on the proxy port (`spec/access.md`).
 
 mod paths;
 mod users;
@@ -20,50 +20,53 @@ use core::net::IpAddr;
 use http::Method;
 use ipnet::IpNet;
 
-/// The rules for endpoints, and the hosts that they have. By default there are none, and every
-/// endpoint is asked for as the port says.
+/// The access rules and custom domains of all endpoints. By default there are none, and the proxy
+/// port's settings apply to every endpoint.
 #[derive(Clone, Default, Debug)]
 pub struct EndpointRules {
-    /// Those for one endpoint, and where each of them stands among all.
+    /// Rules for a single endpoint, keyed by endpoint ID, each with its position in the configured
+    /// order.
     single: BTreeMap<String, (usize, EndpointRule)>,
-    /// Those for several.
+    /// Rules with a wildcard pattern, each with its position in the configured order.
     others: Vec<(usize, EndpointRule)>,
-    /// The hosts of endpoints.
+    /// The custom domains of the endpoints.
     pub hosts: Hosts,
 }
 
-/// Who may ask endpoints for what. A list that is empty permits anything.
+/// An access rule, which restricts the clients, methods and paths of matching endpoints. An empty
+/// list imposes no restriction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EndpointRule {
-    /// The endpoints.
+    /// The endpoints to which the rule applies.
     pub endpoint: EndpointPattern,
-    /// What has to be shown.
+    /// The authentication that clients must provide.
     pub access: Access,
-    /// The methods that are taken.
+    /// The allowed HTTP methods.
     pub methods: Vec<Method>,
-    /// The paths that are.
+    /// The allowed request paths.
     pub paths: Vec<PathPattern>,
-    /// Where clients are that may ask.
+    /// The allowlist of client networks.
     pub networks: Vec<IpNet>,
 }
 
-/// Why a request is refused, and a field that says what would be taken.
+/// The reason for rejecting a request, and an optional response header such as `Allow` or
+/// `WWW-Authenticate`.
 pub(crate) type Refused = (Reason, Option<(&'static str, String)>);
 
-/// What a client has to show for an endpoint.
+/// The authentication that an endpoint requires from clients.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub enum Access {
-    /// A token, if the port asks for one.
+    /// A bearer token, if the proxy port requires tokens.
     #[default]
     Token,
-    /// Nothing.
+    /// No authentication.
     Public,
-    /// A name and its password.
+    /// HTTP Basic authentication as one of these users.
     Basic(Users),
 }
 
 impl EndpointRules {
-    /// These rules, of which the first that fits holds.
+    /// Creates a rule set. For each endpoint, the first matching rule applies.
     pub fn new(rules: Vec<EndpointRule>, hosts: Hosts) -> Self {
         let mut all = Self { hosts, ..Self::default() };
         for (at, rule) in rules.into_iter().enumerate() {
@@ -76,7 +79,7 @@ impl EndpointRules {
         all
     }
 
-    /// The rule that holds for this endpoint.
+    /// Returns the first rule that matches `endpoint`.
     pub fn of(&self, endpoint: &EndpointId) -> Option<&EndpointRule> {
         let single = self.single.get(endpoint.as_str());
         let other = self.others.iter().find(|(_, rule)| rule.endpoint.fits(endpoint));
@@ -85,14 +88,15 @@ impl EndpointRules {
 }
 
 impl EndpointRule {
-    /// Whether it permits a request, whatever is shown with it. The client is not always known.
+    /// Checks the client address, path and method of a request, but not its credentials. `client`
+    /// is `None` if the address is unknown.
     pub(crate) fn check(&self, head: &RequestHead, client: Option<IpAddr>) -> Result<(), Refused> {
         let is_near = |network: &IpNet| client.is_some_and(|client| network.contains(&client));
         if !self.networks.is_empty() && !self.networks.iter().any(is_near) {
             return Err((Reason::Forbidden, None));
         }
         if !self.paths.is_empty() {
-            // What is no path fits none.
+            // An invalid or ambiguous path becomes empty, and so matches no pattern.
             let path = path_of(head).and_then(paths::plain).unwrap_or_default();
             if !self.paths.iter().any(|pattern| pattern.fits(&path)) {
                 return Err((Reason::NotFound, None));
@@ -105,7 +109,7 @@ impl EndpointRule {
         Ok(())
     }
 
-    /// Takes away by what services would read another path or method than those that were checked.
+    /// Strips headers that override the method or path, which would let a client bypass the rule.
     pub(crate) fn clean(&self, fields: &mut Fields) {
         if !(self.methods.is_empty() && self.paths.is_empty()) {
             fields.retain(|name, _| !rules::overrides(name));
@@ -113,13 +117,14 @@ impl EndpointRule {
     }
 }
 
-/// What somebody is told who has to show a name and a password for this endpoint.
+/// Returns the HTTP Basic authentication challenge for `endpoint`.
 pub(crate) fn wants_password(endpoint: &str) -> Refused {
     let wanted = format!("Basic realm=\"{endpoint}\", charset=\"UTF-8\"");
     (Reason::Unauthenticated, Some(("www-authenticate", wanted)))
 }
 
-/// The path that a request is for, if it is for one.
+/// Returns the path of the request target, or `None` if the target is not a path, as in `OPTIONS
+/// *`.
 fn path_of(head: &RequestHead) -> Option<&[u8]> {
     let absolute = head.absolute().ok()?;
     let target = absolute.map_or(head.target(), |absolute| absolute.origin);

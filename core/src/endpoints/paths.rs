@@ -1,17 +1,18 @@
-//! Paths, compared so that no way of writing one leads around a rule (`spec/access.md`).
+//! Path matching for access rules. Paths are normalized so that no alternative encoding can bypass
+//! a rule (`spec/access.md`).
 
 use alloc::vec::Vec;
 
-/// A path, or the beginning of paths.
+/// A pattern that matches an exact path or, if it ends with `*`, a path prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PathPattern {
     start: Vec<u8>,
-    /// Whether nothing may follow.
+    /// Whether the pattern requires an exact match instead of a prefix match.
     is_whole: bool,
 }
 
 impl PathPattern {
-    /// The pattern with this text; nothing, if no path can be like that.
+    /// Parses a pattern. Returns `None` if no valid path could match it.
     pub fn parse(text: &str) -> Option<Self> {
         let start = text.strip_suffix('*');
         let (path, is_whole) = start.map_or((text, true), |start| (start, false));
@@ -20,14 +21,17 @@ impl PathPattern {
         Some(Self { start, is_whole })
     }
 
-    /// Whether it stands for this path, which is [`plain`].
+    /// Returns `true` if the pattern matches `path`, which must have been normalized by [`plain`].
     pub(super) fn fits(&self, path: &[u8]) -> bool {
         path.strip_prefix(&*self.start).is_some_and(|rest| rest.is_empty() || !self.is_whole)
     }
 }
 
-/// A path as it is compared, with all escapes resolved that change nothing; nothing, if services could
-/// take it for one that begins otherwise.
+/// Normalizes a path for comparison by decoding the percent-escapes that do not affect its
+/// structure.
+///
+/// Returns `None` if a service could interpret the path as having a different prefix, for example
+/// because of dot segments or control characters.
 pub(super) fn plain(path: &[u8]) -> Option<Vec<u8>> {
     let all = unescaped(path);
     let text = core::str::from_utf8(&all).ok()?;
@@ -53,7 +57,7 @@ pub(super) fn plain(path: &[u8]) -> Option<Vec<u8>> {
     Some(plain)
 }
 
-/// A path without escapes, also of escapes.
+/// Fully percent-decodes a path, including multiply encoded escapes such as `%252e`.
 fn unescaped(path: &[u8]) -> Vec<u8> {
     let mut text = Vec::with_capacity(path.len());
     for byte in path {
@@ -68,13 +72,13 @@ fn unescaped(path: &[u8]) -> Vec<u8> {
     text
 }
 
-/// Whether some service takes a segment for `.` or `..`.
+/// Returns `true` if a service might interpret the path segment as `.` or `..`.
 fn is_dots(segment: &str) -> bool {
     let name = segment.split([';', '?', '#']).next().unwrap_or_default();
     name.contains('.') && name.chars().all(|c| c == '.' || c.is_whitespace())
 }
 
-/// The byte that an escape with these digits stands for.
+/// Decodes the two hex digits of a percent-escape.
 fn byte_of(high: u8, low: u8) -> Option<u8> {
     let digit = |b: u8| char::from(b).to_digit(16);
     u8::try_from(digit(high)? * 16 + digit(low)?).ok()

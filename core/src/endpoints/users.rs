@@ -1,4 +1,4 @@
-//! Names and passwords by HTTP's Basic scheme (RFC 7617).
+//! Credentials for HTTP Basic authentication (RFC 7617).
 
 use crate::auth::credentials;
 use crate::head::Fields;
@@ -8,38 +8,40 @@ use core::fmt;
 use data_encoding::BASE64;
 use subtle::{Choice, ConstantTimeEq as _};
 
-/// Names with their passwords, which nobody is shown. Copies share them.
+/// A list of usernames and passwords. Clones share the list, and `Debug` output omits it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Users(Arc<Vec<Line>>);
 
-/// A line with zeros behind it and its length at the end: how long it is takes no time to compare.
+/// A `user:password` entry, zero-padded and with its length in the last byte, so that comparison
+/// time does not reveal the length.
 type Line = [u8; 256];
 
 impl Users {
-    /// Adds a name and its password, which have a colon between them. Returns whether they are short
-    /// enough.
+    /// Adds an entry of the form `user:password`. Returns `false`, and adds nothing, if the entry
+    /// is longer than 255 bytes.
     pub fn add(&mut self, line: &str) -> bool {
         let line = padded(line.as_bytes());
         Arc::make_mut(&mut self.0).extend(line);
         line.is_some()
     }
 
-    /// Whether these are the same list, and not only alike.
+    /// Returns `true` if both values share the same allocation, not merely equal contents.
     pub(crate) fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// How many there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
+    /// Returns `true` if the list has no entries.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether this is one of them. It takes as long if nothing of it is right.
+    /// Returns `true` if the list contains these `user:password` credentials. The comparison takes
+    /// constant time.
     pub(crate) fn has(&self, shown: &[u8]) -> bool {
         let Some(shown) = padded(shown) else { return false };
         let found = self.0.iter().fold(Choice::from(0), |any, line| any | line.ct_eq(&shown));
@@ -53,7 +55,7 @@ impl fmt::Debug for Users {
     }
 }
 
-/// The name and the password that a field of this name shows, if it does.
+/// Returns the decoded `user:password` from the header `name`, if it holds valid Basic credentials.
 pub(crate) fn shown(fields: &Fields, name: &str) -> Option<Vec<u8>> {
     BASE64.decode(credentials(fields, name, b"basic ")?.ok()?).ok()
 }

@@ -1,6 +1,6 @@
-//! What all hosts do alike, done once: whoever implements [`App`] has a [`Host`].
+//! A helper for writing hosts: any type that implements [`App`] is a [`Host`].
 //!
-//! A web server, for instance, is this much:
+//! For example, this is a complete web server:
 //!
 //! ```
 //! # use pico_core::head::{Fields, ResponseHead};
@@ -55,42 +55,44 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::ops::{Deref, DerefMut};
 
-/// A machine that speaks on one connection, such as the client side of HTTP/1.
+/// A state machine that implements a protocol on one connection, such as an HTTP/1 client.
 pub trait Protocol: Machine<Input: From<Event>> {
-    /// What waits to be written.
+    /// Returns the bytes waiting to be written to the connection.
     fn outbox(&self) -> &Outbox;
 
-    /// How many bytes it would take now.
+    /// Returns how many bytes the machine can accept from the connection now.
     fn room(&self) -> usize {
         READ_MAX
     }
 
-    /// Whether an action asks for a FIN behind all that waits.
+    /// Returns `true` if `action` requests a FIN after the queued output.
     fn finishes(_action: &Self::Action) -> bool {
         false
     }
 
-    /// Whether an action is the machine's last: its socket is to be closed.
+    /// Returns `true` if `action` is the machine's final action, after which its socket is closed.
     fn closes(_action: &Self::Action) -> bool {
         false
     }
 
-    /// Whether something would be cut off if it were closed now, or was when it closed.
+    /// Returns `true` if closing the connection now would discard unsent data, or if closing it
+    /// already did.
     fn is_cut(&self) -> bool {
         !self.outbox().is_empty()
     }
 }
 
-/// A connection on which the [`App`] speaks by itself: what happens to the socket is what it hears.
+/// A pass-through [`Protocol`]: the [`App`] receives the socket's events unchanged and writes to
+/// the outbox directly.
 #[derive(Debug, Default)]
 pub struct Raw {
-    /// What waits to be written.
+    /// The bytes waiting to be written to the connection.
     pub outbox: Outbox,
     event: Option<Event>,
 }
 
 impl Raw {
-    /// A connection on which this is said first.
+    /// Creates a connection that starts by sending the contents of `outbox`.
     pub fn new(outbox: Outbox) -> Self {
         Self { outbox, event: None }
     }
@@ -124,42 +126,44 @@ impl Protocol for Raw {
     }
 }
 
-/// What a host decides. Whoever implements this is a [`Machine`] and a [`Host`].
+/// The application logic of a host. Every `App` automatically implements [`Machine`] and [`Host`].
 pub trait App: Sized {
-    /// What speaks on its connections.
+    /// The protocol state machine that runs on each connection.
     type Machine: Protocol;
-    /// What it keeps beside each.
+    /// The application's own data for each connection.
     type Own;
-    /// What names its timers.
+    /// The key that identifies each of the application's timers.
     type Key: Copy + Ord;
-    /// As of [`Host`].
+    /// The message type. See [`Host::Letter`].
     type Letter;
 
-    /// Its connections, timers and actions.
+    /// Returns the application's connections, timers and queued actions.
     fn io(&self) -> &Io<Self>;
 
-    /// The same, to change.
+    /// Returns the application's connections, timers and queued actions mutably.
     fn io_mut(&mut self) -> &mut Io<Self>;
 
-    /// Something happened that concerns no open connection.
+    /// Handles an input that is not an I/O event on an open connection.
     fn react(&mut self, input: Input<Self::Letter>);
 
-    /// A connection's machine asks for something. What it asks of its socket is done without.
+    /// Handles an action from a connection's state machine. Half-closing and closing the socket are
+    /// handled automatically.
     fn act(&mut self, conn: ConnId, action: <Self::Machine as Machine>::Action);
 
-    /// A timer has run out.
+    /// Handles an expired timer.
     fn fire(&mut self, _key: Self::Key) {}
 
-    /// Called at the end of each step, when nothing is left to do on any connection.
+    /// Called at the end of each step, after all connections have been processed.
     fn settle(&mut self) {}
 
-    /// How many bytes it would take from a connection, if others have a say in that.
+    /// Returns the read capacity of `conn`. Override this method if the capacity depends on more
+    /// than the connection's own state machine.
     fn room_for(&self, conn: ConnId) -> usize {
         self.io().conns.get(conn).map_or(0, |held| held.machine.room())
     }
 
-    /// Carries out what a connection's machine asks for. To be called when it was told something,
-    /// unless that was for an action of its own.
+    /// Polls a connection's state machine and handles all its actions. Call this after giving the
+    /// machine an input, except from [`act`](Self::act) for the same connection.
     fn run(&mut self, conn: ConnId) {
         while let Some(held) = self.io_mut().conns.get_mut(conn)
             && let Some(action) = held.machine.poll()
@@ -176,7 +180,8 @@ pub trait App: Sized {
         self.tell(conn);
     }
 
-    /// Tells the driver what has changed about a connection, once that is open.
+    /// Reports changes in an open connection's read and write interest to the driver, and schedules
+    /// its next deadline.
     fn tell(&mut self, conn: ConnId) {
         let room = self.room_for(conn);
         let Io { conns, agenda, actions, .. } = self.io_mut();
@@ -185,7 +190,8 @@ pub trait App: Sized {
         agenda.want(conn, machine.deadline());
     }
 
-    /// Sends FIN behind all that waits, unless that was done before.
+    /// Half-closes the connection after its queued output. Does nothing if a FIN was already
+    /// requested.
     fn finish(&mut self, conn: ConnId) {
         self.tell(conn);
         if let Some(held) = self.io_mut().conns.get_mut(conn)
@@ -196,7 +202,8 @@ pub trait App: Sized {
         }
     }
 
-    /// Closes a connection, whatever waits. What is cut by that does not look complete.
+    /// Closes a connection immediately. If unsent data is discarded, no FIN is sent, so the peer
+    /// does not mistake truncated data for complete data.
     fn close(&mut self, conn: ConnId) -> Option<Held<Self>> {
         let held = self.io_mut().forget(conn)?;
         close(conn, held.machine.is_cut(), &mut self.io_mut().actions);
@@ -204,64 +211,64 @@ pub trait App: Sized {
     }
 }
 
-/// What an [`App`] works with.
+/// The I/O state of an [`App`]: connections, timers, clock and queued actions.
 pub struct Io<A: App> {
-    /// Its connections.
+    /// The application's connections.
     pub conns: ConnMap<Held<A>>,
-    /// Its timers.
+    /// The application's timers.
     pub timers: Timers<A::Key>,
-    /// What time it is.
+    /// The current time.
     pub clock: Monotonic,
-    /// What it asks of its driver.
+    /// Actions waiting for the driver to poll them.
     pub actions: VecDeque<Action<A::Letter>>,
     agenda: Agenda<ConnId>,
     ids: ConnIds,
 }
 
-/// A connection that is held; it stands for what its [`App`] keeps beside the machine.
+/// A connection owned by an [`App`]. Dereferences to the application's data for the connection.
 pub struct Held<A: App> {
-    /// What speaks on it.
+    /// The connection's protocol state machine.
     pub machine: A::Machine,
-    /// What its [`App`] keeps beside that.
+    /// The application's data for the connection.
     pub own: A::Own,
-    /// Whether nothing more comes from the peer.
+    /// Whether the peer has sent a FIN or the connection has failed.
     pub ended: bool,
-    /// Why it broke, if it did.
+    /// The I/O error, if the connection failed.
     pub fault: Option<Fault>,
     finished: bool,
     dialed: bool,
-    /// Nothing until it is open.
+    /// The interest last reported to the driver, or `None` until the connection is open.
     told: Option<Interest>,
 }
 
 impl<A: App> Io<A> {
-    /// Takes a connection that somebody made.
+    /// Registers an accepted connection.
     pub fn accept(&mut self, conn: ConnId, machine: A::Machine, own: A::Own) {
         self.conns.insert(conn, Held::new(machine, own, false));
     }
 
-    /// Holds a connection that is yet to be dialled.
+    /// Registers an outbound connection without dialing it yet.
     pub fn reserve(&mut self, machine: A::Machine, own: A::Own) -> ConnId {
         let conn = self.ids.issue();
         self.conns.insert(conn, Held::new(machine, own, true));
         conn
     }
 
-    /// Makes a connection.
+    /// Opens a plain TCP connection to `to`.
     pub fn dial(&mut self, to: SocketAddr, machine: A::Machine, own: A::Own) -> ConnId {
         let conn = self.reserve(machine, own);
         self.actions.push_back(Action::Dial { conn, to, wire: Wire::Plain });
         conn
     }
 
-    /// Tells a connection's machine something.
+    /// Passes an input to a connection's state machine.
     pub fn say(&mut self, conn: ConnId, input: <A::Machine as Machine>::Input) {
         if let Some(held) = self.conns.get_mut(conn) {
             held.machine.handle(self.clock.now(), input);
         }
     }
 
-    /// Forgets a connection that is gone.
+    /// Removes a connection that is already closed.
     pub fn forget(&mut self, conn: ConnId) -> Option<Held<A>> {
         let held = self.conns.remove(conn)?;
         self.agenda.forget(conn);
@@ -278,12 +285,12 @@ impl<A: App> Held<A> {
         Self { machine, own, ended: false, fault: None, finished: false, dialed, told }
     }
 
-    /// Whether it is open: was accepted, or has reached somebody.
+    /// Returns `true` if the connection was accepted or has finished connecting.
     pub fn is_open(&self) -> bool {
         self.told.is_some()
     }
 
-    /// Whether our FIN was sent, or is to be once the outbox is empty.
+    /// Returns `true` if a FIN has been sent, or will be once the outbox is empty.
     pub fn is_finished(&self) -> bool {
         self.finished
     }
@@ -401,5 +408,5 @@ impl<A: App> DerefMut for Held<A> {
     }
 }
 
-/// What is read at once of a connection that does not bound it.
+/// The default read capacity of a [`Protocol`], in bytes.
 const READ_MAX: usize = 64 * 1024;

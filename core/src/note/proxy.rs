@@ -1,4 +1,4 @@
-//! What a proxy says that opens no way to the server.
+//! Errors from an HTTP proxy through which an agent connects to its server.
 
 use super::TlsError;
 use alloc::format;
@@ -6,46 +6,46 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use thiserror::Error;
 
-/// Why a proxy has opened no way.
+/// Why a proxy did not establish a connection to the server.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Error)]
 pub enum ProxyError {
-    /// It answered with this status.
+    /// The proxy responded with this status code.
     #[error("the proxy answered {0}{hint}", hint = hint(*.0))]
     Status(u16),
-    /// It wants to know who asks, or has not taken the user and password that it was `shown`.
+    /// The proxy requires authentication, or rejected the credentials (status 407).
     #[error("{}", unauthorized(*.offered, *.shown))]
     Unauthorized {
-        /// By which schemes it may be told.
+        /// The authentication schemes that the proxy offers.
         offered: AuthSchemes,
-        /// Whether it was told.
+        /// Whether the agent sent a username and password.
         shown: bool,
     },
-    /// Its answer cannot be read, or is too long.
+    /// The proxy's response is malformed or too long.
     #[error("what the proxy answered is not HTTP, or too long")]
     Broken,
-    /// TLS with the proxy itself did not come about, or broke.
+    /// The TLS handshake or session with the proxy itself failed.
     #[error("no TLS with the proxy: {0}{http}", http = speaks_http(*.0))]
     Tls(TlsError),
-    /// It has ended the connection instead.
+    /// The proxy closed the connection without responding.
     #[error("the proxy ended the connection without an answer")]
     Ended,
 }
 
 impl ProxyError {
-    /// Whether it refuses the user and password that it was shown.
+    /// Returns `true` if the proxy rejected the username and password.
     pub(crate) const fn is_of_user(self) -> bool {
         matches!(self, Self::Status(401) | Self::Unauthorized { shown: true, .. })
     }
 }
 
-/// The schemes of authentication that a proxy offers, as far as they are known by name.
+/// The set of recognized authentication schemes that a proxy offers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub struct AuthSchemes([bool; NAMES.len()]);
 
 const NAMES: [&str; 6] = ["Basic", "Bearer", "Digest", "Kerberos", "Negotiate", "NTLM"];
 
 impl AuthSchemes {
-    /// Adds the one of this name, in any case.
+    /// Adds the scheme `name` (case-insensitive). Unrecognized schemes are ignored.
     pub fn add(&mut self, name: &[u8]) {
         for (known, offered) in NAMES.iter().zip(&mut self.0) {
             *offered |= known.as_bytes().eq_ignore_ascii_case(name);
@@ -72,12 +72,12 @@ fn unauthorized(offered: AuthSchemes, shown: bool) -> String {
     }
 }
 
-/// What to do about a proxy whose URL only looks as if it spoke TLS, as it often does.
+/// Returns advice for a common mistake: an `https://` URL for a proxy that does not use TLS.
 const fn speaks_http(why: TlsError) -> &'static str {
     if matches!(why, TlsError::Clear) { "; its URL has to begin with http://" } else { "" }
 }
 
-/// What a status mostly means that a proxy answers.
+/// Returns the usual cause of a proxy's error status.
 const fn hint(status: u16) -> &'static str {
     match status {
         401 => ": it does not take this user and password",

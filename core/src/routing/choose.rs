@@ -1,4 +1,4 @@
-//! Whom of several upstreams to ask.
+//! Load balancing: chooses one of an endpoint's upstreams for each call.
 
 use super::peers::PeerHealth;
 use super::routes::{Place, Upstream};
@@ -9,23 +9,25 @@ use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
 
-/// Calls that one worker has under way, by where they went.
+/// One worker's load-balancing state: the calls in flight to each target, and the targets to avoid.
 #[derive(Clone, Default, Debug)]
 pub struct Loads {
-    /// How many, and for which node the place stands in if it is a shortcut.
+    /// For each target, the number of calls in flight and, for a shortcut, the owning node that it
+    /// substitutes for.
     calls: BTreeMap<Place, (u32, Option<Boot>)>,
-    /// Those on shortcuts once more, by these nodes.
+    /// The calls in flight on shortcuts, counted a second time under their owning nodes.
     by_shortcuts: BTreeMap<Place, u32>,
-    /// Places that large bodies keep busy, and until when they count as that.
+    /// Targets that are busy with large bodies, each with the time at which that status expires.
     busy: VecDeque<(Instant, Place)>,
-    /// Tunnels that may be dead.
+    /// Tunnels that are suspected of being dead.
     suspected: BTreeSet<Place>,
-    /// Tunnels whose agents could not reach their service, and until when others are better.
+    /// Tunnels whose agents could not reach their service, each with the time until which it is
+    /// avoided.
     avoided: VecDeque<(Instant, Place)>,
 }
 
 impl Loads {
-    /// Nothing is under way.
+    /// Creates the state for a worker with no calls in flight.
     pub const fn new() -> Self {
         Self {
             calls: BTreeMap::new(),
@@ -36,43 +38,45 @@ impl Loads {
         }
     }
 
-    /// Whether a tunnel may be dead is not known: it is asked.
+    /// Marks a tunnel as possibly dead while it is being probed.
     pub fn suspect(&mut self, place: Place) {
         self.suspected.insert(place);
     }
 
-    /// It has answered, or is gone.
+    /// Clears the suspicion of a tunnel that has responded or closed.
     pub fn trust(&mut self, place: Place) {
         self.suspected.remove(&place);
     }
 
-    /// The agent at this tunnel could not reach its service.
+    /// Briefly avoids a local tunnel whose agent could not reach its service.
     pub(crate) fn avoid(&mut self, now: Instant, place: Place) {
         if !place.is_remote() && !self.is_doubtful(place) {
-            // So many at once are no choice, and would take long to look through.
+            // Bound the list: lookups are linear, and avoiding this many tunnels at once does not
+            // help.
             self.avoided.truncate(AVOIDED_MAX - 1);
             self.avoided.push_back((now + AVOIDED_FOR, place));
         }
     }
 
-    /// Forgets who has been avoided, or busy, for long enough.
+    /// Removes expired entries from the lists of avoided and busy targets.
     pub(crate) fn pass(&mut self, now: Instant) {
         for list in [&mut self.avoided, &mut self.busy] {
             while list.pop_front_if(|(until, _)| *until <= now).is_some() {}
         }
     }
 
-    /// Whether others are better than this tunnel.
+    /// Returns `true` if this tunnel is suspected or avoided, so that other targets are preferred.
     pub(crate) fn is_doubtful(&self, place: Place) -> bool {
         self.suspected.contains(&place) || self.avoided.iter().any(|(_, other)| *other == place)
     }
 
-    /// A call goes to `place`.
+    /// Records the start of a call to `place`.
     pub fn begin(&mut self, place: Place) {
         self.begin_for(place, None);
     }
 
-    /// The same; if that is a shortcut, it weighs on its holder too.
+    /// Records the start of a call to `place`. A call on a shortcut also counts toward the load of
+    /// its owning node, `holder`.
     pub(crate) fn begin_for(&mut self, place: Place, holder: Option<Boot>) {
         let (calls, holder) = self.calls.entry(place).or_insert((0, holder));
         *calls = calls.saturating_add(1);
@@ -82,7 +86,7 @@ impl Loads {
         }
     }
 
-    /// A call to `place` has ended.
+    /// Records the end of a call to `place`.
     pub fn end(&mut self, place: Place) {
         if let Some((calls, holder)) = self.calls.get_mut(&place) {
             if let Some(holder) = holder.map(Place::Node) {
@@ -98,8 +102,8 @@ impl Loads {
         }
     }
 
-    /// A large body goes by `place`: whoever comes after it waits. Returns whether others should hear of
-    /// that.
+    /// Marks `place` as busy with a large body, which delays other calls. Returns `true` if the
+    /// mark is new or renewed and should be shared with the other workers.
     pub(crate) fn busy(&mut self, now: Instant, place: Place) -> bool {
         let known =
             self.busy.iter().any(|(until, other)| *other == place && *until > now + BUSY / 2);
@@ -111,30 +115,31 @@ impl Loads {
         true
     }
 
-    /// What one more call would wait for at `place`.
+    /// Returns the load that a new call would see at `place`, measured in calls and including the
+    /// new call.
     pub(super) fn work(&self, place: Place) -> u64 {
         let by_shortcuts = self.by_shortcuts.get(&place).copied().unwrap_or(0);
         let busy = if self.is_busy(place) { BUSY_CALLS } else { 0 };
         u64::from(self.get(place)) + u64::from(by_shortcuts) + busy + 1
     }
 
-    /// Whether large bodies keep it busy.
+    /// Returns `true` if `place` is busy with large bodies.
     pub(super) fn is_busy(&self, place: Place) -> bool {
         self.busy.iter().any(|(_, other)| *other == place)
     }
 
-    /// Calls under way to `place`.
+    /// Returns the number of calls in flight to `place`.
     pub fn get(&self, place: Place) -> u32 {
         self.calls.get(&place).map_or(0, |(calls, _)| *calls)
     }
 
-    /// Calls under way in all.
+    /// Returns the total number of calls in flight.
     pub fn total(&self) -> u64 {
         let (tunnels, nodes) = self.totals();
         tunnels + nodes
     }
 
-    /// Calls under way to tunnels of this node, and to other nodes.
+    /// Returns the number of calls in flight to local tunnels and to other nodes, in that order.
     pub fn totals(&self) -> (u64, u64) {
         let (mut tunnels, mut nodes) = (0, 0);
         for (place, (calls, _)) in &self.calls {
@@ -144,48 +149,53 @@ impl Loads {
     }
 }
 
-/// Where a call has failed, before it is tried once more.
+/// A failed attempt of a call, which [`choose`] takes into account for the retry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Tried {
-    /// The place.
+    /// The target of the attempt.
     pub place: Place,
-    /// How it failed there.
+    /// How the attempt failed.
     pub failure: Failure,
 }
 
-/// How a call has failed at a place.
+/// How an attempt to send a call to a target failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failure {
-    /// Nothing of it has got there, or nothing that was taken.
+    /// The request did not reach the target, or the target accepted no part of it.
     Unreached,
-    /// The place has said that it does not serve the endpoint.
+    /// The target responded that it does not serve the endpoint.
     Stale,
-    /// Otherwise: it was refused, or lost when it may have run.
+    /// Any other failure: the call was refused, or was lost after it may have started.
     Lost,
 }
 
 impl Tried {
-    /// Whether the call may go there again, before others that are not well: the place is a node
-    /// that holds several upstreams, and lost or refused the call only as one of them did.
+    /// Returns `true` if a retry can go to the same target in preference to unhealthy ones. That
+    /// holds for a node with several upstreams, because only one of them failed.
     fn may_serve(self, upstream: &Upstream) -> bool {
         upstream.place.is_remote() && upstream.weight > 1 && self.failure != Failure::Stale
     }
 
-    /// Whether the call may go there again when nobody else is left: the place is a node of which
-    /// this one has not heard that it would not serve.
+    /// Returns `true` if a retry can go to the same target as a last resort. That holds for a node
+    /// that was not reached and so has not refused the call.
     fn may_be_reached(self, upstream: &Upstream) -> bool {
         upstream.place.is_remote() && self.failure == Failure::Unreached
     }
 }
 
-/// Picks the less loaded of two random candidates: a node that is not [`PeerHealth::Alive`] only if
-/// nothing else serves; a node of which `standing` knows nothing, never. Where the call was
-/// `tried` it goes again only if that is a node of several upstreams, and no other is well; or a
-/// node that it has not reached, and there is no other.
+/// Chooses an upstream by the power of two choices: the less loaded of two random candidates.
 ///
-/// The load of a candidate is (calls under way + 1) / weight, doubled if it is remote; one that large
-/// bodies keep busy has more. Two
-/// choices spread almost as well as knowing all loads, and do not herd (Mitzenmacher, 2001).
+/// This balances almost as well as comparing all loads, and avoids herding (Mitzenmacher, 2001). A
+/// candidate's load is (calls in flight + 1) / weight. It is doubled for a remote node, and
+/// includes a penalty if the candidate is busy with large bodies.
+///
+/// `standing` returns the health of a node. A node that is not [`PeerHealth::Alive`] is chosen only
+/// if there is no healthy upstream, and an unknown node is never chosen.
+///
+/// A retry excludes the target that was already `tried`, with two exceptions:
+///
+/// - The target is a node with several upstreams, and no other target is healthy.
+/// - The target is a node that the call did not reach, and there is no other target.
 pub fn choose(
     upstreams: &[Upstream],
     loads: &Loads,
@@ -234,8 +244,11 @@ pub fn choose(
     Some(if lighter(other, first, loads) { *other } else { *first })
 }
 
-/// Picks the same upstream for the same client as long as it is there and well, whoever else comes
-/// and goes: of all that are well, the one with the highest hash of both (rendezvous hashing).
+/// Chooses an upstream with session affinity, by rendezvous hashing.
+///
+/// Returns the healthy upstream for which the hash of the upstream and `client` is highest. A
+/// client therefore keeps its upstream when other upstreams are removed, and rarely moves when one
+/// is added.
 pub(crate) fn choose_for(
     client: &[u8],
     upstreams: &[Upstream],
@@ -258,18 +271,19 @@ pub(crate) fn choose_for(
     upstreams.iter().filter(well).max_by_key(rank).copied()
 }
 
-/// Whether `a` carries strictly less than `b`, by cross-multiplication of their loads.
+/// Returns `true` if `a` has a strictly lower weighted load than `b`. Cross-multiplies to avoid
+/// division.
 fn lighter(a: &Upstream, b: &Upstream, loads: &Loads) -> bool {
     let work = |u: &Upstream| loads.work(u.place) << u32::from(u.place.is_remote());
     let weight = |u: &Upstream| u64::from(u.weight.max(1));
     work(a) * weight(b) < work(b) * weight(a)
 }
 
-/// As how many calls more it counts that a place is busy with large bodies.
+/// The load penalty for a target that is busy with large bodies, as an equivalent number of calls.
 const BUSY_CALLS: u64 = 7;
-/// Tunnels that are avoided at once, and places that are known to be busy.
+/// The maximum length of the list of avoided tunnels, and of the list of busy targets.
 const AVOIDED_MAX: usize = 64;
-/// How long a tunnel is avoided whose agent could not reach its service.
+/// How long a tunnel is avoided after its agent could not reach the service.
 const AVOIDED_FOR: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

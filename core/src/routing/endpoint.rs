@@ -1,4 +1,4 @@
-//! Endpoint IDs, and where a request names one.
+//! Endpoint IDs, and how to determine the endpoint of a request.
 
 use super::hosts::Hosts;
 use crate::head::{Fields, RequestHead};
@@ -7,18 +7,19 @@ use alloc::sync::Arc;
 use core::borrow::Borrow;
 use core::net::Ipv4Addr;
 
-/// The field by which a client names an endpoint, in lower case.
+/// The lowercase name of the header with which a client selects an endpoint.
 pub const HEADER: &str = "x-pico-endpoint";
 
-/// Bytes of the longest endpoint ID.
+/// The maximum length of an endpoint ID, in bytes.
 const BYTES_MAX: usize = 128;
 
-/// An endpoint's name: 1 to 128 unreserved characters (RFC 3986, section 2.3), in lower case.
+/// The name of an endpoint: 1 to 128 unreserved URI characters (RFC 3986, section 2.3), in
+/// lowercase.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct EndpointId(Arc<str>);
 
 impl EndpointId {
-    /// The name in `bytes`, in lower case.
+    /// Parses an endpoint ID and converts it to lowercase.
     pub fn parse(bytes: &[u8]) -> Result<Self, Reason> {
         let unreserved =
             |b: &u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_' | b'~');
@@ -32,12 +33,13 @@ impl EndpointId {
         Ok(Self(text.into()))
     }
 
-    /// The name.
+    /// Returns the endpoint ID as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether agents may serve it, and clients ask for it: names that begin with `~` are kept.
+    /// Returns `true` if agents can serve this endpoint and clients can request it. IDs that start
+    /// with `~` are reserved.
     pub fn is_public(&self) -> bool {
         !self.0.starts_with('~')
     }
@@ -63,13 +65,14 @@ impl core::str::FromStr for EndpointId {
     }
 }
 
-/// Which endpoint a request names: `x-pico-endpoint`, else the first label of the host if it has
-/// more than one and is not an IP address.
+/// Returns the endpoint of a request: the `x-pico-endpoint` header if present, and otherwise the
+/// first label of the host name. The host must have several labels and must not be an IP address.
 pub fn endpoint_of(head: &RequestHead) -> Result<EndpointId, Reason> {
     endpoint_among(&Hosts::default(), head)
 }
 
-/// The same where endpoints have these hosts, which stand above the rule of the first label.
+/// Like [`endpoint_of`], but the custom domains in `hosts` take precedence over the first label of
+/// the host name.
 pub fn endpoint_among(hosts: &Hosts, head: &RequestHead) -> Result<EndpointId, Reason> {
     if let Some(value) = only(&head.fields, HEADER) {
         return EndpointId::parse(value?);
@@ -78,15 +81,15 @@ pub fn endpoint_among(hosts: &Hosts, head: &RequestHead) -> Result<EndpointId, R
     hosts.find(host).map_or_else(|| from_host(host), |endpoint| Ok(endpoint.clone()))
 }
 
-/// The value of a field that must not be repeated.
+/// Returns the value of the header `name`, or an error if the header is repeated.
 fn only<'a>(fields: &'a Fields, name: &str) -> Option<Result<&'a [u8], Reason>> {
     let mut values = fields.all(name);
     let first = values.next()?;
     Some(if values.next().is_some() { Err(Reason::InvalidEndpoint) } else { Ok(first) })
 }
 
-/// The host of a request: of an absolute target's authority (RFC 9112, section 3.2.2), else of
-/// `Host`.
+/// Returns the request's host: the authority of an absolute-form target (RFC 9112, section 3.2.2),
+/// or else the `Host` header.
 fn host_of(head: &RequestHead) -> Result<&[u8], Reason> {
     if let Some(absolute) = head.absolute()? {
         return Ok(absolute.authority);
@@ -105,7 +108,7 @@ fn from_host(host: &[u8]) -> Result<EndpointId, Reason> {
     EndpointId::parse(name.get(..dot).unwrap_or_default())
 }
 
-/// The host without its port; `None` for an IPv6 literal.
+/// Strips the port from a host. Returns `None` for an IPv6 literal.
 pub(super) fn without_port(host: &[u8]) -> Option<&[u8]> {
     if host.first() == Some(&b'[') {
         return None;

@@ -1,4 +1,4 @@
-//! Host names that are for one endpoint as a whole (`spec/access.md`).
+//! Custom domains: host names that an operator maps to endpoints (`spec/access.md`).
 
 use super::endpoint::{EndpointId, without_port};
 use alloc::collections::BTreeMap;
@@ -6,29 +6,29 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use thiserror::Error;
 
-/// Which host names an operator has given to which endpoints.
+/// A map from custom domains to endpoints.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Hosts {
     whole: BTreeMap<String, EndpointId>,
-    /// What stands behind a `*.`
+    /// Wildcard domains, keyed by the part after `*.`.
     below: BTreeMap<String, EndpointId>,
-    /// The whole names that each endpoint has.
+    /// The exact (non-wildcard) host names of each endpoint.
     names: BTreeMap<EndpointId, Vec<String>>,
 }
 
-/// Why a host name cannot be given to an endpoint.
+/// Why a host name cannot be assigned to an endpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum HostError {
-    /// It is no host name.
+    /// The value is not a valid host name.
     #[error("expected a host name like api.example.com or *.example.com, without a port")]
     Malformed,
-    /// It is another endpoint's.
+    /// The host name is already assigned to this other endpoint.
     #[error("it is for {0} already")]
     Taken(EndpointId),
 }
 
 impl Hosts {
-    /// Gives a host name to an endpoint, or all below one if it begins with `*.`.
+    /// Assigns a host name to an endpoint. A name that starts with `*.` assigns all subdomains.
     pub fn add(&mut self, host: &str, endpoint: &EndpointId) -> Result<(), HostError> {
         let (hosts, name) =
             host.strip_prefix("*.").map_or((&mut self.whole, host), |name| (&mut self.below, name));
@@ -49,13 +49,13 @@ impl Hosts {
         Ok(())
     }
 
-    /// The whole names that an endpoint has.
+    /// Returns the exact (non-wildcard) host names of an endpoint.
     pub(super) fn names(&self, endpoint: &EndpointId) -> &[String] {
         self.names.get(endpoint).map_or(&[], Vec::as_slice)
     }
 
-    /// The endpoint that has this host, with or without a port: by its whole name, or by the longest
-    /// one above it.
+    /// Returns the endpoint for `host`, ignoring any port. An exact match takes precedence,
+    /// followed by the longest matching wildcard.
     pub(super) fn find(&self, host: &[u8]) -> Option<&EndpointId> {
         if self.whole.is_empty() && self.below.is_empty() {
             return None;
@@ -79,7 +79,7 @@ impl Hosts {
     }
 }
 
-/// Bytes of the longest host name (RFC 1035, section 2.3.4).
+/// The maximum length of a host name, in bytes (RFC 1035, section 2.3.4).
 const NAME_MAX: usize = 253;
 
 #[cfg(test)]

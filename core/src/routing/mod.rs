@@ -1,6 +1,6 @@
-//! Which endpoint a request is for, who serves it, and whom of them to ask.
+//! Request routing: determines a request's endpoint, looks up its upstreams and chooses one.
 //!
-//! The rules for users are in `spec/routing.md`.
+//! `spec/routing.md` specifies the behavior that users see.
 
 mod choose;
 mod endpoint;

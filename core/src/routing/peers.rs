@@ -1,32 +1,34 @@
-//! The other nodes, as this one sees them.
+//! This node's view of the other nodes in the cluster.
 
 use crate::id::Boot;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::net::SocketAddr;
 
-/// Every node to which calls may be forwarded, by its run: a value that workers share and the
-/// node replaces. Who is dead or has left is not in it.
+/// All nodes to which calls can be forwarded, keyed by instance ID. Nodes that are dead or have
+/// left are not included.
+///
+/// Workers share one immutable snapshot, which the control plane replaces on each change.
 pub type Peers = BTreeMap<Boot, Peer>;
 
-/// Another node.
+/// Another node in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// Its name, for people.
+    /// The node's human-readable name.
     pub id: String,
-    /// Where links to it are dialled: its gossip port.
+    /// The node's gossip address, to which links are dialed.
     pub addr: SocketAddr,
-    /// How well it is.
+    /// The node's health.
     pub standing: PeerHealth,
 }
 
-/// How well a node is, as far as this one knows: whether calls should go there.
+/// The health of another node as seen by this one, which determines whether calls are routed there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerHealth {
-    /// As well as any.
+    /// The node is healthy.
     Alive,
-    /// It may be dead: only if nothing else serves.
+    /// The node may be dead. It receives calls only if no healthy upstream exists.
     Suspect,
-    /// It is shutting down: only if nothing else serves.
+    /// The node is shutting down. It receives calls only if no healthy upstream exists.
     Leaving,
 }

@@ -1,24 +1,25 @@
-//! By which URLs clients reach endpoints (`spec/routing.md`).
+//! The public URLs at which clients reach endpoints (`spec/routing.md`).
 
 use super::{EndpointId, Hosts};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// How clients reach the endpoints of a node: a URL like `https://*.example.com`, with an endpoint's ID
-/// in the place of the `*`.
+/// A template for the public URLs of a node's endpoints, such as `https://*.example.com`. The
+/// endpoint ID replaces the `*`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PublicUrl {
-    /// What stands before a host, with `://`.
+    /// The URL scheme, including `://`.
     scheme: String,
-    /// What follows an endpoint's ID in a host.
+    /// The part of the host name after the endpoint ID, including the leading dot.
     domain: String,
-    /// What stands behind a host: a colon and a port, or nothing.
+    /// The port with its leading colon, or empty.
     port: String,
 }
 
 impl PublicUrl {
-    /// The URL that `text` is, if it is such a one.
+    /// Parses a URL template. Returns `None` if `text` is not of the form
+    /// `http[s]://*.domain[:port]`.
     pub fn parse(text: &str) -> Option<Self> {
         let scheme = ["https://", "http://"].into_iter().find(|scheme| text.starts_with(scheme))?;
         let rest = text.strip_prefix(scheme)?;
@@ -31,7 +32,7 @@ impl PublicUrl {
         is_fine.then_some(Self { scheme, domain, port })
     }
 
-    /// By which URL clients reach an endpoint, if its ID can stand in one.
+    /// Returns the public URL of an endpoint, or `None` if its ID is not a valid DNS label.
     pub fn of(&self, endpoint: &EndpointId) -> Option<String> {
         let Self { scheme, domain, port } = self;
         let id = endpoint.as_str();
@@ -40,8 +41,8 @@ impl PublicUrl {
 }
 
 impl PublicUrl {
-    /// All URLs by which clients reach an endpoint: by the hosts that it was given, and by its ID, unless
-    /// that host is another endpoint's.
+    /// Returns all public URLs of an endpoint: one per custom domain, and the one derived from its
+    /// ID unless that host name is assigned to another endpoint.
     pub(crate) fn all(&self, endpoint: &EndpointId, hosts: &Hosts) -> Vec<String> {
         let Self { scheme, domain, port } = self;
         let given = hosts.names(endpoint).iter().map(|host| format!("{scheme}{host}{port}"));
@@ -55,7 +56,7 @@ impl PublicUrl {
     }
 }
 
-/// Whether this can stand between the dots of a host name (RFC 1035, section 2.3.4).
+/// Returns `true` if `text` is a valid DNS label (RFC 1035, section 2.3.4).
 fn is_label(text: &str) -> bool {
     let letter = |b: u8| b.is_ascii_alphanumeric() || b"-_".contains(&b);
     (1..=63).contains(&text.len()) && text.bytes().all(letter)

@@ -1,4 +1,5 @@
-//! Who serves which endpoint: a value that workers share and the node replaces.
+//! The routing table. Workers share one immutable snapshot, which the control plane replaces on
+//! each change.
 
 use super::endpoint::EndpointId;
 use super::shortcuts::Shortcuts;
@@ -9,22 +10,22 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-/// Where a call for an endpoint is sent.
+/// The target of a call: a local tunnel or another node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Place {
-    /// A tunnel that this node holds.
+    /// A tunnel that is connected to this node.
     Tunnel {
-        /// The worker that owns the connection.
+        /// The worker that owns the tunnel's connection.
         worker: WorkerId,
-        /// The connection.
+        /// The tunnel's connection.
         conn: ConnId,
     },
-    /// Another node, which holds the tunnel. Each worker has a link of its own to it.
+    /// Another node that owns a tunnel for the endpoint. Each worker has its own link to that node.
     Node(Boot),
 }
 
 impl Place {
-    /// Whether it is another node that holds the upstream.
+    /// Returns `true` if the target is another node.
     pub const fn is_remote(self) -> bool {
         match self {
             Self::Tunnel { .. } => false,
@@ -33,54 +34,55 @@ impl Place {
     }
 }
 
-/// One way to reach an endpoint.
+/// One route to an endpoint: a target and its load-balancing weight.
 ///
-/// Whether a node is well is not said here but in [`Peers`](super::Peers): it is a fact of the
-/// node and not of each of its endpoints.
+/// Node health is stored in [`Peers`](super::Peers) instead of here, because it applies to all of a
+/// node's endpoints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Upstream {
-    /// Where calls go.
+    /// The target to which calls are sent.
     pub place: Place,
-    /// How many upstreams stand behind it, at least 1.
+    /// The number of tunnels behind the target. At least 1.
     pub weight: u32,
 }
 
-/// A change to the routes.
+/// A change to the routing table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// An upstream begins to serve an endpoint, or serves it otherwise than before.
+    /// Adds an upstream to an endpoint, or updates the upstream with the same target.
     Put(EndpointId, Upstream),
-    /// An upstream no longer serves an endpoint.
+    /// Removes the upstream with this target from an endpoint.
     Remove(EndpointId, Place),
 }
 
 type Shard = BTreeMap<EndpointId, Arc<[Upstream]>>;
 type Group = Vec<Arc<Shard>>;
 
-/// Groups, and shards in each. A change copies one pointer for each group, one for each shard of a
-/// group, and one shard, which holds a few of many endpoints.
+/// The fan-out of the routing table: the number of groups, and of shards per group. A change copies
+/// only the list of groups, one group's list of shards, and one small shard.
 const FAN: usize = 64;
 
-/// Who serves which endpoint.
+/// The routing table, which maps each endpoint to its upstreams.
 ///
-/// Cloning shares everything; [`apply`](Self::apply) copies the parts that change.
+/// The table is copy-on-write: clones share their data, and [`apply`](Self::apply) copies only the
+/// parts that change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Routes {
     groups: Vec<Arc<Group>>,
-    /// Endpoints in all shards.
+    /// The total number of endpoints in all shards.
     count: usize,
-    /// Other ways to some of those upstreams.
+    /// Shortcuts that substitute for some of the remote upstreams.
     pub(crate) shortcuts: Arc<Shortcuts>,
 }
 
 impl Routes {
-    /// Nobody serves anything.
+    /// Creates an empty routing table.
     pub fn new() -> Self {
         let group = Arc::new(alloc::vec![Arc::default(); FAN]);
         Self { groups: alloc::vec![group; FAN], count: 0, shortcuts: Arc::default() }
     }
 
-    /// Who serves `endpoint`.
+    /// Returns the upstreams that serve `endpoint`.
     pub fn get(&self, endpoint: &EndpointId) -> &[Upstream] {
         let (group, shard) = place_of(endpoint);
         let shard = self.groups.get(group).and_then(|group| group.get(shard));
@@ -88,12 +90,13 @@ impl Routes {
         held.map_or(&[], |upstreams| upstreams)
     }
 
-    /// Every endpoint with its upstreams.
+    /// Iterates over all endpoints and their upstreams.
     pub fn iter(&self) -> impl Iterator<Item = (&EndpointId, &[Upstream])> {
         self.shards().flat_map(|shard| shard.iter()).map(|(id, ups)| (id, &ups[..]))
     }
 
-    /// Every endpoint behind `after` with its upstreams, in the order of their names.
+    /// Iterates over the endpoints that sort after `after` and their upstreams, ordered by endpoint
+    /// ID.
     pub fn after<'a>(
         &'a self,
         after: Option<&EndpointId>,
@@ -115,17 +118,17 @@ impl Routes {
         })
     }
 
-    /// How many endpoints are served.
+    /// Returns the number of endpoints that have an upstream.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether nothing is served.
+    /// Returns `true` if no endpoint has an upstream.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Makes one change.
+    /// Applies one change to the table.
     pub fn apply(&mut self, change: &Change) {
         let (endpoint, place) = match change {
             Change::Put(endpoint, upstream) => (endpoint, upstream.place),
@@ -161,7 +164,7 @@ impl Default for Routes {
     }
 }
 
-/// The group of an endpoint, and its shard there.
+/// Returns the index of an endpoint's group, and of its shard within that group.
 fn place_of(endpoint: &EndpointId) -> (usize, usize) {
     let fan = u64::try_from(FAN).expect("a small number");
     let hash = fnv1a(endpoint.as_str().as_bytes());

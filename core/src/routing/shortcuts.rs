@@ -1,4 +1,5 @@
-//! Tunnels to this node that stand in for those of other nodes (`spec/shortcuts.md`).
+//! Routing over shortcuts: tunnels to this node that substitute for tunnels to other nodes
+//! (`spec/shortcuts.md`).
 
 use super::choose::Loads;
 use super::endpoint::EndpointId;
@@ -9,13 +10,16 @@ use crate::varint::{narrow, wide};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// The shortcuts of each endpoint, and for which holders they stand in.
+/// The shortcuts of each endpoint, each with the owning node that it substitutes for.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Shortcuts(BTreeMap<EndpointId, Vec<(Place, Boot)>>);
 
 impl Shortcuts {
-    /// The tunnel at `place` stands in for one of this holder, or for none any more. One too many gets no
-    /// calls, and so is left.
+    /// Registers the tunnel at `place` as a shortcut for the owning node `holder`, or unregisters
+    /// it if `holder` is `None`.
+    ///
+    /// A shortcut beyond the limits is ignored. It receives no calls, so its agent eventually
+    /// closes it.
     pub(crate) fn set(&mut self, endpoint: EndpointId, place: Place, holder: Option<Boot>) {
         let mut all = self.0.remove(&endpoint).unwrap_or_default();
         all.retain(|(other, _)| *other != place);
@@ -26,12 +30,13 @@ impl Shortcuts {
         }
     }
 
-    /// Those of an endpoint.
+    /// Returns the shortcuts of an endpoint.
     pub(crate) fn of(&self, endpoint: &EndpointId) -> &[(Place, Boot)] {
         self.0.get(endpoint).map_or(&[], |all| all)
     }
 
-    /// The shortcut that a call takes for which this upstream was chosen, if it takes one.
+    /// Returns the shortcut to use instead of the link to the `chosen` upstream, or `None` to use
+    /// the link.
     pub(crate) fn choose(
         &self,
         endpoint: &EndpointId,
@@ -43,7 +48,8 @@ impl Shortcuts {
             (Place::Node(holder) == chosen.place && !loads.is_doubtful(place)).then_some(place)
         });
         let (count, tunnels) = (fit.clone().count(), narrow(chosen.weight.into()));
-        // An agent without one would get nothing.
+        // Use shortcuts only if each of the node's tunnels has one. Otherwise an agent without a
+        // shortcut would receive no calls.
         if count < tunnels || tunnels > EXACT_WEIGHT_MAX {
             return None;
         }
@@ -57,8 +63,9 @@ impl Shortcuts {
     }
 }
 
-/// Up to this, a weight is the number of tunnels: gossip rounds larger ones.
+/// The largest weight that is an exact tunnel count. Gossip rounds larger weights.
 pub(crate) const EXACT_WEIGHT_MAX: usize = 3;
-/// Endpoints with shortcuts, which each change copies, and the shortcuts of one.
+/// The maximum number of endpoints with shortcuts (every change copies the whole map), followed by
+/// the maximum number of shortcuts per endpoint.
 const ENDPOINTS_MAX: usize = 1_024;
 const EACH_MAX: usize = 64;
