@@ -65,6 +65,7 @@ impl fmt::Debug for Token {
 }
 
 /// The permissions and claims of a verified token.
+#[doc(alias = "Claims", alias = "Permissions")]
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Grant {
     /// The endpoints that the token grants access to.

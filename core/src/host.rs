@@ -22,6 +22,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 /// A state machine that owns connections and performs I/O through a driver.
+#[doc(alias = "ConnectionOwner")]
 pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Letter>> {
     /// The type of the messages that this host exchanges with other state machines in its process.
     type Letter;
@@ -40,6 +41,7 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     ///
     /// At 0, stop reading the socket until [`Action::Read`]. Above 0, the host accepts a read of
     /// any size up to the driver's buffer.
+    #[doc(alias = "read_capacity")]
     fn room(&self, conn: ConnId) -> usize;
 
     /// Returns `true` if `conn` is waiting for the rest of a message.
@@ -276,7 +278,7 @@ impl Interest {
 }
 
 /// Deprecated name of [`Interest`].
-#[deprecated(note = "it is called `Interest`")]
+#[deprecated(note = "renamed to `Interest`")]
 pub type Told = Interest;
 
 /// Queues [`Action::Close`] for a connection. `cut` indicates that unsent data is being discarded.
@@ -331,6 +333,7 @@ pub enum Port {
 ///
 /// The transport of an accepted connection is determined by its [`Port`]. For example,
 /// [`Port::Gossip`] uses [`Wire::Cluster`].
+#[doc(alias = "Transport")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Wire {
     /// Plain TCP, without encryption.
@@ -355,6 +358,7 @@ pub enum Address {
 
 /// An I/O error from a socket or a DNS lookup, reduced to the cases that state machines
 /// distinguish.
+#[doc(alias = "IoError")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 pub enum Fault {
     /// The connection was refused: nothing is listening at the address.
@@ -379,10 +383,10 @@ pub enum Fault {
     #[error("{0}")]
     Proxy(ProxyError),
     /// The process or the system ran out of file descriptors or memory.
-    #[error("out of descriptors or memory")]
+    #[error("out of file descriptors or memory")]
     Exhausted,
     /// Any other I/O error.
-    #[error("i/o error")]
+    #[error("I/O error")]
     Other,
 }
 

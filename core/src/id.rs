@@ -48,7 +48,7 @@ impl ConnIds {
     /// Allocates a new, unique connection ID.
     pub fn issue(&mut self) -> ConnId {
         let slot = self.free.pop().unwrap_or_else(|| {
-            self.slots = self.slots.checked_add(1).expect("four billion connections at once");
+            self.slots = self.slots.checked_add(1).expect("fewer than 2^32 connections are open");
             self.slots - 1
         });
         self.serial += 1;
@@ -61,7 +61,7 @@ impl ConnIds {
     /// dropped it. After a machine is notified of a lost connection, it has dropped the connection
     /// by the time `poll` returns `None`.
     pub fn release(&mut self, id: ConnId) {
-        debug_assert_eq!(id.side, self.side, "released to whoever created it");
+        debug_assert_eq!(id.side, self.side, "the ID belongs to the other side's allocator");
         self.free.push(id.slot);
     }
 }
@@ -99,8 +99,8 @@ impl<T> ConnMap<T> {
         if list.len() <= slot {
             list.resize_with(slot + 1, || None);
         }
-        let place = list.get_mut(slot).expect("the list was just made long enough");
-        assert!(place.is_none(), "{id:?} was given a slot that is in use");
+        let place = list.get_mut(slot).expect("the list was resized to include this slot");
+        assert!(place.is_none(), "the slot of {id:?} is already in use");
         *place = Some((id, value));
         self.len += 1;
     }
@@ -163,7 +163,9 @@ impl<T> ConnMap<T> {
     }
 
     fn list_mut(&mut self, side: Side) -> &mut alloc::vec::Vec<Option<(ConnId, T)>> {
-        self.sides.get_mut(usize::from(side == Side::Dialed)).expect("there are two sides")
+        self.sides
+            .get_mut(usize::from(side == Side::Dialed))
+            .expect("the array has one list per side")
     }
 }
 
@@ -181,6 +183,7 @@ impl<T> Default for ConnMap<T> {
 pub struct StreamId(pub u64);
 
 /// Correlates an asynchronous request to the driver, such as a DNS lookup, with its response.
+#[doc(alias = "QueryId")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct AskId(pub u64);
 
@@ -189,6 +192,7 @@ pub struct AskId(pub u64);
 /// A restarted node has a new instance ID even if its name and address are unchanged, so state
 /// about the previous instance is never applied to the new one. The ID takes eight bytes on the
 /// wire. It is never 0, which means "no particular node".
+#[doc(alias = "InstanceId")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Boot(pub u64);
 
@@ -197,5 +201,5 @@ pub struct Boot(pub u64);
 pub struct WorkerId(pub u16);
 
 fn index(slot: u32) -> usize {
-    usize::try_from(slot).expect("a pointer is at least 32 bits wide")
+    usize::try_from(slot).expect("usize has at least 32 bits")
 }

@@ -1,30 +1,133 @@
-//! Every decision Pico makes, as pure state machines.
+//! The sans-IO core of Pico, a clustered reverse tunnel for HTTP.
 //!
-//! A node is one [`server::Node`], its control plane, and several [`server::Worker`]s, which carry
-//! requests. Beside a service runs an [`agent::Agent`]. Each of them is a [`host::Host`]: a
-//! [`Machine`] that has connections. Their smaller parts are machines too: [`http1`], [`ws`],
-//! [`rpc`], [`tunnel`] and [`gossip`]. [`Limits`] bounds what they hold, and a [`Reason`] says why
-//! something ended.
+//! Pico exposes services that cannot accept inbound connections. An *agent* next to the service
+//! opens a tunnel to a *node* and registers an *endpoint*. Any node in the cluster can then route
+//! client requests for that endpoint through the tunnel:
 //!
-//! # What sans-IO means here
+//! ```text
+//! client --HTTP--> entry node --link--> owning node --tunnel--> agent --HTTP--> service
+//! ```
 //!
-//! Nothing in this crate opens a socket, reads a clock, starts a thread or draws random numbers of
-//! its own. A machine is told what happened and when, and says what to do. Whoever carries that out
-//! is a *driver*: a runtime with real sockets, the simulator with invented ones, a fuzzer with bytes
-//! that no peer would send. All of them run the same code.
+//! This crate contains the protocols and the decision logic as deterministic state machines. It
+//! never opens a socket, reads a clock, spawns a thread or reads system randomness, and it is
+//! `no_std` so that the compiler enforces this. I/O is the job of a *driver*. The `pico-shell`
+//! crate has the production driver. The simulator and the fuzz targets run the same state machines
+//! with their own drivers, so a failure that they find can be replayed exactly.
 //!
-//! # A machine
+//! To run Pico, use the `pico` binary. Use this crate to embed a node or an agent in your own event
+//! loop, to reuse one of the protocols, or to test without a network.
 //!
-//! *Inputs* say what happened, *actions* what should be done. Bytes to be sent are no actions: they
-//! wait in an [`Outbox`], because a socket may take only some of them. A machine says its *deadline*,
-//! and at that time the driver calls [`tick`](Machine::tick).
+//! # Getting started
+//!
+//! This example creates an [`Agent`](agent::Agent) that serves the endpoint `shop`, and takes it
+//! through its first steps without any real I/O:
+//!
+//! ```
+//! use pico_core::agent::{Agent, HostHeader, Listener, Server, Service, Settings};
+//! use pico_core::host::{Action, Host as _, Input};
+//! use pico_core::rpc::Identity;
+//! use pico_core::{Instant, Limits, Machine as _, Seed};
+//! use std::sync::Arc;
+//!
+//! let server = Server { host: "192.0.2.1".into(), port: 8002, prefix: String::new() };
+//! let listener = Listener {
+//!     endpoint: "shop".parse().unwrap(),
+//!     service: Service { host: "127.0.0.1".into(), port: 3000 },
+//!     host_header: HostHeader::Keep,
+//! };
+//! let settings = Settings::new(server, Identity::default(), vec![listener]);
+//!
+//! // Time and randomness are arguments. In production, take the seed from the operating system.
+//! let (now, seed) = (Instant::ZERO, Seed::from_u64(1));
+//! let mut agent = Agent::new(now, settings, seed, Arc::new(Limits::default())).unwrap();
+//!
+//! // The agent requests a connection instead of opening one.
+//! let Some(Action::Dial { conn, to, .. }) = agent.poll() else { panic!("expected a dial") };
+//! assert_eq!(to.to_string(), "192.0.2.1:8002");
+//!
+//! // The driver reports the result, and the agent queues its WebSocket handshake.
+//! agent.handle(now, Input::Connected { conn, peer: to });
+//! let actions: Vec<_> = std::iter::from_fn(|| agent.poll()).collect();
+//! assert!(actions.iter().any(|action| matches!(action, Action::Write(_))));
+//!
+//! // The driver writes the outbox to the socket and reports how much was written.
+//! let mut written = Vec::new();
+//! for piece in agent.outbox(conn).unwrap().pieces() {
+//!     written.extend_from_slice(piece);
+//! }
+//! assert!(written.starts_with(b"GET /pico/v1/listener/shop HTTP/1.1\r\n"));
+//! agent.handle(now, Input::Sent { conn, count: written.len() });
+//!
+//! // If the server does not respond by the deadline, a tick times the handshake out.
+//! assert!(agent.deadline().is_some());
+//! ```
+//!
+//! # The event loop
+//!
+//! Every state machine implements [`Machine`], which has four methods:
+//!
+//! | Method | Purpose |
+//! | --- | --- |
+//! | [`handle`](Machine::handle) | Pass in an *input*: something that happened, such as received data. |
+//! | [`tick`](Machine::tick) | Fire the timers that have expired. |
+//! | [`poll`](Machine::poll) | Take the next *action*: an operation for the driver to perform. |
+//! | [`deadline`](Machine::deadline) | Find out when the next tick is due. |
+//!
+//! A driver repeats these steps:
+//!
+//! 1. Read the clock and call `tick`.
+//! 2. Call `handle` for every input that is ready.
+//! 3. Call `poll` and execute each action, until it returns `None`. Go back to step 2 if that made
+//!    more input ready.
+//! 4. Sleep until a socket is ready, a message arrives or the deadline passes.
+//!
+//! [`settle`] implements steps 1 to 3, so a driver only has to implement [`Turn`] and step 4.
+//! Handling all ready inputs before polling lets one write carry the output of many requests.
+//!
+//! ## Writing
+//!
+//! Outgoing bytes are not actions, because a socket may accept only some of them. They wait in the
+//! connection's [`Outbox`]. [`Action::Write`](host::Action::Write) signals that the outbox is no
+//! longer empty. The driver writes what the socket accepts and reports the count with
+//! [`Input::Sent`](host::Input::Sent). Partial writes and stalled peers are therefore handled in
+//! the state machine, where tests can reach them.
+//!
+//! ## Reading and backpressure
+//!
+//! Before reading a socket, the driver checks its read capacity with
+//! [`Host::room`](host::Host::room). At zero it stops reading until
+//! [`Action::Read`](host::Action::Read), and TCP flow control slows the peer down. Inside Pico,
+//! bodies move against per-stream flow-control credit, so a slow client does not block the other
+//! calls on a tunnel.
+//!
+//! ## Time
+//!
+//! An [`Instant`] is a point on a monotonic clock whose origin the driver chooses. Each machine
+//! merges its timers into one deadline, and an early or repeated tick is harmless. Wall-clock time
+//! ([`Wall`]) is a separate input, used for timestamps such as the `Date` header.
+//!
+//! ## Randomness
+//!
+//! A machine that needs random numbers takes a [`Seed`] when it is created. The same seed and the
+//! same inputs always produce the same output. A production seed must be unpredictable.
+//!
+//! ## Errors and logging
+//!
+//! `handle` does not return errors. A malformed message or a timeout results in an action that
+//! carries a [`Reason`], which maps to an HTTP status, a WebSocket close code and an RPC code.
+//! Machines do not write logs either: they emit structured events ([`note::Note`]) for the driver
+//! to format. [`Limits`] holds the size limits and timeouts.
+//!
+//! # Writing a state machine and a driver
+//!
+//! This complete example implements both sides of the interface for a line echo protocol:
 //!
 //! ```
 //! use bytes::Buf as _;
 //! use pico_core::{Instant, Machine, Outbox, Turn, settle};
 //! use core::time::Duration;
 //!
-//! /// Sends each line back, and closes the connection when none has come for ten seconds.
+//! /// Echoes each line, and closes the connection after ten seconds without one.
 //! struct Echo {
 //!     line: Vec<u8>,
 //!     outbox: Outbox,
@@ -33,9 +136,9 @@
 //! }
 //!
 //! enum Input {
-//!     /// Bytes came.
+//!     /// Data arrived from the peer.
 //!     Received(&'static [u8]),
-//!     /// The socket took so many bytes of the outbox.
+//!     /// The socket accepted this many bytes from the outbox.
 //!     Sent(usize),
 //! }
 //!
@@ -78,17 +181,17 @@
 //!     }
 //! }
 //!
-//! /// A driver with one socket, which takes at most four bytes at a time.
+//! /// A driver with one fake socket that accepts at most four bytes per write.
 //! struct Socket {
-//!     coming: Option<&'static [u8]>,
+//!     incoming: Option<&'static [u8]>,
 //!     written: Vec<u8>,
 //!     closed: bool,
 //! }
 //!
 //! impl Turn<Echo> for Socket {
-//!     /// What has happened: bytes came, or some were written.
+//!     /// Reports received data first, then writes from the outbox.
 //!     fn next(&mut self, echo: &Echo) -> Option<Input> {
-//!         if let Some(bytes) = self.coming.take() {
+//!         if let Some(bytes) = self.incoming.take() {
 //!             return Some(Input::Received(bytes));
 //!         }
 //!         let piece = echo.outbox.pieces().next()?;
@@ -97,7 +200,7 @@
 //!         Some(Input::Sent(taken))
 //!     }
 //!
-//!     /// What is to be done.
+//!     /// Executes one of the machine's actions.
 //!     fn act(&mut self, _echo: &Echo, action: Action) {
 //!         match action {
 //!             Action::Close => self.closed = true,
@@ -108,58 +211,81 @@
 //! let start = Instant::ZERO;
 //! let (line, outbox) = (Vec::new(), Outbox::new());
 //! let mut echo = Echo { line, outbox, deadline: Some(start + IDLE), action: None };
-//! let mut socket = Socket { coming: Some(b"hello\nwor"), written: Vec::new(), closed: false };
+//! let mut socket = Socket { incoming: Some(b"hello\nwor"), written: Vec::new(), closed: false };
 //! let deadline = settle(&mut echo, start, &mut socket).unwrap();
 //! assert_eq!(socket.written, b"hello\n");
 //!
-//! // Nothing comes until the deadline. Then the driver settles again, which begins with a tick.
+//! // No more data arrives. At the deadline, `settle` ticks the machine, which times out.
 //! settle(&mut echo, deadline, &mut socket);
 //! assert!(socket.closed);
 //! ```
 //!
-//! [`settle`] is the one loop: it ticks, feeds all inputs that are there, carries out all actions,
-//! and says when to wake the machine. Every driver calls it with a [`Turn`] of its own.
+//! For a machine with many connections, implement [`host::App`], which takes care of the connection
+//! table, the timers and the read and write notifications.
 //!
-//! # The laws
+//! # Guarantees
 //!
-//! One checker holds every machine to these, under random inputs, under the fuzzers and in the
-//! simulator:
+//! Every state machine upholds these invariants. One checker tests them with random inputs, in the
+//! fuzz targets and in the simulator.
 //!
-//! 1. *Determinism*: same seed and inputs, same actions, bytes and deadlines.
-//! 2. *Progress*: after `tick(now)` the deadline is later than `now` or none, and `poll` reaches
-//!    `None` within a stated number of calls.
-//! 3. *Idempotent time*: extra or early ticks change nothing; a clock that steps back is no time
-//!    passing.
-//! 4. *Bounds*: queued actions, outbox bytes, timers and open questions never exceed [`Limits`],
-//!    whatever comes in.
-//! 5. *Chunking*: cutting the same stream anywhere, and taking the outbox in any pieces, gives
-//!    the same actions and bytes, where neighbouring pieces of one body count as one.
-//! 6. *Finality*: `Closed` is emitted once and last; afterwards every input is ignored and there
-//!    is no deadline.
-//! 7. *Totality*: no input panics, documented caller errors aside.
+//! 1. **Determinism.** The same seed and inputs produce the same actions, bytes and deadlines.
+//! 2. **Progress.** After `tick(now)`, the deadline is later than `now` or is `None`. `poll`
+//!    returns `None` after a bounded number of calls.
+//! 3. **Idempotent time.** Extra or early ticks have no effect. If the clock steps backward, no
+//!    time passes.
+//! 4. **Bounds.** Queued actions, outbox bytes, timers and pending requests to the driver never
+//!    exceed [`Limits`], whatever the input.
+//! 5. **Chunking.** The actions and output bytes do not depend on how the input is split into reads
+//!    or the outbox into writes, except in how a body is divided into chunks.
+//! 6. **Finality.** `Closed` is emitted once, as the last action. After that, the machine ignores
+//!    all input and has no deadline.
+//! 7. **Totality.** No input causes a panic, except for documented caller errors.
 //!
-//! # The modules
+//! # Crate layout
 //!
-//! - [`server`]: a node: its workers, their connections, and its control plane. [`agent`]: what
-//!   runs beside a service.
-//! - [`http1`] and [`http2`]: the server and the client side of an HTTP connection, by version.
-//! - [`ws`]: a WebSocket connection after its handshake. [`rpc`]: calls over its messages.
-//!   [`tunnel`]: the two together.
-//! - [`gossip`]: which nodes there are, and which endpoints each of them serves.
-//! - [`routing`] is no machine but functions: which endpoint a request names, and who serves it.
-//! - [`auth`]: what tokens allow. [`endpoints`]: what an operator says of endpoints. [`note`]: what people are told. [`seed`]: random numbers. [`timers`]: many times, one deadline.
+//! The top-level state machines are:
 //!
-//! Parents own their children, drain them inside their own step, and speak values with them.
+//! - [`server::Worker`], the data plane of a node. A node has several workers, each of which owns
+//!   its connections and proxies their requests.
+//! - [`server::Node`], the control plane of a node. It tracks which tunnels and nodes serve each
+//!   endpoint, and distributes the routing table to the workers.
+//! - [`agent::Agent`], which keeps tunnels open and forwards their requests to local services.
 //!
-//! # Words
+//! Each is a [`host::Host`], a machine that owns connections, so one driver can run all three. They
+//! communicate through messages ([`server::Letter`] and [`agent::Letter`]), which the driver
+//! delivers.
 //!
-//! - An *upstream* serves an endpoint: an agent's tunnel, or another node that has one. The
-//!   [`Place`](routing::Place) of a call says which.
-//! - A [*word*](rpc::Word) is what caller and callee say to each other in a call: a head, data,
-//!   trailers, credit or a reset.
-//! - A *letter* is what machines of one process write to each other: the [`server::Letter`]s of
-//!   workers and their node, and the [`agent::Letter`] that ends an agent.
-//! - A [*note*](note::Note) is a fact for people.
+//! The protocols are smaller state machines. A parent owns its children, passes them inputs and
+//! polls them within its own step. There are no callbacks, and there is no task per connection.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | [`http1`], [`http2`] | The client and server sides of an HTTP connection |
+//! | [`ws`] | A WebSocket connection, after its handshake |
+//! | [`rpc`] | Multiplexed, flow-controlled calls over WebSocket messages |
+//! | [`tunnel`] | The WebSocket and RPC layers combined, and the handshake that opens them |
+//! | [`gossip`] | Cluster membership, and the endpoints that each node serves |
+//! | [`head`] | HTTP request and response heads |
+//! | [`routing`] | Endpoint IDs, the routing table and load balancing |
+//! | [`auth`] | Bearer tokens, their permissions and revocation |
+//! | [`endpoints`] | Per-endpoint access rules and HTTP Basic authentication |
+//! | [`quotas`] | Rate limits and quotas |
+//! | [`note`] | Events for logs and the terminal |
+//! | [`seed`], [`time`], [`timers`] | Random numbers, monotonic time and timer queues |
+//!
+//! The wire protocols are specified in the repository's `spec/` directory.
+//!
+//! # The path of a request
+//!
+//! 1. A worker on the entry node parses the client's request and determines its endpoint. One
+//!    request and its response are a *call*.
+//! 2. The worker looks up the endpoint's [upstreams](routing::Upstream) and chooses a target
+//!    ([`routing::Place`]): either a local tunnel, or a link to another node that owns a tunnel.
+//! 3. The call travels as stream events ([`rpc::Word`]): headers, data, trailers, credit and
+//!    resets. They are passed in memory within a worker, as messages between workers, and as frames
+//!    on links and tunnels.
+//! 4. The agent turns the events into an HTTP request to its service. The response returns along
+//!    the same path.
 #![no_std]
 #![warn(
     clippy::as_conversions,

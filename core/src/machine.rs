@@ -53,6 +53,7 @@ pub(crate) fn next_action<A>(actions: &mut VecDeque<A>, idle: bool) -> Option<A>
 /// Both methods receive the machine so that the driver can query how much to read
 /// ([`Host::room`](crate::host::Host::room)) and what to write
 /// ([`Host::outbox`](crate::host::Host::outbox)).
+#[doc(alias = "Driver")]
 pub trait Turn<M: Machine> {
     /// Returns the next input, or `None` if no more input is ready.
     fn next(&mut self, machine: &M) -> Option<M::Input>;
@@ -69,6 +70,7 @@ pub trait Turn<M: Machine> {
 ///
 /// The runtimes, the simulator and the fuzz targets all call this function. They differ only in
 /// their [`Turn`].
+#[doc(alias = "drive", alias = "event_loop")]
 pub fn settle<M: Machine>(
     machine: &mut M,
     now: Instant,

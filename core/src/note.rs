@@ -16,6 +16,7 @@ use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
 /// An event that is reported to an operator or user, such as a completed request or a lost tunnel.
+#[doc(alias = "Event", alias = "LogEvent")]
 #[derive(Clone, PartialEq, Debug)]
 pub enum Note {
     /// A request completed or failed.
@@ -225,6 +226,7 @@ pub enum Note {
         why: Missing,
     },
     /// The node failed to join a cluster in time and is exiting, as configured.
+    #[doc(alias = "JoinFailed")]
     Deserted,
     /// A worker established a link to another node.
     LinkUp {
@@ -258,6 +260,7 @@ pub enum Note {
         share: u64,
     },
     /// Another process has the same node ID, so this node is exiting.
+    #[doc(alias = "DuplicateNodeId")]
     Namesake {
         /// The address of the other process.
         peer: SocketAddr,
@@ -296,6 +299,7 @@ pub enum Note {
 }
 
 /// Why a node is no longer a member of the cluster.
+#[doc(alias = "Departure")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Gone {
     /// The failure detector declared the node dead.
@@ -307,25 +311,26 @@ pub enum Gone {
 }
 
 /// Why no other node was found at a seed address.
+#[doc(alias = "JoinError")]
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Missing {
     /// The DNS lookup failed.
-    #[error("the name cannot be looked up: {0}")]
+    #[error("DNS lookup failed: {0}")]
     Name(Fault),
     /// The address did not respond.
-    #[error("nobody answers there: {0}{hint}", hint = hint(*.0))]
+    #[error("no response from this address: {0}{hint}", hint = hint(*.0))]
     Silent(Fault),
     /// The address belongs to a node of another cluster, which has this name.
-    #[error("a node of another cluster answers there: cluster.name {0:?}")]
+    #[error("this address belongs to another cluster, with cluster.name {0:?}")]
     Stranger(String),
     /// The address responded, but not as a node of this cluster.
     #[error(
-        "what answers there is no node of this cluster: \
-         it may have other cluster.keys or another cluster.name"
+        "the peer is not a node of this cluster; \
+         check that cluster.keys and cluster.name match"
     )]
     Other,
     /// The address is this node's own.
-    #[error("it is this node itself")]
+    #[error("this is the node's own address")]
     Oneself,
 }
 
@@ -333,7 +338,7 @@ pub enum Missing {
 /// without them, so a key mismatch looks like a wrong address.
 fn hint(fault: Fault) -> &'static str {
     let silent = fault == Fault::TimedOut;
-    if silent { "; is the address right, and have both the same cluster.keys?" } else { "" }
+    if silent { "; check the address, and that both nodes have the same cluster.keys" } else { "" }
 }
 
 impl From<gossip::Missed> for Missing {
@@ -346,25 +351,26 @@ impl From<gossip::Missed> for Missing {
 }
 
 /// A handshake or decryption error, which usually shows that a peer does not have the cluster keys.
+#[doc(alias = "HandshakeError")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Distrust {
     /// A datagram failed to decrypt.
-    #[error("what it sends does not open: another cluster.keys or cluster.name?")]
+    #[error("cannot decrypt the peer's datagram; check that cluster.keys and cluster.name match")]
     Datagram,
     /// The peer sent plaintext instead of an encrypted message.
-    #[error("it speaks in the clear: without cluster.keys?")]
+    #[error("the peer sent unencrypted data; check that it has cluster.keys set")]
     Clear,
     /// The peer's first handshake message failed to decrypt.
-    #[error("another cluster.keys or cluster.name")]
+    #[error("cannot decrypt the peer's handshake; check that cluster.keys and cluster.name match")]
     Key,
     /// The handshake timed out.
-    #[error("no handshake in time")]
+    #[error("the handshake timed out")]
     Late,
     /// The peer closed the connection during the handshake.
-    #[error("it ended the handshake: another cluster.keys or cluster.name, or none?")]
+    #[error("the peer aborted the handshake; check that cluster.keys and cluster.name match")]
     Cut,
     /// Data received after the handshake failed to decrypt.
-    #[error("what it sent was changed on its way")]
+    #[error("the peer's data was modified in transit")]
     Forged,
     /// TLS failed. This error is unrelated to the cluster keys.
     #[error("{0}")]
@@ -378,53 +384,54 @@ pub enum Distrust {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 pub enum TlsError {
     /// The peer sent plain HTTP instead of TLS.
-    #[error("it speaks plain HTTP, without TLS")]
+    #[error("the peer uses plain HTTP instead of TLS")]
     Clear,
     /// The peer's certificate has expired or is not yet valid.
-    #[error("its certificate has expired, or is not valid yet")]
+    #[error("the peer's certificate has expired or is not yet valid")]
     Expired,
     /// The peer's certificate was not issued by a trusted CA.
-    #[error("its certificate is of an unknown issuer")]
+    #[error("the peer's certificate has an unknown issuer")]
     UnknownIssuer,
     /// The peer's certificate does not match the expected name.
-    #[error("its certificate is for another name")]
+    #[error("the peer's certificate does not match the host name")]
     WrongName,
     /// The peer's certificate has been revoked.
-    #[error("its certificate was revoked")]
+    #[error("the peer's certificate has been revoked")]
     Revoked,
     /// The peer's certificate is invalid for another reason.
-    #[error("its certificate cannot be used")]
+    #[error("the peer's certificate is invalid")]
     BadCertificate,
     /// The peer did not present the required certificate.
-    #[error("it has shown no certificate")]
+    #[error("the peer presented no certificate")]
     NoCertificate,
     /// The two sides have no TLS version, cipher suite or ALPN protocol in common.
-    #[error("it has no TLS version, cipher or protocol in common with this end")]
+    #[error("no TLS version, cipher suite or ALPN protocol in common with the peer")]
     Incompatible,
     /// The peer aborted the handshake with this alert (RFC 8446, section 6).
-    #[error("it refused: {}", alert(*.0))]
+    #[error("the peer rejected the handshake: {}", alert(*.0))]
     Refused(u8),
     /// The peer's data is not TLS, or was modified in transit.
-    #[error("what it sent is no TLS, or was changed on its way")]
+    #[error("the peer's data is not TLS, or was modified in transit")]
     Broken,
 }
 
 /// Describes the TLS alerts that point to a configuration problem.
 const fn alert(code: u8) -> &'static str {
     match code {
-        40 => "no common ground (handshake_failure)",
-        42 | 43 | 46 => "it cannot use the certificate shown to it",
-        44 => "the certificate shown to it was revoked",
-        45 => "the certificate shown to it has expired",
-        48 => "it does not know who issued the certificate shown to it (unknown_ca)",
-        70 => "it wants another TLS version",
-        116 => "it wants a certificate",
-        120 => "it wants another protocol (ALPN)",
-        _ => "it sent an alert",
+        40 => "no acceptable security parameters (handshake_failure)",
+        42 | 43 | 46 => "our certificate is invalid or unsupported",
+        44 => "our certificate has been revoked",
+        45 => "our certificate has expired",
+        48 => "the CA of our certificate is not trusted (unknown_ca)",
+        70 => "unsupported TLS version",
+        116 => "a client certificate is required",
+        120 => "no supported application protocol (ALPN)",
+        _ => "received a TLS alert",
     }
 }
 
 /// The cause of a tunnel or link failure.
+#[doc(alias = "DisconnectReason")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Why {
     /// An I/O error occurred on the socket.

@@ -47,6 +47,7 @@ impl Seed {
     }
 
     /// Converts the seed into a random number generator.
+    #[doc(alias = "into_rng")]
     pub fn roll(self) -> Dice {
         Dice(ChaCha8Rng::from_seed(self.0))
     }
@@ -67,16 +68,19 @@ impl core::fmt::Debug for Seed {
 }
 
 /// A deterministic random number generator (RNG), based on `ChaCha8`.
+#[doc(alias = "Rng")]
 #[derive(Clone, Debug)]
 pub struct Dice(ChaCha8Rng);
 
 impl Dice {
     /// Returns a random `u32`.
+    #[doc(alias = "next_u32")]
     pub fn word(&mut self) -> u32 {
         self.0.next_u32()
     }
 
     /// Returns a random `u64`.
+    #[doc(alias = "next_u64")]
     pub fn long(&mut self) -> u64 {
         self.0.next_u64()
     }

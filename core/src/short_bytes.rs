@@ -20,7 +20,7 @@ macro_rules! extend_short {
             fn extend_short(&mut self, bytes: &[u8]) {
                 #[inline]
                 fn by_ends<const N: usize>(buffer: &mut $buffer, bytes: &[u8]) {
-                    let (first, last) = ends::<N>(bytes).expect("its length was looked at");
+                    let (first, last) = ends::<N>(bytes).expect("the caller checked the length");
                     let before_last = buffer.len() + bytes.len() - N;
                     if bytes.len() > N {
                         buffer.extend_from_slice(first);

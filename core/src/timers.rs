@@ -85,6 +85,7 @@ impl<K: Copy + Ord> Default for Timers<K> {
 /// When a child's deadline moves later, its entry is left in place and rescheduled once the old
 /// deadline expires. That costs one early tick, which has no effect on a state machine, and avoids
 /// a heap operation on every request.
+#[doc(alias = "TimerQueue")]
 #[derive(Clone, Debug)]
 pub struct Agenda<K> {
     heap: BinaryHeap<Reverse<(Instant, K)>>,
@@ -99,6 +100,7 @@ impl<K: Copy + Ord> Agenda<K> {
 
     /// Schedules a tick for `key` at `at`. Does nothing if `at` is `None` or an earlier tick is
     /// already scheduled.
+    #[doc(alias = "schedule")]
     pub fn want(&mut self, key: K, at: Option<Instant>) {
         let Some(at) = at else { return };
         if self.earliest.get(&key).is_none_or(|old| at < *old) {

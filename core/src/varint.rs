@@ -39,7 +39,7 @@ fn put_long(out: &mut impl BufMut, value: u64) {
     {
         out.put_u32(0x8000_0000 | short);
     } else {
-        debug_assert!(value < END, "{value} is too large for the wire");
+        debug_assert!(value < END, "{value} is too large for a varint");
         out.put_u64(0xc000_0000_0000_0000 | value);
     }
 }

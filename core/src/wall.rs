@@ -6,6 +6,7 @@ use core::fmt;
 ///
 /// State machines receive it through [`Input::Wall`](crate::host::Input::Wall). They base no
 /// decisions on it, because the system clock can be wrong and can jump in either direction.
+#[doc(alias = "WallClock", alias = "UnixTime")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Wall(u64);
 

@@ -338,7 +338,7 @@ mod tests {
             ("- endpoint: a\n  hosts: ['a.com:80']", "2: hosts: \"a.com:80\": expected a host"),
             (
                 "- endpoint: a\n  hosts: [a.com]\n- endpoint: b\n  hosts: [A.com]",
-                "4: hosts: \"A.com\": it is for a",
+                "4: hosts: \"A.com\": already assigned to endpoint a",
             ),
             ("- endpoint: a*\n- endpoint: ab\n  access: public", "2: this rule is unreachable"),
             (

@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(head.fields.get("referer"), Some(&b"http://localhost:3000/a?b"[..]));
         for other in ["http://evil.example", "null", "https://shop.example.com:8001", "http://x"] {
             let (head, _) = told(&[("Origin", other)]);
-            assert_eq!(head.fields.get("origin"), Some(other.as_bytes()), "of others nothing");
+            assert_eq!(head.fields.get("origin"), Some(other.as_bytes()), "origin is unchanged");
         }
     }
 

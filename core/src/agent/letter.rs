@@ -4,6 +4,7 @@ use super::Token;
 use crate::endpoints::Users;
 
 /// A control message for an [`Agent`](super::Agent).
+#[doc(alias = "Message", alias = "Command")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Letter {
     /// Shut down gracefully. The agent asks the server to send no new calls, lets calls in flight

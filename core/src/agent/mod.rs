@@ -76,7 +76,7 @@ use registration::Registration;
 /// with [`Action::Done`] as its last action, after a graceful shutdown or when the server has
 /// permanently rejected every listener. [`failed`](Self::failed) distinguishes the two cases.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Agent {
     clock: Monotonic,
     limits: Arc<Limits>,

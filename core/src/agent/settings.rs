@@ -202,10 +202,10 @@ pub enum SettingsError {
     #[error("expected a path that begins with '/', not {0:?}")]
     Prefix(String),
     /// The token is not valid in an HTTP header. The error omits the token, which is a secret.
-    #[error("the token must be visible ASCII without blanks")]
+    #[error("the token must contain only visible ASCII characters, without spaces")]
     Token,
     /// The `Host` value configured for this endpoint is not valid in an HTTP header.
-    #[error("the host header for endpoint {0} must be a header value")]
+    #[error("the Host header for endpoint {0} is empty or contains invalid characters")]
     HostHeader(String),
 }
 

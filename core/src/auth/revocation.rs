@@ -52,7 +52,7 @@ impl Revocation {
     pub fn entry(&self) -> EndpointId {
         let of = char::from(self.of.letter());
         let text = format!("{PREFIX}{of}.{:08x}.{:08x}.{}", self.at, self.until, self.name.0);
-        EndpointId::parse(text.as_bytes()).expect("it has at most 128 unreserved characters")
+        EndpointId::parse(text.as_bytes()).expect("an entry is a valid endpoint ID")
     }
 
     /// Returns `true` if the revocation closes a tunnel for `endpoint` that was authorized by
@@ -114,7 +114,7 @@ impl RevokedName {
         for byte in text.bytes() {
             match byte {
                 b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' => name.push(char::from(byte)),
-                _ => write!(name, "~{byte:02x}").expect("a string takes all"),
+                _ => write!(name, "~{byte:02x}").expect("writing to a String cannot fail"),
             }
         }
         if name.len() > BYTES_MAX {
@@ -122,7 +122,7 @@ impl RevokedName {
                 .bytes()
                 .fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
             name.truncate(BYTES_MAX - 18);
-            write!(name, "~~{hash:016x}").expect("a string takes all");
+            write!(name, "~~{hash:016x}").expect("writing to a String cannot fail");
         }
         Self(name.into())
     }

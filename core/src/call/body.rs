@@ -207,7 +207,7 @@ mod tests {
         body.push(BytesMut::new(), true);
         assert!(!body.restart());
         body.credit(1 << 20);
-        let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("all at once") };
+        let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("no end") };
         assert_eq!(bytes.len(), 1 << 16);
         assert!(body.next().is_none() && body.is_over());
     }
@@ -244,13 +244,13 @@ mod tests {
         let mut body = Body::new(false, Some(100));
         body.credit(2);
         body.push(BytesMut::from(&b"hello"[..]), false);
-        let Some(Word::Data { bytes, end: false }) = body.next() else { panic!("some") };
+        let Some(Word::Data { bytes, end: false }) = body.next() else { panic!("no chunk") };
         assert_eq!(bytes, b"he"[..]);
         assert!(body.is_whole() && !body.restart());
         body.push(BytesMut::from(&b"!"[..]), true);
         for _ in 0..2 {
             body.credit(100);
-            let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("all") };
+            let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("no end") };
             assert_eq!(bytes, b"hello!"[..]);
             assert!(body.is_whole() && !body.restart());
         }

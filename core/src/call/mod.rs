@@ -30,7 +30,7 @@ use retry::{Failed, reason_for_client};
 
 /// The state of one proxied request and its response.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Call {
     caller: Caller,
     stage: Stage,

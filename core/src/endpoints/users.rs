@@ -9,6 +9,7 @@ use data_encoding::BASE64;
 use subtle::{Choice, ConstantTimeEq as _};
 
 /// A list of usernames and passwords. Clones share the list, and `Debug` output omits it.
+#[doc(alias = "BasicAuth")]
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Users(Arc<Vec<Line>>);
 

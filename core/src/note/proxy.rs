@@ -10,7 +10,7 @@ use thiserror::Error;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Error)]
 pub enum ProxyError {
     /// The proxy responded with this status code.
-    #[error("the proxy answered {0}{hint}", hint = hint(*.0))]
+    #[error("the proxy responded with status {0}{hint}", hint = hint(*.0))]
     Status(u16),
     /// The proxy requires authentication, or rejected the credentials (status 407).
     #[error("{}", unauthorized(*.offered, *.shown))]
@@ -21,13 +21,13 @@ pub enum ProxyError {
         shown: bool,
     },
     /// The proxy's response is malformed or too long.
-    #[error("what the proxy answered is not HTTP, or too long")]
+    #[error("the proxy's response is not HTTP or is too long")]
     Broken,
     /// The TLS handshake or session with the proxy itself failed.
-    #[error("no TLS with the proxy: {0}{http}", http = speaks_http(*.0))]
+    #[error("TLS with the proxy failed: {0}{http}", http = speaks_http(*.0))]
     Tls(TlsError),
     /// The proxy closed the connection without responding.
-    #[error("the proxy ended the connection without an answer")]
+    #[error("the proxy closed the connection without responding")]
     Ended,
 }
 
@@ -66,22 +66,24 @@ fn unauthorized(offered: AuthSchemes, shown: bool) -> String {
     let names = offered.names();
     let by = if names.is_empty() { "an unknown scheme".into() } else { names.join(", ") };
     match (names.contains(&"Basic"), shown) {
-        (true, true) => format!("the proxy does not take this user and password (407: {by})"),
-        (true, false) => format!("the proxy wants a user and a password in its URL (407: {by})"),
-        (false, _) => format!("the proxy wants another authentication than Basic (407: {by})"),
+        (true, true) => format!("the proxy rejected the username and password (407: {by})"),
+        (true, false) => {
+            format!("the proxy requires a username and password in its URL (407: {by})")
+        }
+        (false, _) => format!("the proxy does not offer Basic authentication (407: {by})"),
     }
 }
 
 /// Returns advice for a common mistake: an `https://` URL for a proxy that does not use TLS.
 const fn speaks_http(why: TlsError) -> &'static str {
-    if matches!(why, TlsError::Clear) { "; its URL has to begin with http://" } else { "" }
+    if matches!(why, TlsError::Clear) { "; use http:// in the proxy URL" } else { "" }
 }
 
 /// Returns the usual cause of a proxy's error status.
 const fn hint(status: u16) -> &'static str {
     match status {
-        401 => ": it does not take this user and password",
-        403 => ": it does not let agents connect to this server, or to its port",
+        401 => ": it rejected the username and password",
+        403 => ": it does not allow connections to this server or port",
         500 | 502..=504 => ": it cannot reach the server",
         _ => "",
     }

@@ -150,6 +150,7 @@ impl Loads {
 }
 
 /// A failed attempt of a call, which [`choose`] takes into account for the retry.
+#[doc(alias = "FailedAttempt")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Tried {
     /// The target of the attempt.

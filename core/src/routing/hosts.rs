@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use thiserror::Error;
 
 /// A map from custom domains to endpoints.
+#[doc(alias = "CustomDomains")]
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Hosts {
     whole: BTreeMap<String, EndpointId>,
@@ -23,7 +24,7 @@ pub enum HostError {
     #[error("expected a host name like api.example.com or *.example.com, without a port")]
     Malformed,
     /// The host name is already assigned to this other endpoint.
-    #[error("it is for {0} already")]
+    #[error("already assigned to endpoint {0}")]
     Taken(EndpointId),
 }
 
@@ -93,7 +94,7 @@ mod tests {
         assert_eq!(add("api.A.com", "a"), Ok(()));
         assert_eq!(add("*.a.com", "b"), Ok(()));
         assert_eq!(add("*.eu.a.com.", "c"), Ok(()));
-        assert_eq!(add("*.eu.a.com", "c"), Ok(()), "it is the same one");
+        assert_eq!(add("*.eu.a.com", "c"), Ok(()), "adding the same mapping again succeeds");
         assert_eq!(add("*.eu.a.com", "d"), Err(HostError::Taken("c".parse().unwrap())));
         for wrong in ["", "*", "*.", "a..b", "a.com:80", "https://a.com", "*.*.com", "a*.com", "é"]
         {

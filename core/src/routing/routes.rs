@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 /// The target of a call: a local tunnel or another node.
+#[doc(alias = "Target")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Place {
     /// A tunnel that is connected to this node.
@@ -86,7 +87,7 @@ impl Routes {
     pub fn get(&self, endpoint: &EndpointId) -> &[Upstream] {
         let (group, shard) = place_of(endpoint);
         let shard = self.groups.get(group).and_then(|group| group.get(shard));
-        let held = shard.expect("a place below the fan").get(endpoint);
+        let held = shard.expect("group and shard indexes are less than FAN").get(endpoint);
         held.map_or(&[], |upstreams| upstreams)
     }
 
@@ -143,7 +144,7 @@ impl Routes {
         let (group, shard) = place_of(endpoint);
         let group = self.groups.get_mut(group).map(Arc::make_mut);
         let shard = group.and_then(|group| group.get_mut(shard)).map(Arc::make_mut);
-        let shard = shard.expect("a place below the fan");
+        let shard = shard.expect("group and shard indexes are less than FAN");
         self.count -= shard.len();
         if upstreams.is_empty() {
             shard.remove(endpoint);
@@ -166,8 +167,8 @@ impl Default for Routes {
 
 /// Returns the index of an endpoint's group, and of its shard within that group.
 fn place_of(endpoint: &EndpointId) -> (usize, usize) {
-    let fan = u64::try_from(FAN).expect("a small number");
+    let fan = u64::try_from(FAN).expect("FAN fits in u64");
     let hash = fnv1a(endpoint.as_str().as_bytes());
-    let below = |number: u64| usize::try_from(number % fan).expect("below a small number");
+    let below = |number: u64| usize::try_from(number % fan).expect("less than FAN");
     (below(hash / fan), below(hash))
 }

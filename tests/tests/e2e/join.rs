@@ -24,7 +24,7 @@ fn a_node_that_stays_alone_says_why(on: &'static Runtime) {
     let other = Server::start(on, &["--cluster.name", "another"]);
     let join = format!("{},{},no-such-name.invalid:8004", dead_address(), other.gossip);
     let mut server = Server::start(on, &["--cluster.join", &join]);
-    for why in ["connection refused", "\\\"another\\\"", "cannot be looked up"] {
+    for why in ["connection refused", "\\\"another\\\"", "DNS lookup failed"] {
         server.process.wait_for(why, |line| {
             let plain = why.replace('\\', "");
             let told = line.contains(why) || line.contains(&plain);

@@ -75,8 +75,8 @@ fn a_node_with_another_key_does_not_join_and_says_why(on: Pair) {
     let _agent = Agent::start(on.agent, &first, "web", &service.target());
     wait_until_served(first.proxy, "web");
     let mut other = start(on.agent, "n2", &[TWO], &[&first]);
-    distrusts(&mut other.process, "it ended the handshake");
-    distrusts(&mut first.process, "another cluster.keys or cluster.name");
+    distrusts(&mut other.process, "the peer aborted the handshake");
+    distrusts(&mut first.process, "cluster.keys and cluster.name match");
     let got = other.client().call("GET", "/", "web", "");
     assert_eq!((got.status, got.code()), (502, "no_upstream".into()));
 }
@@ -87,12 +87,12 @@ fn a_node_without_keys_does_not_join_one_that_has_some(on: Pair) {
     let _agent = Agent::start(on.agent, &first, "web", &service.target());
     wait_until_served(first.proxy, "web");
     let plain = start(on.agent, "n2", &[], &[&first]);
-    distrusts(&mut first.process, "it speaks in the clear");
+    distrusts(&mut first.process, "the peer sent unencrypted data");
     let got = plain.client().call("GET", "/", "web", "");
     assert_eq!((got.status, got.code()), (502, "no_upstream".into()));
     // And the other way round.
     let mut keyed = start(on.server, "n3", &[ONE], &[&plain]);
-    distrusts(&mut keyed.process, "it speaks in the clear");
+    distrusts(&mut keyed.process, "the peer sent unencrypted data");
     let got = keyed.client().call("GET", "/", "web", "");
     assert_eq!((got.status, got.code()), (502, "no_upstream".into()));
 }
@@ -165,7 +165,7 @@ fn who_does_not_have_the_keys_gets_no_word(on: &'static Runtime) {
         heard
     };
     assert_eq!(say(b"GET /pico/v1/node HTTP/1.1\r\nHost: x\r\n\r\n"), b"");
-    distrusts(&mut server.process, "it speaks in the clear");
+    distrusts(&mut server.process, "the peer sent unencrypted data");
     assert_eq!(say(&[&[0, 48][..], &[7; 48]].concat()), b"");
     assert_eq!(say(&[0xff; 100]), b"");
     // Who says nothing is let go of too.

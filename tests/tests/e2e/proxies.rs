@@ -109,7 +109,7 @@ fn a_server_whose_name_the_proxy_alone_knows_is_reached_by_tls(on: &'static Runt
     let args = ["--connect.url", "https://pico.test", "--connect.tls.root-cas", &strangers];
     let mut agent = self::agent(on, &service.target(), &args, &[("https_proxy", &url)]);
     let via = format!("pico.test via proxy {}", proxy.address);
-    wait_for(&mut agent, &["offline", &via, "its certificate is of an unknown issuer"]);
+    wait_for(&mut agent, &["offline", &via, "certificate has an unknown issuer"]);
 }
 
 fn a_server_is_reached_without_tls_and_services_without_the_proxy(on: &'static Runtime) {
@@ -139,17 +139,27 @@ fn what_a_proxy_answers_is_said_and_nothing_of_the_password(on: &'static Runtime
     let (forbids, garbage) = (says("HTTP/1.1 403 No\r\n\r\n"), says("220 mail.test ESMTP\r\n"));
     let (silent, hangs) = (says(""), ConnectProxy::start(|_| Answer::Hang));
     for (user, proxy, name, words) in [
-        ("", &proxy, "pico.test", "wants a user and a password in its URL (407: Basic, Negotiate)"),
+        (
+            "",
+            &proxy,
+            "pico.test",
+            "requires a username and password in its URL (407: Basic, Negotiate)",
+        ),
         (
             "me:s%65crets@",
             &proxy,
             "pico.test",
-            "take this user and password (407: Basic, Negotiate); next attempt in 15000 ms",
+            "rejected the username and password (407: Basic, Negotiate); next attempt in 15000 ms",
         ),
-        ("me:secret@", &proxy, "other.test", "the proxy answered 502: it cannot reach the server"),
-        ("me:secret@", &forbids, "pico.test", "the proxy answered 403"),
-        ("me:secret@", &garbage, "pico.test", "what the proxy answered is not HTTP"),
-        ("me:secret@", &silent, "pico.test", "the proxy ended the connection without an answer"),
+        (
+            "me:secret@",
+            &proxy,
+            "other.test",
+            "proxy responded with status 502: it cannot reach the server",
+        ),
+        ("me:secret@", &forbids, "pico.test", "proxy responded with status 403"),
+        ("me:secret@", &garbage, "pico.test", "the proxy's response is not HTTP"),
+        ("me:secret@", &silent, "pico.test", "the proxy closed the connection without responding"),
         ("me:secret@", &hangs, "pico.test", "timed out"),
     ] {
         let url = format!("http://{user}{}", proxy.address);
@@ -188,7 +198,7 @@ fn what_comes_together_with_the_proxys_answer_is_the_servers(on: &'static Runtim
     let alert = [21, 3, 3, 0, 2, 2, 40];
     for (scheme, early, words) in [
         ("http", &busy[..], "the server returned 503"),
-        ("https", &alert, "no common ground (handshake_failure)"),
+        ("https", &alert, "no acceptable security parameters (handshake_failure)"),
     ] {
         let answer = [OPEN, early].concat();
         let proxy = ConnectProxy::start(move |_| Answer::Refuse(answer.clone()));

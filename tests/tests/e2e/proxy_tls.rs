@@ -166,13 +166,16 @@ fn what_is_wrong_with_the_tls_of_a_proxy_is_said(on: &'static Runtime) {
     for (port, words) in [
         (
             by_tls(&other.issue(&["localhost"]), answers),
-            "of an unknown issuer (connect.tls.root-cas)",
+            "has an unknown issuer (connect.tls.root-cas)",
         ),
-        (by_tls(&ca.issue(&["proxy.test"]), answers), "its certificate is for another name"),
-        (answers, "it speaks plain HTTP, without TLS; its URL has to begin with http://"),
+        (by_tls(&ca.issue(&["proxy.test"]), answers), "does not match the host name"),
+        (answers, "uses plain HTTP instead of TLS; use http:// in the proxy URL"),
     ] {
         let url = format!("https://localhost:{}", port.port());
         let mut agent = agent(on, "3000", "https://pico.test", &url, &roots);
-        wait_for(&mut agent, &["offline", "pico.test via proxy", "no TLS with the proxy", words]);
+        wait_for(
+            &mut agent,
+            &["offline", "pico.test via proxy", "TLS with the proxy failed", words],
+        );
     }
 }

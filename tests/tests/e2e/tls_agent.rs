@@ -128,7 +128,7 @@ fn a_self_signed_certificate_is_taken_where_it_is_named_and_under_its_name(on: P
     let mut agent = agent(on, &format!("https://localhost:{port}"), &server, &plain);
     wait_for(&mut agent, &["Status", "online"]);
     assert_eq!(server.client().call("GET", "/", "a", "").status, 502);
-    wait_for(&mut agent, &["Service", "its certificate is of an unknown issuer"]);
+    wait_for(&mut agent, &["Service", "certificate has an unknown issuer"]);
 }
 
 fn whom_an_agent_cannot_trust_is_said_with_the_reason(on: Pair) {
@@ -137,14 +137,14 @@ fn whom_an_agent_cannot_trust_is_said_with_the_reason(on: Pair) {
     let plain = Service::start("plain");
     let strangers = file(on, "unknown", &other.pem);
     let mut lost = agent(on, &plain.target(), &server, &["--connect.tls.root-cas", &strangers]);
-    wait_for(&mut lost, &["Status", "offline", "its certificate is of an unknown issuer"]);
+    wait_for(&mut lost, &["Status", "offline", "certificate has an unknown issuer"]);
     let service = format!("https://localhost:{}", https_service(&ca.issue(&["elsewhere"])).port());
     let more = ["--connect.tls.root-cas", &roots, "--service.tls.root-cas", &roots];
     let mut found = agent(on, &service, &server, &more);
     wait_for(&mut found, &["Status", "online"]);
     let got = server.client().call("GET", "/", "a", "");
     assert_eq!((got.status, got.code()), (502, "service_unreachable".to_owned()));
-    wait_for(&mut found, &["Service", "its certificate is for another name"]);
+    wait_for(&mut found, &["Service", "does not match the host name"]);
     // Who is told to believe anybody does, and says so.
     drop(found);
     let blind = [&more[..], &["--service.tls.insecure-skip-verify", "true"]].concat();

@@ -37,7 +37,7 @@ fn an_admin_port_with_tls_is_asked_by_who_trusts_it_and_shows_a_certificate(on: 
     assert!(ended.stdout.join("\n").contains("alive"), "{ended:?}");
     let ended = status(on, &url, &trusts);
     assert_eq!(ended.status.code(), Some(1), "{ended:?}");
-    assert!(ended.stderr.join("\n").contains("it wants a certificate"), "{ended:?}");
+    assert!(ended.stderr.join("\n").contains("a client certificate is required"), "{ended:?}");
 }
 
 fn status_that_cannot_be_trusted_is_one_line_with_the_reason(on: &'static Runtime) {
@@ -49,9 +49,9 @@ fn status_that_cannot_be_trusted_is_one_line_with_the_reason(on: &'static Runtim
     let [tls, clear] = [server.admin, server.upstream].map(|to| format!("https://{to}"));
     let http = format!("http://{}", server.admin);
     let cases: [(&str, &[&str], i32, &str); 6] = [
-        (&tls, &["--tls.root-cas", &unknown], 1, "its certificate is of an unknown issuer"),
-        (&tls, &["--tls.root-cas", &known], 1, "its certificate is for another name"),
-        (&clear, &["--tls.root-cas", &known], 1, "it speaks plain HTTP, without TLS"),
+        (&tls, &["--tls.root-cas", &unknown], 1, "certificate has an unknown issuer"),
+        (&tls, &["--tls.root-cas", &known], 1, "does not match the host name"),
+        (&clear, &["--tls.root-cas", &known], 1, "uses plain HTTP instead of TLS"),
         (&http, &[], 1, "ask by https://"),
         (&http, &["--tls.root-cas", &known], 2, "--url must start with https://"),
         (&tls, &["--tls.root-cas", "none.pem"], 2, "--tls.root-cas: none.pem: cannot be read"),
