@@ -283,8 +283,8 @@
   killed-by: { tests: [http1::framing::heads_that_break_the_grammar_are_refused] }
 - name: a-client-that-pauses-in-its-body-makes-the-service-late
   file: core/src/call/mod.rs
-  find: "&& !(owes && self.upload.is_ahead())"
-  replace: "&& !(owes && !self.upload.is_ahead())"
+  find: "&& !(owes && self.upload.awaits_sender())"
+  replace: "&& !(owes && !self.upload.awaits_sender())"
   killed-by: { tests: [http1::duties::requests::a_client_may_pause_in_its_body] }
 - name: who-waits-to-be-asked-for-a-body-makes-nobody-late
   file: core/src/http1/server/mod.rs
@@ -391,8 +391,8 @@
 # Routing
 - name: the-choice-ignores-the-load
   file: core/src/routing/choose.rs
-  find: Some(if lighter(other, first, loads) { *other } else { *first })
-  replace: Some(if lighter(other, first, &Loads::new()) { *other } else { *first })
+  find: Some(if is_less_loaded(other, first, loads) { *other } else { *first })
+  replace: Some(if is_less_loaded(other, first, &Loads::new()) { *other } else { *first })
   killed-by: { tests: [laws::vocabulary] }
 - name: a-node-that-was-not-reached-is-not-tried-again
   file: core/src/routing/choose.rs
@@ -520,10 +520,10 @@
   find: |-
     registration.failures = 0;
             }
-            if served != Served::Beside {
+            if served != Served::ByOther {
   replace: |-
     }
-            if served != Served::Beside {
+            if served != Served::ByOther {
   killed-by: { tests: [agent::register] }
 - name: a-back-off-is-reset-before-a-tunnel-has-held
   file: core/src/agent/registration.rs
@@ -537,13 +537,13 @@
   killed-by: { tests: [agent::register] }
 - name: an-outage-of-before-keeps-who-moves-waiting
   file: core/src/agent/backoff.rs
-  find: Served::ByOld => (limits.backoff_min, MOVING_WAIT),
-  replace: Served::ByOld => (limits.backoff_min, limits.backoff_max),
+  find: Served::ByDraining => (limits.backoff_min, MOVING_BACKOFF_MAX),
+  replace: Served::ByDraining => (limits.backoff_min, limits.backoff_max),
   killed-by: { tests: [agent::flapping] }
 - name: a-wait-that-was-asked-for-is-forgotten-at-the-next-address
   file: core/src/agent/registration.rs
-  find: let after = after.max(failure.after);
-  replace: let _ = after; let after = failure.after;
+  find: let retry_after = retry_after.max(failure.retry_after);
+  replace: let _ = retry_after; let retry_after = failure.retry_after;
   killed-by: { tests: [agent::register] }
 - name: a-tunnel-that-ended-is-not-dialled-again
   file: core/src/agent/registration.rs
@@ -552,7 +552,7 @@
   killed-by: { tests: [agent::register] }
 - name: a-drain-of-an-agent-closes-before-its-calls-end
   file: core/src/agent/drain.rs
-  find: self.tell_rpc(conn, rpc::Input::Drain);
+  find: self.feed_rpc(conn, rpc::Input::Drain);
   replace: self.close_tunnel(conn, Reason::Draining);
   killed-by: { tests: [agent::drain] }
 - name: an-abandoned-call-loses-its-body
@@ -577,8 +577,8 @@
   killed-by: { tests: [agent::retry] }
 - name: a-post-on-a-stale-connection-is-sent-twice
   file: core/src/agent/service.rs
-  find: (!sent || call.manner == Manner::Idempotent)
-  replace: (!sent || call.manner != Manner::Upgrade)
+  find: (!sent || call.kind == RequestKind::Idempotent)
+  replace: (!sent || call.kind != RequestKind::Upgrade)
   killed-by: { tests: [agent::retry] }
 - name: a-connection-whose-call-was-given-up-is-kept
   file: core/src/agent/call.rs
@@ -939,8 +939,8 @@
   killed-by: { tests: [server::link_handshake, server::links_dialled] }
 - name: a-call-that-another-node-does-not-serve-is-not-tried-elsewhere
   file: core/src/call/mod.rs
-  find: "first.unwrap_or(Reset { reason: nobody, started: false })"
-  replace: "first.unwrap_or(Reset { reason: nobody, started: true })"
+  find: "first.unwrap_or(Reset { reason: route_error, started: false })"
+  replace: "first.unwrap_or(Reset { reason: route_error, started: true })"
   killed-by: { tests: [server::links, server::links_lost] }
 - name: a-node-that-leaves-is-called
   file: core/src/server/worker/links.rs
@@ -968,8 +968,8 @@
   file: core/src/call/body.rs
   find: |-
     self.allowed = 0;
-            self.asked = 0;
-  replace: self.asked = 0;
+            self.requested = 0;
+  replace: self.requested = 0;
   killed-by: { tests: [server::calls] }
 - name: a-drain-does-not-wait-for-its-acknowledgement
   file: core/src/rpc/machine.rs

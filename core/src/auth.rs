@@ -52,10 +52,10 @@ pub(crate) fn credentials<'a>(
     let value = values.next()?;
     let (start, text) = value.split_at_checked(scheme.len()).unwrap_or((value, &[]));
     let text = text.trim_ascii();
-    let is_shown = start.eq_ignore_ascii_case(scheme)
+    let is_valid = start.eq_ignore_ascii_case(scheme)
         && (1..=TOKEN_MAX).contains(&text.len())
         && values.next().is_none();
-    Some(if is_shown { Ok(text) } else { Err(Reason::Unauthenticated) })
+    Some(if is_valid { Ok(text) } else { Err(Reason::Unauthenticated) })
 }
 
 impl fmt::Debug for Token {

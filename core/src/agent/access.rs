@@ -2,7 +2,7 @@
 
 use super::Agent;
 use super::call::CallId;
-use super::service::rest_unwanted;
+use super::service::stop_sending;
 use crate::call::text;
 use crate::endpoints::{Access, EndpointRule, Refused, Users, shown, wants_password};
 use crate::head::{Fields, RequestHead};
@@ -35,11 +35,12 @@ pub(super) fn check(rule: &EndpointRule, head: &mut RequestHead) -> Result<(), R
 /// The entry node normally sends the client's address in a header. Version 0.1.0 nodes omit it for
 /// a client behind a trusted proxy, so any address in `X-Forwarded-For` could then be the client.
 fn clients(fields: &Fields) -> Vec<Option<IpAddr>> {
-    let said = fields.get(rules::CLIENT).map(|client| Vec::from([address(client)]));
-    said.unwrap_or_else(|| {
-        let way = fields.all("x-forwarded-for").flat_map(|part| part.split(|byte| *byte == b','));
-        let way: Vec<_> = way.map(|one| address(one.trim_ascii())).collect();
-        if way.is_empty() { Vec::from([None]) } else { way }
+    let reported = fields.get(rules::CLIENT).map(|client| Vec::from([address(client)]));
+    reported.unwrap_or_else(|| {
+        let forwarded =
+            fields.all("x-forwarded-for").flat_map(|part| part.split(|byte| *byte == b','));
+        let forwarded: Vec<_> = forwarded.map(|one| address(one.trim_ascii())).collect();
+        if forwarded.is_empty() { Vec::from([None]) } else { forwarded }
     })
 }
 
@@ -70,13 +71,13 @@ impl Agent {
             record.bytes_out = if end { 0 } else { wide(bytes.len()) };
             record.refused_by = Some("access".into());
         }
-        let asked = call.asked;
-        self.say(id, Word::Response { head, end });
+        let request_complete = call.request_complete;
+        self.send_to_server(id, Word::Response { head, end });
         if !end {
-            self.say(id, Word::Data { bytes, end: true });
+            self.send_to_server(id, Word::Data { bytes, end: true });
         }
-        if !asked {
-            self.say(id, rest_unwanted());
+        if !request_complete {
+            self.send_to_server(id, stop_sending());
         }
         self.finish(id, Some(reason));
     }
@@ -100,7 +101,7 @@ mod tests {
             networks: Vec::from(["192.0.2.0/24".parse().unwrap()]),
         };
         let (inside, outside) = (Ok(()), Err((Reason::Forbidden, None)));
-        for (said, way, allowed) in [
+        for (reported, forwarded, allowed) in [
             (None, "192.0.2.7", &inside),
             (None, "198.51.100.1", &outside),
             (None, "", &outside),
@@ -112,12 +113,12 @@ mod tests {
             (Some("unknown"), "192.0.2.7", &outside),
         ] {
             let mut fields = Fields::new();
-            fields.push(b"X-Forwarded-For", way.as_bytes());
-            if let Some(said) = said {
-                fields.push(b"X-Pico-Client", said.as_bytes());
+            fields.push(b"X-Forwarded-For", forwarded.as_bytes());
+            if let Some(reported) = reported {
+                fields.push(b"X-Pico-Client", reported.as_bytes());
             }
             let mut head = RequestHead::new(Method::GET, b"/", fields);
-            assert_eq!(&check(&rule, &mut head), allowed, "{said:?} {way}");
+            assert_eq!(&check(&rule, &mut head), allowed, "{reported:?} {forwarded}");
         }
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct Backlog {
     /// response.
     latency: Duration,
     /// Until this time, the service is assumed to have few workers.
-    few_until: Instant,
+    few_workers_until: Instant,
 }
 
 impl Backlog {
@@ -36,26 +36,29 @@ impl Backlog {
     /// Records the start of the first response on a new connection.
     pub(super) fn answered(&mut self, now: Instant, conn: ConnId) {
         if let Some(dialled) = self.waiting.remove(&conn) {
-            self.took(now.since(dialled));
+            self.record_latency(now.since(dialled));
         } else if let Some((dialled, freed)) = self.freed.remove(&conn) {
             // The service may have been working on the request all along, so this is only a lower
             // bound on its latency.
             let least = now.since(freed);
             self.latency = least.min(LATENCY_MAX).max(self.latency);
-            if now >= self.few_until && freed.since(dialled) >= MARGIN && least < PROMPT {
-                self.few_until = now + REMEMBERED;
+            if now >= self.few_workers_until
+                && freed.since(dialled) >= MARGIN
+                && least < PROMPT_RESPONSE
+            {
+                self.few_workers_until = now + FEW_WORKERS_TTL;
             }
         }
     }
 
     /// Records the latency of a response that did not wait for a service worker.
-    pub(super) fn took(&mut self, span: Duration) {
+    pub(super) fn record_latency(&mut self, span: Duration) {
         self.latency = span.min(LATENCY_MAX).max(self.latency / 4);
     }
 
     /// Records that an idle connection was closed, which frees a service worker for the connection
     /// that has waited longest.
-    pub(super) fn made_way(&mut self, now: Instant) {
+    pub(super) fn record_idle_close(&mut self, now: Instant) {
         if let Some((next, dialled)) = self.waiting.pop_first() {
             self.freed.insert(next, (dialled, now));
         }
@@ -64,7 +67,7 @@ impl Backlog {
     /// Returns when to evict an idle connection, or `None` if no new connection is waiting.
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
         let (_, dialled) = self.waiting.first_key_value()?;
-        let margin = if now < self.few_until { MARGIN_OF_FEW } else { MARGIN };
+        let margin = if now < self.few_workers_until { FEW_WORKERS_MARGIN } else { MARGIN };
         Some(*dialled + self.latency + self.latency / 4 + margin)
     }
 
@@ -77,13 +80,13 @@ impl Backlog {
 
 /// How overdue a response must be before an idle connection is evicted. This exceeds `SLOW_CLOSE`,
 /// so the evicted connection has shown by then that the service keeps connections alive.
-/// `MARGIN_OF_FEW` applies instead to a service with few workers.
+/// `FEW_WORKERS_MARGIN` applies instead to a service with few workers.
 const MARGIN: Duration = Duration::from_millis(300);
-const MARGIN_OF_FEW: Duration = Duration::from_millis(20);
-/// A response within `PROMPT` of an eviction marks the service as having few workers for
-/// `REMEMBERED`.
-const PROMPT: Duration = Duration::from_millis(100);
-const REMEMBERED: Duration = Duration::from_mins(1);
+const FEW_WORKERS_MARGIN: Duration = Duration::from_millis(20);
+/// A response within `PROMPT_RESPONSE` of an eviction marks the service as having few workers for
+/// `FEW_WORKERS_TTL`.
+const PROMPT_RESPONSE: Duration = Duration::from_millis(100);
+const FEW_WORKERS_TTL: Duration = Duration::from_mins(1);
 /// The cap on the latency estimate. Compared with slower responses, opening a new connection is
 /// cheap and waiting is expensive.
 const LATENCY_MAX: Duration = Duration::from_millis(500);

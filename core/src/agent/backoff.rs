@@ -1,6 +1,6 @@
 //! Exponential backoff with jitter for reconnecting to the server.
 
-use super::redundancy::WAIT_MAX;
+use super::redundancy::REDUNDANT_BACKOFF_MAX;
 use super::registration::Registration;
 use crate::limits::Limits;
 use crate::seed::Dice;
@@ -10,9 +10,9 @@ use core::time::Duration;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Served {
     /// Another registration is online.
-    Beside,
+    ByOther,
     /// Only a draining tunnel serves the listener, until that tunnel closes.
-    ByOld,
+    ByDraining,
     /// The listener is offline.
     No,
 }
@@ -21,8 +21,8 @@ impl Registration {
     /// Returns the delay before the next connection attempt, and counts a failure.
     ///
     /// The delay is exponential backoff with full jitter, which spreads out the agents that lost
-    /// the same node. If the server sent `Retry-After` (`after`), the agent waits that long plus up
-    /// to the same again, subject to the maximum delay.
+    /// the same node. If the server sent `Retry-After` (`retry_after`), the agent waits that long
+    /// plus up to the same again, subject to the maximum delay.
     ///
     /// While only a draining tunnel serves the listener, the delay stays short regardless of
     /// earlier failures, because the draining node will soon close that tunnel and abort its calls.
@@ -31,39 +31,39 @@ impl Registration {
         &mut self,
         dice: &mut Dice,
         limits: &Limits,
-        after: Duration,
+        retry_after: Duration,
         served: Served,
     ) -> Duration {
-        if served == Served::ByOld {
+        if served == Served::ByDraining {
             // Failures during a drain should not cause long delays after the old tunnel has closed.
             self.failures = self.failures.min(4);
         }
         let times = 1_u32.checked_shl(self.failures).unwrap_or(u32::MAX);
         self.failures = self.failures.saturating_add(1);
         let (least, most) = match served {
-            Served::Beside => (SPREAD, WAIT_MAX),
-            Served::ByOld => (limits.backoff_min, MOVING_WAIT),
+            Served::ByOther => (SPREAD, REDUNDANT_BACKOFF_MAX),
+            Served::ByDraining => (limits.backoff_min, MOVING_BACKOFF_MAX),
             Served::No => (limits.backoff_min, limits.backoff_max),
         };
-        if after.is_zero() {
+        if retry_after.is_zero() {
             return jitter(dice, least.saturating_mul(times).min(most));
         }
-        if served == Served::ByOld {
-            let least = after.min(MOVING_WAIT);
+        if served == Served::ByDraining {
+            let least = retry_after.min(MOVING_BACKOFF_MAX);
             return least + jitter(dice, least / 2);
         }
-        let least = after.saturating_mul(times.min(ASKED_TIMES)).min(most);
+        let least = retry_after.saturating_mul(times.min(RETRY_AFTER_FACTOR_MAX)).min(most);
         least + jitter(dice, least.min(most.saturating_sub(least)))
     }
 }
 
 /// The maximum factor by which backoff multiplies a server's `Retry-After`. It is small because the
 /// server chose that delay, and the next attempt may reach another node that has capacity.
-const ASKED_TIMES: u32 = 4;
+const RETRY_AFTER_FACTOR_MAX: u32 = 4;
 
 /// The maximum delay while moving away from a draining node. With the default `drain-delay` of five
 /// seconds, it allows at least three more attempts.
-const MOVING_WAIT: Duration = Duration::from_secs(1);
+const MOVING_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The period over which agents that are still online spread their connection attempts after a node
 /// fails or joins.

@@ -43,7 +43,7 @@ pub(super) struct Call {
     /// The index of the call's listener.
     pub(super) listener: usize,
     /// Whether the request is idempotent, non-idempotent or an upgrade.
-    pub(super) manner: Manner,
+    pub(super) kind: RequestKind,
     /// The transport to the service if the call uses HTTP/2, or `None` for HTTP/1.
     pub(super) http2: Option<Wire>,
     /// The state of the call's connection to the service.
@@ -64,7 +64,7 @@ pub(super) struct Call {
     /// Body bytes transferred, in both directions, since the call last marked its tunnel as busy.
     pub(super) moved: u64,
     /// Whether the whole request has been received.
-    pub(super) asked: bool,
+    pub(super) request_complete: bool,
     /// How much of the response has been forwarded.
     pub(super) response: Response,
     /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
@@ -83,16 +83,16 @@ pub(super) struct Call {
 /// The class of a request, which determines whether it can be retried and how its data is
 /// forwarded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Manner {
+pub(super) enum RequestKind {
     /// A non-idempotent request, which must reach the service at most once.
-    Once,
+    NonIdempotent,
     /// An idempotent request, which can be retried (RFC 9110, section 9.2.2).
     Idempotent,
     /// An upgrade request that the service has not yet accepted or declined. It must reach the
     /// service at most once.
     Upgrade,
     /// An upgraded connection, which carries raw bytes in both directions.
-    Raw,
+    Upgraded,
 }
 
 /// The state of a call's connection to its service.
@@ -176,7 +176,7 @@ impl Call {
 
     /// Returns `true` if the request and the response are both complete.
     pub(super) fn is_over(&self) -> bool {
-        self.response == Response::Ended && self.asked
+        self.response == Response::Ended && self.request_complete
     }
 }
 
@@ -227,17 +227,17 @@ impl Agent {
         let http2 = settings.http2(&head.fields, upgrade);
         let rewrite = super::heads::prepare(&mut head, upgrade, settings);
         let record = self.log_requests.then(|| Box::new(self.record(&head, http2.is_some())));
-        let manner = match (upgrade, head.method.is_idempotent()) {
-            (true, _) => Manner::Upgrade,
-            (false, true) => Manner::Idempotent,
-            (false, false) => Manner::Once,
+        let kind = match (upgrade, head.method.is_idempotent()) {
+            (true, _) => RequestKind::Upgrade,
+            (false, true) => RequestKind::Idempotent,
+            (false, false) => RequestKind::NonIdempotent,
         };
         let replay = Replay { head, end, body: BytesMut::new(), tail: Tail::Open };
         let call = self.calls.insert(Call {
             tunnel,
             stream,
             listener,
-            manner,
+            kind,
             http2,
             path: Path::Resolving { stale: None },
             retries: 0,
@@ -247,7 +247,7 @@ impl Agent {
             taken: 0,
             skip: 0,
             moved: 0,
-            asked: end,
+            request_complete: end,
             response: Response::None,
             continued: false,
             body,
@@ -256,7 +256,7 @@ impl Agent {
             record,
         });
         self.untagged.push((stream, call));
-        self.tell_rpc(tunnel, rpc::Input::Tag { stream, tag: call });
+        self.feed_rpc(tunnel, rpc::Input::Tag { stream, tag: call });
         if self.paused {
             self.reset(call, Reason::Paused, false);
         } else if let Err(refused) = allowed {
@@ -276,7 +276,7 @@ impl Agent {
     }
 
     /// Handles a stream event that the server sent for a call.
-    pub(super) fn said(&mut self, id: CallId, word: Word) {
+    pub(super) fn handle_stream_event(&mut self, id: CallId, word: Word) {
         match word {
             Word::Request { .. } | Word::Response { .. } => {}
             Word::Data { bytes, end } => self.data(id, bytes, end),
@@ -289,7 +289,7 @@ impl Agent {
     fn data(&mut self, id: CallId, mut bytes: BytesMut, end: bool) {
         let now = self.clock.now();
         let Some(call) = self.calls.get_mut(id) else { return };
-        if call.asked {
+        if call.request_complete {
             return;
         }
         self.moved(id, bytes.len());
@@ -297,7 +297,7 @@ impl Agent {
         if let Some(record) = &mut call.record {
             record.bytes_in = record.bytes_in.saturating_add(wide(bytes.len()));
         }
-        if call.manner == Manner::Upgrade
+        if call.kind == RequestKind::Upgrade
             && call.body.1 > 0
             && let Some(conn) = call.open_on()
             && let Some(http) =
@@ -310,8 +310,8 @@ impl Agent {
             self.mark(conn);
         }
         let Some(call) = self.calls.get_mut(id) else { return };
-        call.asked = end;
-        let waits = call.manner == Manner::Upgrade;
+        call.request_complete = end;
+        let waits = call.kind == RequestKind::Upgrade;
         let conn = call.open_on().filter(|_| !waits).and_then(|conn| self.conns.get_mut(conn));
         let Some(conn) = conn else {
             if let Some(replay) = &mut call.replay {
@@ -322,14 +322,14 @@ impl Agent {
         if let Some(replay) = &mut call.replay {
             let size = replay.body.len().saturating_add(bytes.len());
             let sent = conn.service_mut().is_some_and(|service| service.has_sent());
-            if (sent && call.manner != Manner::Idempotent) || size > self.limits.replay_bytes {
+            if (sent && call.kind != RequestKind::Idempotent) || size > self.limits.replay_bytes {
                 call.replay = None;
             } else {
                 replay.data(&bytes, end);
             }
         }
         self.pass(id, Word::Data { bytes, end });
-        self.after_word(id);
+        self.finish_if_complete(id);
     }
 
     /// Counts transferred body bytes, and marks the call's tunnel as busy after every `BUSY_BYTES`.
@@ -339,25 +339,25 @@ impl Agent {
         if call.moved >= BUSY_BYTES {
             call.moved = 0;
             let tunnel = call.tunnel;
-            self.keeps_busy(tunnel);
+            self.mark_busy(tunnel);
         }
     }
 
     fn trailers(&mut self, id: CallId, mut fields: Fields) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        if matches!(call.manner, Manner::Upgrade | Manner::Raw) {
+        if matches!(call.kind, RequestKind::Upgrade | RequestKind::Upgraded) {
             // An upgraded connection cannot carry trailers, so treat them as the end of the stream.
             return self.data(id, BytesMut::new(), true);
         }
         rules::strip_trailers(&mut fields);
-        if core::mem::replace(&mut call.asked, true) {
+        if core::mem::replace(&mut call.request_complete, true) {
             return;
         }
         if let Some(replay) = &mut call.replay {
             replay.tail = Tail::Trailers(fields.clone());
         }
         self.pass(id, Word::Trailers(fields));
-        self.after_word(id);
+        self.finish_if_complete(id);
     }
 
     fn credit(&mut self, id: CallId, count: usize) {
@@ -373,13 +373,13 @@ impl Agent {
         if let Some(Path::Open { conn, stream }) = self.calls.get_mut(id).map(|call| call.path)
             && let Some(held) = self.conns.get_mut(conn)
         {
-            held.say(now, stream, word);
+            held.forward(now, stream, word);
             self.mark(conn);
         }
     }
 
     /// Queues the call's connection for polling, and finishes the call if it is now complete.
-    fn after_word(&mut self, id: CallId) {
+    fn finish_if_complete(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let over = call.is_over();
         if let Some(conn) = call.open_on() {
@@ -394,8 +394,8 @@ impl Agent {
     fn canceled(&mut self, id: CallId, reason: Reason) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let tunnel = self.conns.get_mut(call.tunnel).and_then(Conn::tunnel_mut);
-        let said = reason == Reason::Closed && tunnel.is_some_and(|tunnel| tunnel.is_open());
-        let abandoned = said && call.asked && call.response < Response::Ended;
+        let is_graceful = reason == Reason::Closed && tunnel.is_some_and(|tunnel| tunnel.is_open());
+        let abandoned = is_graceful && call.request_complete && call.response < Response::Ended;
         let reason = if abandoned { Reason::Canceled } else { reason };
         match call.path {
             Path::Resolving { .. } => {
@@ -413,15 +413,15 @@ impl Agent {
     }
 
     /// Sends a stream event for a call to the server.
-    pub(super) fn say(&mut self, id: CallId, word: Word) {
+    pub(super) fn send_to_server(&mut self, id: CallId, word: Word) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (tunnel, stream) = (call.tunnel, call.stream);
-        self.tell_rpc(tunnel, rpc::Input::Say { stream, word });
+        self.feed_rpc(tunnel, rpc::Input::Say { stream, word });
     }
 
     /// Aborts a call and sends a reset to the server.
     pub(super) fn reset(&mut self, id: CallId, reason: Reason, started: bool) {
-        self.say(id, Word::Reset(Reset { reason, started }));
+        self.send_to_server(id, Word::Reset(Reset { reason, started }));
         self.finish(id, Some(reason));
     }
 

@@ -19,7 +19,7 @@ use alloc::collections::VecDeque;
 #[derive(Debug)]
 pub(super) struct Conn {
     /// The read and write interest last reported to the driver.
-    told: Interest,
+    interest: Interest,
     /// Whether the connection is in the agent's queue of connections to poll.
     pub(super) queued: bool,
     /// The earliest deadline scheduled for the connection in the agent's timer queue.
@@ -47,7 +47,7 @@ impl Conn {
     /// Creates the state for a connection that is being dialed.
     pub(super) fn new(kind: Kind, wire: Wire) -> Self {
         let plain = wire == Wire::Plain;
-        Self { told: Interest::default(), queued: false, wanted: None, lost: None, plain, kind }
+        Self { interest: Interest::default(), queued: false, wanted: None, lost: None, plain, kind }
     }
 
     /// Returns `true` if the connection is plain TCP, and so is ready without a TLS or proxy
@@ -76,11 +76,11 @@ impl Conn {
 
     /// Forwards a call's stream event to the service. `stream` identifies the call on an HTTP/2
     /// connection.
-    pub(super) fn say(&mut self, now: Instant, stream: http2::StreamId, word: Word) {
+    pub(super) fn forward(&mut self, now: Instant, stream: http2::StreamId, word: Word) {
         match &mut self.kind {
             Kind::Uplink(_) => {}
-            Kind::Service(service) => service.say(now, word),
-            Kind::Shared(shared) => shared.say(now, stream, word),
+            Kind::Service(service) => service.forward(now, word),
+            Kind::Shared(shared) => shared.forward(now, stream, word),
         }
     }
 
@@ -96,9 +96,9 @@ impl Conn {
     /// Reports changes in read and write interest to the driver. Call this after each input too,
     /// because the driver may check the read capacity before it polls for actions.
     pub(super) fn tell<L>(&mut self, conn: ConnId, actions: &mut VecDeque<Action<L>>) {
-        let mut told = self.told;
-        told.tell(conn, self.outbox(), self.room(), actions);
-        self.told = told;
+        let mut interest = self.interest;
+        interest.tell(conn, self.outbox(), self.room(), actions);
+        self.interest = interest;
     }
 
     /// Fires the expired timers of the connection's state machine.

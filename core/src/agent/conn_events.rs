@@ -9,8 +9,8 @@ impl Agent {
     pub(super) fn connected(&mut self, conn: ConnId) {
         match self.conns.get(conn).map(|held| &held.kind) {
             Some(Kind::Uplink(uplink)) if uplink.is_dialing() => {
-                self.ask_for_tunnel(conn);
-                self.way_is_open();
+                self.start_handshake(conn);
+                self.on_server_reached();
             }
             Some(Kind::Uplink(_)) | None => {}
             Some(Kind::Service(_)) => self.local_connected(conn),
@@ -25,9 +25,9 @@ impl Agent {
             Kind::Uplink(uplink) => {
                 let at = uplink.registration;
                 self.remove(conn);
-                self.undialed(at, conn, fault.into());
+                self.on_dial_failed(at, conn, fault.into());
             }
-            Kind::Service(_) | Kind::Shared(_) => self.local_undialed(conn, fault),
+            Kind::Service(_) | Kind::Shared(_) => self.on_service_dial_failed(conn, fault),
         }
     }
 
@@ -43,7 +43,7 @@ impl Agent {
     /// Retires a connection whose encryption keys are approaching their usage limit.
     pub(super) fn expire(&mut self, conn: ConnId) {
         match self.conns.get_mut(conn).map(|held| &mut held.kind) {
-            Some(Kind::Uplink(_)) => self.move_away(conn),
+            Some(Kind::Uplink(_)) => self.replace_tunnel(conn),
             Some(Kind::Service(service)) => service.expires = true,
             Some(Kind::Shared(_)) => self.leave_shared(conn),
             None => {}

@@ -86,7 +86,7 @@ impl Dials {
 
     /// Requires a new trial attempt after a lost connection, because the proxy may have stopped
     /// accepting the credentials.
-    pub(super) fn doubt(&mut self) {
+    pub(super) fn require_trial(&mut self) {
         if self.access == Some(Access::Granted) {
             self.access = Some(Access::Unknown);
         }
@@ -140,15 +140,15 @@ impl Agent {
         self.stage(at, Stage::Queued);
         let is_spare = self.others(at).any(Registration::is_online);
         self.dials.queue(at, is_spare);
-        self.dial_on();
+        self.start_queued_dials();
     }
 
     /// Starts queued attempts, up to the concurrency limit.
-    pub(super) fn dial_on(&mut self) {
+    pub(super) fn start_queued_dials(&mut self) {
         let now = self.clock.now();
         while let Some(at) = self.dials.next(now, self.limits.dials) {
             if self.is_surplus(at) {
-                self.rest(at);
+                self.deactivate(at);
                 continue;
             }
             let trial = self.dials.is_trial();
@@ -160,14 +160,14 @@ impl Agent {
 
     /// Handles a connection that reached the server. If it was the proxy trial, starts the queued
     /// attempts.
-    pub(super) fn way_is_open(&mut self) {
+    pub(super) fn on_server_reached(&mut self) {
         if self.dials.granted() {
-            self.dial_on();
+            self.start_queued_dials();
         }
     }
 
     /// Suspends dialing after the proxy rejected the agent's credentials.
-    pub(super) fn leave_proxy_alone(&mut self) {
+    pub(super) fn back_off_from_proxy(&mut self) {
         let until = self.dials.refused(self.clock.now(), self.limits.backoff_max);
         self.agenda.want(Alarm::Dials, Some(until));
     }

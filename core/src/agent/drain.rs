@@ -42,9 +42,9 @@ impl Agent {
                 self.remove(conn);
             }
         }
-        let old = self.registrations.get(at).map(Registration::left).unwrap_or_default();
+        let old = self.registrations.get(at).map(Registration::draining).unwrap_or_default();
         for conn in old {
-            self.tell_rpc(conn, rpc::Input::Drain);
+            self.feed_rpc(conn, rpc::Input::Drain);
         }
     }
 

@@ -17,7 +17,7 @@ use core::time::Duration;
 impl Agent {
     /// Marks a tunnel as busy with a large body. Opens an extra tunnel if the link has high latency
     /// and all of the listener's tunnels are busy.
-    pub(super) fn keeps_busy(&mut self, tunnel: ConnId) {
+    pub(super) fn mark_busy(&mut self, tunnel: ConnId) {
         let now = self.clock.now();
         let Some(uplink) = self.uplink_mut(tunnel) else { return };
         uplink.busy = Some(now + BUSY);
@@ -31,7 +31,7 @@ impl Agent {
         }
         // Try only one extra tunnel at a time, and none for a while after a failure.
         let tried = |one: &Registration| {
-            one.no_extra_before > now || one.extra && !one.is_online() && !one.rests()
+            one.no_extra_before > now || one.extra && !one.is_online() && !one.is_inactive()
         };
         if self.tunnels(listener).any(tried) {
             return;
@@ -39,36 +39,37 @@ impl Agent {
         // A registration in backoff has not found another node, so it can be used for the extra
         // tunnel.
         let free = |one: &Registration| {
-            matches!(one.stage, Stage::Resting | Stage::Waiting(_)) && one.old.is_empty()
+            matches!(one.stage, Stage::Inactive | Stage::Waiting(_)) && one.old.is_empty()
         };
-        let next = self.places(listener).find(|at| self.registrations.get(*at).is_some_and(free));
+        let next =
+            self.indexes_of(listener).find(|at| self.registrations.get(*at).is_some_and(free));
         if let Some(at) = next {
             self.registrations.get_mut(at).into_iter().for_each(|one| one.extra = true);
             self.wait(at, Duration::ZERO);
         }
     }
 
-    /// Reviews an online extra tunnel. Closes it once it has been open for `KEPT`, has no calls in
-    /// flight, and none of the listener's tunnels is busy.
-    pub(super) fn keep_extra(&mut self, at: usize) {
+    /// Reviews an online extra tunnel. Closes it once it has been open for `MIN_LIFETIME`, has no
+    /// calls in flight, and none of the listener's tunnels is busy.
+    pub(super) fn review_extra(&mut self, at: usize) {
         let now = self.clock.now();
         let Some(registration) = self.registrations.get(at) else { return };
         let Stage::Online { since, conn } = registration.stage else { return };
         let busy = self.tunnels(registration.listener).filter_map(|one| self.busy(one)).max();
-        let until = busy.map_or(since + KEPT, |busy| busy.max(since + KEPT));
+        let until = busy.map_or(since + MIN_LIFETIME, |busy| busy.max(since + MIN_LIFETIME));
         let tunnel = self.conns.get_mut(conn).and_then(Conn::tunnel_mut);
         if until > now {
             self.agenda.want(Alarm::Registration(at), Some(until));
         } else if tunnel.is_some_and(|tunnel| tunnel.calls() > 0) {
-            self.agenda.want(Alarm::Registration(at), Some(now + KEPT));
+            self.agenda.want(Alarm::Registration(at), Some(now + MIN_LIFETIME));
         } else {
-            self.leave_extra(at);
+            self.drain_extra(at);
         }
     }
 
     /// Drains an extra tunnel, unless it has become the listener's only tunnel. An extra tunnel
     /// that is still connecting becomes a regular one, which must reach a different node.
-    pub(super) fn leave_extra(&mut self, at: usize) {
+    pub(super) fn drain_extra(&mut self, at: usize) {
         let alone = !self.others(at).any(Registration::is_online);
         let Some(registration) = self.registrations.get_mut(at) else { return };
         registration.extra = false;
@@ -79,21 +80,21 @@ impl Agent {
         };
         if let Some(conn) = conn.filter(open).filter(|_| !alone) {
             self.registrations.get_mut(at).into_iter().for_each(|one| one.old.push(conn));
-            self.rest(at);
-            self.tell_rpc(conn, rpc::Input::Drain);
-            self.look_again(listener);
+            self.deactivate(at);
+            self.feed_rpc(conn, rpc::Input::Drain);
+            self.restart_waiting(listener);
         }
     }
 
     /// Handles a failed or lost extra tunnel. The tunnel is only an optimization, so the agent
     /// reports nothing and postpones the next one.
-    pub(super) fn lacks_extra(&mut self, at: usize, after: Duration) {
-        let again = self.clock.now() + after.max(KEPT);
+    pub(super) fn on_extra_failed(&mut self, at: usize, retry_after: Duration) {
+        let again = self.clock.now() + retry_after.max(MIN_LIFETIME);
         let Some(registration) = self.registrations.get_mut(at) else { return };
         registration.no_extra_before = again;
         let listener = registration.listener;
-        self.rest(at);
-        self.look_again(listener);
+        self.deactivate(at);
+        self.restart_waiting(listener);
     }
 
     /// Returns the time until which a registration's tunnel counts as busy.
@@ -103,4 +104,4 @@ impl Agent {
 }
 
 /// The minimum lifetime of an extra tunnel, and the delay before another is tried after a failure.
-const KEPT: Duration = Duration::from_mins(1);
+const MIN_LIFETIME: Duration = Duration::from_mins(1);

@@ -8,16 +8,16 @@ use core::time::Duration;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Failure {
     pub(super) why: Why,
-    pub(super) after: Duration,
+    pub(super) retry_after: Duration,
     /// Whether the attempt merely reached the wrong node: one to which another registration already
     /// has a tunnel, or one that did not grant the requested shortcut.
-    pub(super) taken: bool,
+    pub(super) wrong_node: bool,
 }
 
 impl Failure {
     /// Returns `true` if a proxy rejected the agent's username and password.
-    pub(super) fn is_of_user(&self) -> bool {
-        matches!(self.why, Why::Fault(Fault::Proxy(why)) if why.is_of_user())
+    pub(super) fn is_auth_failure(&self) -> bool {
+        matches!(self.why, Why::Fault(Fault::Proxy(why)) if why.is_auth_failure())
     }
 }
 
@@ -29,6 +29,6 @@ impl From<Fault> for Failure {
 
 impl From<Why> for Failure {
     fn from(why: Why) -> Self {
-        Self { why, after: Duration::ZERO, taken: false }
+        Self { why, retry_after: Duration::ZERO, wrong_node: false }
     }
 }

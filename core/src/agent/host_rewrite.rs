@@ -53,11 +53,11 @@ impl HostRewrite {
         };
         let is_origin = fields.get("origin").is_none_or(|origin| own(origin).is_some());
         fields.rewrite(|name, value| {
-            let speaks = is(name, b"origin") || is(name, b"referer") || is(name, b"destination");
+            let holds_url = is(name, b"origin") || is(name, b"referer") || is(name, b"destination");
             if is(name, b"if") {
                 Some(bracketed(value, own))
             } else {
-                speaks.then(|| own(value))?
+                holds_url.then(|| own(value))?
             }
         });
         rewrite.is_origin = is_origin;
@@ -89,8 +89,8 @@ impl HostRewrite {
     fn url(&self, url: &[u8]) -> Option<Vec<u8>> {
         let (_, host, rest) = split_url(url)?;
         let (name, port) = split_host(bare(host));
-        let told = split_host(bare(self.service.as_bytes())).1;
-        let own = self.is_own(name) && (port == told || port == self.port);
+        let sent_port = split_host(bare(self.service.as_bytes())).1;
+        let own = self.is_own(name) && (port == sent_port || port == self.port);
         own.then(|| [&self.scheme, &b"://"[..], &self.client, rest].concat())
     }
 

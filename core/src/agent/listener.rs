@@ -100,16 +100,16 @@ impl Listener {
 
 impl Agent {
     /// Stores the public URLs that a node sent for a listener, and reports them if they changed.
-    pub(super) fn urls_told(&mut self, listener: usize, urls: Vec<String>) {
+    pub(super) fn on_public_urls(&mut self, listener: usize, urls: Vec<String>) {
         let Some(held) = self.listeners.get_mut(listener) else { return };
         if held.urls.0 != urls {
             held.urls = (urls, true);
-            self.tell_urls(listener);
+            self.report_urls(listener);
         }
     }
 
     /// Reports a listener's public URLs if they have changed and the listener is online.
-    pub(super) fn tell_urls(&mut self, listener: usize) {
+    pub(super) fn report_urls(&mut self, listener: usize) {
         let online = self.tunnels(listener).any(Registration::is_online);
         let Some(held) = self.listeners.get_mut(listener).filter(|_| online) else { return };
         if core::mem::take(&mut held.urls.1) {

@@ -82,7 +82,7 @@ pub struct Agent {
     limits: Arc<Limits>,
     /// The limits for service connections, with the response timeout disabled. The server enforces
     /// that timeout by resetting the call.
-    patient: Arc<Limits>,
+    service_limits: Arc<Limits>,
     phase: Phase,
     seed: Seed,
     dice: Dice,
@@ -99,7 +99,7 @@ pub struct Agent {
     authority: String,
     token: Option<String>,
     /// The generation of the current token: how many times the token has been replaced.
-    tokens: usize,
+    token_generation: usize,
     /// Whether the token can be replaced at runtime, in which case a rejected token is not fatal.
     fresh_tokens: bool,
     identity: Identity,
@@ -121,7 +121,7 @@ pub struct Agent {
     /// The number of listeners that the server has permanently rejected.
     rejections: usize,
     /// Whether any listener has ever been online.
-    served: bool,
+    ever_online: bool,
     names: Names,
     /// The connection pool of each service that has been dialed.
     pools: BTreeMap<NameId, Pool>,
@@ -212,7 +212,10 @@ impl Agent {
         });
         Ok(Self {
             clock,
-            patient: Arc::new(Limits { response_timeout: Duration::MAX, ..(*limits).clone() }),
+            service_limits: Arc::new(Limits {
+                response_timeout: Duration::MAX,
+                ..(*limits).clone()
+            }),
             limits,
             phase: Phase::Fresh,
             dice,
@@ -224,7 +227,7 @@ impl Agent {
             proxy: proxy.map(|proxy| settings::authority(&proxy.host, proxy.port, Wire::Plain)),
             prefix: server.prefix.trim_end_matches('/').to_string(),
             token,
-            tokens: 0,
+            token_generation: 0,
             fresh_tokens,
             identity,
             grace,
@@ -237,7 +240,7 @@ impl Agent {
             shortcuts: Vec::new(),
             shortcuts_changed: false,
             rejections: 0,
-            served: false,
+            ever_online: false,
             names,
             pools: BTreeMap::new(),
             dials,
@@ -323,12 +326,12 @@ impl Agent {
             Alarm::Registration(at) => self.wake_registration(at),
             Alarm::Name(name) => {
                 if let Some(answer) = self.names.tick(now, name) {
-                    self.spread(answer);
+                    self.resume_waiters(answer);
                 } else {
                     self.agenda.want(alarm, self.names.give_up(name));
                 }
             }
-            Alarm::Dials => self.dial_on(),
+            Alarm::Dials => self.start_queued_dials(),
             Alarm::Shortcuts => self.shortcuts_changed = true,
             Alarm::Grace => self.grace_over(),
             Alarm::Conn(conn) => {
@@ -380,7 +383,7 @@ impl Machine for Agent {
             Input::Resolved { ask, result } => self.resolved(ask, result),
             Input::Letter(Letter::Drain) => self.drain(),
             Input::Letter(Letter::Pause(paused)) => self.pause(paused),
-            Input::Letter(Letter::Token(token)) => self.take_token(token),
+            Input::Letter(Letter::Token(token)) => self.replace_token(token),
             Input::Letter(Letter::Users([old, new])) => self.replace_users(old, new),
         }
         if host::goes_on_early(self.dirty.len(), self.actions.len()) {

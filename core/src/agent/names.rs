@@ -19,7 +19,7 @@ pub(super) struct Names {
     asks: u64,
     /// A random number that selects the first address to try, so that agents do not all connect to
     /// the same address.
-    lot: u64,
+    rotation: u64,
 }
 
 /// The index of a name in the DNS cache. Names are never removed.
@@ -63,25 +63,25 @@ struct Name {
     port: u16,
     addresses: Vec<SocketAddr>,
     /// When the cached addresses expire.
-    good_until: Until,
+    expiry: Expiry,
     /// The ID and deadline of the lookup in progress.
-    asked: Option<(AskId, Instant)>,
+    pending: Option<(AskId, Instant)>,
     waiters: Vec<Waiter>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Until {
+enum Expiry {
     /// The name is an IP literal, which never expires.
-    Ever,
+    Never,
     Time(Instant),
     /// No addresses are cached, or the cached addresses have been invalidated.
-    Never,
+    Expired,
 }
 
 impl Names {
-    /// Creates an empty cache. `lot` is a random number that selects the first address to try.
-    pub(super) fn new(lot: u64) -> Self {
-        Self { lot, ..Self::default() }
+    /// Creates an empty cache. `rotation` is a random number that selects the first address to try.
+    pub(super) fn new(rotation: u64) -> Self {
+        Self { rotation, ..Self::default() }
     }
 
     /// Returns the ID of the entry for `host` and `port`, creating the entry if needed.
@@ -96,8 +96,8 @@ impl Names {
             host: host.into(),
             port,
             addresses: literal.into_iter().map(|ip| SocketAddr::new(ip, port)).collect(),
-            good_until: if literal.is_some() { Until::Ever } else { Until::Never },
-            asked: None,
+            expiry: if literal.is_some() { Expiry::Never } else { Expiry::Expired },
+            pending: None,
             waiters: Vec::new(),
         });
         new
@@ -105,26 +105,26 @@ impl Names {
 
     /// Checks the cache for the addresses of `id`. On a miss, records `waiter` to be resumed when
     /// the lookup completes.
-    pub(super) fn look(
+    pub(super) fn lookup(
         &mut self,
         now: Instant,
         id: NameId,
         waiter: Waiter,
-        patience: Duration,
+        timeout: Duration,
     ) -> Lookup {
         let name = self.name_mut(id);
-        match name.good_until {
-            Until::Ever => return Lookup::Known,
-            Until::Time(until) if now < until => return Lookup::Known,
-            Until::Time(_) | Until::Never => name.waiters.push(waiter),
+        match name.expiry {
+            Expiry::Never => return Lookup::Known,
+            Expiry::Time(until) if now < until => return Lookup::Known,
+            Expiry::Time(_) | Expiry::Expired => name.waiters.push(waiter),
         }
-        if name.asked.is_some() {
+        if name.pending.is_some() {
             return Lookup::Waiting;
         }
         let ask = AskId(self.asks);
         self.asks += 1;
-        let give_up = now + patience;
-        self.name_mut(id).asked = Some((ask, give_up));
+        let give_up = now + timeout;
+        self.name_mut(id).pending = Some((ask, give_up));
         Lookup::Ask(ask, give_up)
     }
 
@@ -135,10 +135,10 @@ impl Names {
 
     /// Invalidates the cached addresses of `id`. They are kept as a fallback and for comparison
     /// with the next lookup.
-    pub(super) fn distrust(&mut self, id: NameId) {
+    pub(super) fn invalidate(&mut self, id: NameId) {
         let name = self.name_mut(id);
-        if name.good_until != Until::Ever {
-            name.good_until = Until::Never;
+        if name.expiry != Expiry::Never {
+            name.expiry = Expiry::Expired;
         }
     }
 
@@ -150,14 +150,14 @@ impl Names {
         ask: AskId,
         result: Result<Vec<SocketAddr>, Fault>,
     ) -> Option<Answer> {
-        let open = |name: &&mut Name| name.asked.is_some_and(|(asked, _)| asked == ask);
+        let open = |name: &&mut Name| name.pending.is_some_and(|(pending, _)| pending == ask);
         self.all.iter_mut().find(open).map(|name| name.conclude(now, result))
     }
 
     /// Fails the lookup of `id` if it has timed out.
     pub(super) fn tick(&mut self, now: Instant, id: NameId) -> Option<Answer> {
         let name = self.name_mut(id);
-        let due = name.asked.is_some_and(|(_, give_up)| give_up <= now);
+        let due = name.pending.is_some_and(|(_, give_up)| give_up <= now);
         due.then(|| name.conclude(now, Err(Fault::TimedOut)))
     }
 
@@ -171,27 +171,27 @@ impl Names {
         let at = first.wrapping_add(nth) % addresses.len();
         // Keep the resolver's preferred address family first, and rotate randomly within that
         // family.
-        let alike = |other: &&SocketAddr| Some(other.is_ipv4()) == self.leads(id);
+        let alike = |other: &&SocketAddr| Some(other.is_ipv4()) == self.first_is_ipv4(id);
         let alike = addresses.iter().take_while(alike).count();
-        let lot = usize::try_from(self.lot >> 32).unwrap_or_default();
-        let at = if at < alike { at.wrapping_add(lot) % alike } else { at };
+        let rotation = usize::try_from(self.rotation >> 32).unwrap_or_default();
+        let at = if at < alike { at.wrapping_add(rotation) % alike } else { at };
         addresses.get(at).copied()
     }
 
     /// Returns whether the first address of a name is IPv4, or `None` if there are no addresses.
-    fn leads(&self, id: NameId) -> Option<bool> {
+    fn first_is_ipv4(&self, id: NameId) -> Option<bool> {
         self.name(id).addresses.first().map(SocketAddr::is_ipv4)
     }
 
     /// Returns the host and port of `id`, as configured.
-    pub(super) fn place(&self, id: NameId) -> (&str, u16) {
+    pub(super) fn host_port(&self, id: NameId) -> (&str, u16) {
         let name = self.name(id);
         (&name.host, name.port)
     }
 
     /// Returns the deadline of the lookup in progress for `id`.
     pub(super) fn give_up(&self, id: NameId) -> Option<Instant> {
-        self.name(id).asked.map(|(_, give_up)| give_up)
+        self.name(id).pending.map(|(_, give_up)| give_up)
     }
 
     fn name(&self, id: NameId) -> &Name {
@@ -205,14 +205,14 @@ impl Names {
 
 impl Name {
     fn conclude(&mut self, now: Instant, result: Result<Vec<SocketAddr>, Fault>) -> Answer {
-        self.asked = None;
+        self.pending = None;
         let waiters = core::mem::take(&mut self.waiters);
         let result = match result {
             Ok(mut addresses) if !addresses.is_empty() => {
                 addresses.truncate(ADDRESSES_MAX);
                 let changed = addresses != self.addresses;
                 self.addresses = addresses;
-                self.good_until = Until::Time(now + GOOD_FOR);
+                self.expiry = Expiry::Time(now + CACHE_TTL);
                 Ok(changed)
             }
             // Fall back to the stale addresses. They stay expired, so the next use starts a new
@@ -229,12 +229,12 @@ impl Agent {
     /// Handles the result of a DNS lookup from the driver.
     pub(super) fn resolved(&mut self, ask: AskId, result: Result<Vec<SocketAddr>, Fault>) {
         if let Some(answer) = self.names.answered(self.clock.now(), ask, result) {
-            self.spread(answer);
+            self.resume_waiters(answer);
         }
     }
 
     /// Resumes all operations that waited for a DNS lookup.
-    pub(super) fn spread(&mut self, answer: Answer) {
+    pub(super) fn resume_waiters(&mut self, answer: Answer) {
         for waiter in answer.waiters {
             match waiter {
                 Waiter::Registration(at) => self.server_resolved(at, answer.result),
@@ -245,11 +245,11 @@ impl Agent {
     }
 
     /// Looks up a name for `waiter`, and starts a DNS lookup on a cache miss.
-    pub(super) fn look(&mut self, name: NameId, waiter: Waiter) -> Lookup {
+    pub(super) fn lookup(&mut self, name: NameId, waiter: Waiter) -> Lookup {
         let now = self.clock.now();
-        let found = self.names.look(now, name, waiter, self.limits.dial_timeout);
+        let found = self.names.lookup(now, name, waiter, self.limits.dial_timeout);
         if let Lookup::Ask(ask, give_up) = found {
-            let (host, port) = self.names.place(name);
+            let (host, port) = self.names.host_port(name);
             let host = host.to_string();
             self.actions.push_back(Action::Resolve { ask, host, port });
             self.agenda.want(Alarm::Name(name), Some(give_up));
@@ -260,7 +260,7 @@ impl Agent {
 
 /// How long resolved addresses are cached, which is about as long as a typical resolver caches
 /// them.
-const GOOD_FOR: Duration = Duration::from_secs(30);
+const CACHE_TTL: Duration = Duration::from_secs(30);
 
 /// The maximum number of addresses kept per name. Trying more would take too long to be useful.
 const ADDRESSES_MAX: usize = 16;

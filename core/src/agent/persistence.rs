@@ -17,7 +17,7 @@ pub(super) struct Persistence {
     /// and how long the connection had been idle.
     ended: Option<(Instant, Duration)>,
     /// Whether the service has ever responded to a second request on the same connection.
-    pub(super) answers_again: bool,
+    pub(super) reuses_connections: bool,
 }
 
 impl Persistence {
@@ -29,7 +29,8 @@ impl Persistence {
     /// Records that the service closed a connection after `idle`. `lost` is set if a request was
     /// lost as a result. An unexpired observation of a much earlier close takes precedence.
     pub(super) fn ended(&mut self, now: Instant, idle: Duration, lost: bool) {
-        let until = now + if lost && !self.answers_again { NEVER_KEPT } else { REMEMBERED };
+        let until =
+            now + if lost && !self.reuses_connections { NO_KEEP_ALIVE_TTL } else { CLOSE_TTL };
         match self.ended.filter(|(until, _)| now < *until) {
             Some((_, soonest)) if idle > soonest.saturating_add(SLOW_CLOSE) => {}
             Some((longer, _)) => self.ended = Some((until.max(longer), idle)),
@@ -39,7 +40,7 @@ impl Persistence {
 
     /// Returns `true` if a connection that has been idle for `idle` is safe to reuse: other
     /// connections have stayed open for at least twice that long plus [`SLOW_CLOSE`].
-    pub(super) fn is_sure(&self, now: Instant, idle: Duration) -> bool {
+    pub(super) fn is_safe_to_reuse(&self, now: Instant, idle: Duration) -> bool {
         let twice = idle.saturating_mul(2);
         let lasts = |span: Duration| span >= twice.saturating_add(SLOW_CLOSE);
         lasts(self.survived) && self.ended.is_none_or(|(until, idle)| now >= until || lasts(idle))
@@ -49,7 +50,7 @@ impl Persistence {
 /// How long a busy service may take to close a connection that it meant to close right after a
 /// response.
 pub(super) const SLOW_CLOSE: Duration = Duration::from_millis(250);
-/// How long the close of an idle connection is remembered. `NEVER_KEPT` applies instead if the
-/// close lost a request and the service has never responded twice on one connection.
-const REMEMBERED: Duration = Duration::from_mins(1);
-const NEVER_KEPT: Duration = Duration::from_hours(1);
+/// How long the close of an idle connection is remembered. `NO_KEEP_ALIVE_TTL` applies instead if
+/// the close lost a request and the service has never responded twice on one connection.
+const CLOSE_TTL: Duration = Duration::from_mins(1);
+const NO_KEEP_ALIVE_TTL: Duration = Duration::from_hours(1);

@@ -7,7 +7,7 @@
 
 use super::Agent;
 use super::backlog::Backlog;
-use super::call::{Call, CallId, Manner};
+use super::call::{Call, CallId, RequestKind};
 use super::conn::Conn;
 use super::names::NameId;
 use super::persistence::{Persistence, SLOW_CLOSE};
@@ -50,8 +50,8 @@ impl Pool {
         let (place, &Idle { conn, since, .. }) =
             own.clone().rfind(|(_, idle)| idle.client == call.client)?;
         seen.survived(now.since(own.next()?.1.since));
-        let once = call.manner != Manner::Idempotent && call.client.is_none();
-        if once && !seen.is_sure(now, now.since(since)) {
+        let once = call.kind != RequestKind::Idempotent && call.client.is_none();
+        if once && !seen.is_safe_to_reuse(now, now.since(since)) {
             return None;
         }
         self.idle.remove(place);
@@ -60,46 +60,46 @@ impl Pool {
 
     /// Returns the idle connection to evict for a waiting new connection, and when to evict it.
     /// Prefers the oldest connection that is not bound to a client.
-    fn in_the_way(&self, now: Instant) -> Option<(Idle, Instant)> {
+    fn eviction_candidate(&self, now: Instant) -> Option<(Idle, Instant)> {
         let due = self.backlog.due(now)?;
         let free = self.idle.iter().find(|idle| idle.client.is_none()).map(|idle| (*idle, due));
         // Evict a client-bound connection later, because its client may be partway through
         // authentication.
-        let late = |idle: &Idle| (*idle, (due + SIGNED_IN).max(idle.since + SLOW_CLOSE));
+        let late = |idle: &Idle| (*idle, (due + BOUND_EVICTION_DELAY).max(idle.since + SLOW_CLOSE));
         free.or_else(|| self.idle.front().map(late))
     }
 
     /// Removes a connection from the pool. Returns `true` if it was idle, in which case closing it
     /// frees a service worker.
-    fn give_up(&mut self, now: Instant, conn: ConnId) -> bool {
+    fn remove_idle(&mut self, now: Instant, conn: ConnId) -> bool {
         let Some(place) = self.idle.iter().position(|idle| idle.conn == conn) else { return false };
         self.idle.remove(place);
-        self.backlog.made_way(now);
+        self.backlog.record_idle_close(now);
         true
     }
 }
 
 impl Agent {
     /// Tracks a new service connection, for which an idle connection may have to be evicted.
-    pub(super) fn await_answer(&mut self, service: NameId, conn: ConnId) {
+    pub(super) fn track_new_connection(&mut self, service: NameId, conn: ConnId) {
         self.pools.entry(service).or_default().backlog.dialled(self.clock.now(), conn);
-        self.make_way(service);
+        self.evict_idle(service);
     }
 
     /// Removes a closed service connection from its pool.
     pub(super) fn forget_pooled(&mut self, conn: ConnId, local: &ServiceConnection) {
         let Some(pool) = self.pools.get_mut(&local.service) else { return };
         pool.backlog.forget(conn);
-        if local.call.is_none() && pool.give_up(self.clock.now(), conn) {
-            self.make_way(local.service);
+        if local.call.is_none() && pool.remove_idle(self.clock.now(), conn) {
+            self.evict_idle(local.service);
         }
     }
 
     /// Evicts idle connections that are blocking new ones, and schedules the next eviction check.
-    fn make_way(&mut self, service: NameId) {
+    fn evict_idle(&mut self, service: NameId) {
         let now = self.clock.now();
         while let Some(pool) = self.pools.get_mut(&service)
-            && let Some((Idle { conn, listener, since, .. }, due)) = pool.in_the_way(now)
+            && let Some((Idle { conn, listener, since, .. }, due)) = pool.eviction_candidate(now)
         {
             if due > now {
                 if let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) {
@@ -107,7 +107,7 @@ impl Agent {
                 }
                 return self.mark(conn);
             }
-            pool.give_up(now, conn);
+            pool.remove_idle(now, conn);
             if let Some(listener) = self.listeners.get_mut(listener) {
                 listener.persistence.survived(now.since(since));
             }
@@ -131,7 +131,7 @@ impl Agent {
                 local.call = Some(id);
                 (local.due, local.reused) = (None, Some(now));
                 self.send_request(conn, id);
-                self.make_way(service);
+                self.evict_idle(service);
                 return true;
             }
         }
@@ -151,11 +151,11 @@ impl Agent {
         }
         local.due = Some(until);
         self.mark(conn);
-        self.make_way(service);
+        self.evict_idle(service);
     }
 
     /// Records how long a connection had been idle when the service closed it without responding.
-    pub(super) fn note_end(&mut self, conn: ConnId) {
+    pub(super) fn record_service_close(&mut self, conn: ConnId) {
         let now = self.clock.now();
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
         let call = local.call.and_then(|id| self.calls.get_mut(id));
@@ -176,7 +176,7 @@ impl Agent {
 
     /// Finishes an HTTP/1 exchange and returns the connection to the pool, or closes it if it
     /// cannot be reused.
-    pub(super) fn settle_exchange(&mut self, conn: ConnId, call: Option<CallId>) {
+    pub(super) fn finish_exchange(&mut self, conn: ConnId, call: Option<CallId>) {
         if let Some(id) = call {
             self.finish(id, None);
         }
@@ -191,8 +191,8 @@ impl Agent {
             local.keep = self.limits.idle_timeout;
         }
         local.due = Some(now + local.keep);
-        let ServiceConnection { service, listener, client, signed_in, .. } = *local;
-        if !lasts || signed_in && client.is_none() {
+        let ServiceConnection { service, listener, client, auth_bound, .. } = *local;
+        if !lasts || auth_bound && client.is_none() {
             return self.remove(conn);
         }
         let pool = self.pools.entry(service).or_default();
@@ -205,7 +205,7 @@ impl Agent {
         {
             self.remove(old.conn);
         }
-        self.make_way(service);
+        self.evict_idle(service);
     }
 }
 
@@ -231,4 +231,4 @@ pub(super) fn keep_alive(fields: &Fields, limits: &Limits) -> Duration {
 /// The `Keep-Alive` parameter that gives the service's idle timeout in seconds.
 const TIMEOUT: &[u8] = b"timeout=";
 /// The additional delay before evicting a connection that has connection-bound authentication.
-const SIGNED_IN: Duration = Duration::from_secs(5);
+const BOUND_EVICTION_DELAY: Duration = Duration::from_secs(5);

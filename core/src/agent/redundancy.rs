@@ -19,7 +19,7 @@ pub const TUNNELS_MAX: usize = 8;
 impl Agent {
     /// Handles the cluster size reported by a registration's node, and adds tunnels if the cluster
     /// has grown.
-    pub(super) fn nodes_told(&mut self, at: usize, nodes: usize) {
+    pub(super) fn on_cluster_size(&mut self, at: usize, nodes: usize) {
         let Some(listener) = self.registrations.get(at).map(|one| one.listener) else { return };
         let before = self.nodes_for(listener);
         let Some(registration) = self.registrations.get_mut(at) else { return };
@@ -27,24 +27,24 @@ impl Agent {
         if more {
             // A tunnel to a new node is more valuable than an extra tunnel to the same node.
             let more = self.nodes_for(listener) > before;
-            for at in self.places(listener) {
+            for at in self.indexes_of(listener) {
                 if more && self.registrations.get(at).is_some_and(|one| one.extra) {
-                    self.leave_extra(at);
+                    self.drain_extra(at);
                 }
             }
-            self.look_again(listener);
+            self.restart_waiting(listener);
         }
     }
 
     /// Restarts the waiting registrations of an online listener, because a node may have become
     /// available for them.
-    pub(super) fn look_again(&mut self, listener: usize) {
+    pub(super) fn restart_waiting(&mut self, listener: usize) {
         if self.tunnels(listener).any(Registration::is_online) {
             // A registration that was rejected while another was connecting can try again too.
             for at in self.with_stage(listener, |stage| *stage == Stage::Ended) {
-                self.rest(at);
+                self.deactivate(at);
             }
-            self.rest_waiting(listener);
+            self.deactivate_waiting(listener);
             self.add_tunnels(listener);
         }
     }
@@ -52,8 +52,8 @@ impl Agent {
     /// Starts inactive registrations of an online listener until it has one per node.
     fn add_tunnels(&mut self, listener: usize) {
         let missing = self.nodes_for(listener).saturating_sub(self.trying(listener));
-        let resting = self.with_stage(listener, |stage| *stage == Stage::Resting);
-        for at in resting.into_iter().take(missing) {
+        let inactive = self.with_stage(listener, |stage| *stage == Stage::Inactive);
+        for at in inactive.into_iter().take(missing) {
             self.begin(at);
         }
     }
@@ -71,12 +71,12 @@ impl Agent {
     /// Makes this registration the only one that retries for a listener with no online tunnel. It
     /// inherits the lowest failure count, and so the shortest backoff, of the active registrations.
     pub(super) fn try_alone(&mut self, at: usize) {
-        let tries = |other: &&Registration| !other.rests();
+        let tries = |other: &&Registration| !other.is_inactive();
         let fewest = self.others(at).filter(tries).map(|other| other.failures).min();
         let Some(registration) = self.registrations.get_mut(at) else { return };
         registration.failures = registration.failures.min(fewest.unwrap_or(u32::MAX));
         let listener = registration.listener;
-        self.rest_waiting(listener);
+        self.deactivate_waiting(listener);
     }
 
     /// Handles a slow connection attempt that has `tried` this many addresses. If it is the
@@ -90,8 +90,8 @@ impl Agent {
         };
         if self.proxy.is_none()
             && self.names.address(self.server, first, tried).is_some()
-            && self.others(at).all(Registration::rests)
-            && let Some(&at) = self.with_stage(listener, |stage| *stage == Stage::Resting).first()
+            && self.others(at).all(Registration::is_inactive)
+            && let Some(&at) = self.with_stage(listener, |stage| *stage == Stage::Inactive).first()
             && let Some(other) = self.registrations.get_mut(at)
         {
             (other.first, other.failures) = (first.wrapping_add(tried), failures);
@@ -116,18 +116,18 @@ impl Agent {
     /// Iterates over the other registrations of the same listener.
     pub(super) fn others(&self, at: usize) -> impl Iterator<Item = &Registration> {
         let listener = at.checked_rem(self.listeners.len()).unwrap_or_default();
-        let places = self.places(listener).filter(move |other| *other != at);
-        places.filter_map(|at| self.registrations.get(at))
+        let indexes_of = self.indexes_of(listener).filter(move |other| *other != at);
+        indexes_of.filter_map(|at| self.registrations.get(at))
     }
 
     /// Iterates over all registrations of a listener.
     pub(super) fn tunnels(&self, listener: usize) -> impl Iterator<Item = &Registration> {
-        self.places(listener).filter_map(|at| self.registrations.get(at))
+        self.indexes_of(listener).filter_map(|at| self.registrations.get(at))
     }
 
     /// Iterates over the indexes of a listener's registrations, which are interleaved with those of
     /// the other listeners.
-    pub(super) fn places(&self, listener: usize) -> impl Iterator<Item = usize> + use<> {
+    pub(super) fn indexes_of(&self, listener: usize) -> impl Iterator<Item = usize> + use<> {
         (listener..self.registrations.len()).step_by(self.listeners.len().max(1))
     }
 
@@ -140,21 +140,21 @@ impl Agent {
     /// Returns the number of a listener's registrations that are online or trying to connect,
     /// excluding extra tunnels.
     fn trying(&self, listener: usize) -> usize {
-        self.tunnels(listener).filter(|one| !one.rests() && !one.extra).count()
+        self.tunnels(listener).filter(|one| !one.is_inactive() && !one.extra).count()
     }
 
-    fn rest_waiting(&mut self, listener: usize) {
+    fn deactivate_waiting(&mut self, listener: usize) {
         for at in self.with_stage(listener, |stage| matches!(stage, Stage::Waiting(_))) {
-            self.rest(at);
+            self.deactivate(at);
         }
     }
 
     fn with_stage(&self, listener: usize, wanted: impl Fn(&Stage) -> bool) -> Vec<usize> {
         let is = |at: &usize| self.registrations.get(*at).is_some_and(|one| wanted(&one.stage));
-        self.places(listener).filter(is).collect()
+        self.indexes_of(listener).filter(is).collect()
     }
 }
 
 /// The maximum backoff while another registration of the listener is online. It is long because a
 /// load balancer may always lead to the same node, and the agent is notified when a node joins.
-pub(super) const WAIT_MAX: Duration = Duration::from_mins(2);
+pub(super) const REDUNDANT_BACKOFF_MAX: Duration = Duration::from_mins(2);

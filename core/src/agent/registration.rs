@@ -53,7 +53,7 @@ pub(super) struct Registration {
 pub(super) enum Stage {
     /// Inactive: other registrations are online or connecting, and there is no node for another
     /// tunnel.
-    Resting,
+    Inactive,
     /// Backing off until the next attempt.
     Waiting(Instant),
     /// Waiting for the DNS lookup of the server.
@@ -61,8 +61,8 @@ pub(super) enum Stage {
     /// Waiting in the dial queue.
     Queued,
     /// Connecting, from the dial to the first ping round trip. `tried` addresses have already
-    /// failed in this attempt, and `after` is the longest retry delay that they requested.
-    Trying { conn: ConnId, tried: usize, counts: Counts, after: Duration },
+    /// failed in this attempt, and `retry_after` is the longest retry delay that they requested.
+    Trying { conn: ConnId, tried: usize, counts: Counts, retry_after: Duration },
     /// The tunnel has completed a ping round trip.
     Online { conn: ConnId, since: Instant },
     /// Permanently rejected by the server, or shut down.
@@ -85,7 +85,7 @@ impl Registration {
         Self {
             listener,
             nodes: 1,
-            stage: now.map_or(Stage::Resting, Stage::Waiting),
+            stage: now.map_or(Stage::Inactive, Stage::Waiting),
             extra: false,
             no_extra_before: Instant::ZERO,
             races: false,
@@ -105,12 +105,12 @@ impl Registration {
     }
 
     /// Returns `true` if `conn` is one of this registration's draining tunnels.
-    pub(super) fn has_left(&self, conn: ConnId) -> bool {
+    pub(super) fn is_draining(&self, conn: ConnId) -> bool {
         self.old.contains(&conn)
     }
 
     /// Returns this registration's draining tunnels.
-    pub(super) fn left(&self) -> Vec<ConnId> {
+    pub(super) fn draining(&self) -> Vec<ConnId> {
         self.old.clone()
     }
 
@@ -125,8 +125,8 @@ impl Registration {
     }
 
     /// Returns `true` if the registration is neither online nor trying to connect.
-    pub(super) fn rests(&self) -> bool {
-        matches!(self.stage, Stage::Resting | Stage::Ended)
+    pub(super) fn is_inactive(&self) -> bool {
+        matches!(self.stage, Stage::Inactive | Stage::Ended)
     }
 
     /// Returns the delay until the registration dials again, or `None` if it is not reconnecting.
@@ -134,13 +134,17 @@ impl Registration {
         match self.stage {
             Stage::Waiting(until) => Some(until.since(now)),
             Stage::Resolving | Stage::Queued | Stage::Trying { .. } => Some(Duration::ZERO),
-            Stage::Resting | Stage::Online { .. } | Stage::Ended => None,
+            Stage::Inactive | Stage::Online { .. } | Stage::Ended => None,
         }
     }
 
     /// Returns the longest retry delay requested by the addresses tried in the current attempt.
-    fn after(&self) -> Duration {
-        if let Stage::Trying { after, .. } = self.stage { after } else { Duration::ZERO }
+    fn retry_after(&self) -> Duration {
+        if let Stage::Trying { retry_after, .. } = self.stage {
+            retry_after
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Returns `true` if the current attempt counts toward the limit on concurrent attempts.
@@ -152,7 +156,7 @@ impl Registration {
     pub(super) fn conn(&self) -> Option<ConnId> {
         match self.stage {
             Stage::Trying { conn, .. } | Stage::Online { conn, .. } => Some(conn),
-            Stage::Resting
+            Stage::Inactive
             | Stage::Waiting(_)
             | Stage::Resolving
             | Stage::Queued
@@ -168,11 +172,11 @@ impl Agent {
         let now = self.clock.now();
         let Some(registration) = self.registrations.get(at) else { return };
         if registration.extra && registration.is_online() {
-            return self.keep_extra(at);
+            return self.review_extra(at);
         }
         let until = match registration.stage {
             Stage::Waiting(until) | Stage::Trying { counts: Counts::Until(until), .. } => until,
-            Stage::Resting
+            Stage::Inactive
             | Stage::Resolving
             | Stage::Queued
             | Stage::Trying { counts: Counts::No, .. }
@@ -182,12 +186,12 @@ impl Agent {
         if until > now {
             return self.agenda.want(Alarm::Registration(at), Some(until));
         }
-        if let Stage::Trying { conn, tried, after, .. } = registration.stage {
-            self.stage(at, Stage::Trying { conn, tried, counts: Counts::No, after });
+        if let Stage::Trying { conn, tried, retry_after, .. } = registration.stage {
+            self.stage(at, Stage::Trying { conn, tried, counts: Counts::No, retry_after });
             return self.race(at, tried + 1);
         }
         if self.is_surplus(at) {
-            return self.rest(at);
+            return self.deactivate(at);
         }
         self.attempt(at);
     }
@@ -195,7 +199,7 @@ impl Agent {
     /// Starts a connection attempt by resolving the server's name.
     pub(super) fn attempt(&mut self, at: usize) {
         self.stage(at, Stage::Resolving);
-        match self.look(self.server, Waiter::Registration(at)) {
+        match self.lookup(self.server, Waiter::Registration(at)) {
             Lookup::Known => self.queue(at),
             Lookup::Waiting | Lookup::Ask(..) => {}
         }
@@ -209,29 +213,29 @@ impl Agent {
             Ok(_) => self.queue(at),
             Err(fault) => {
                 self.registrations.get_mut(at).into_iter().for_each(|one| one.dialed = None);
-                self.set_back(at, fault.into());
+                self.on_failure(at, fault.into());
             }
         }
     }
 
     /// Handles a server address that was unreachable or rejected the tunnel, by trying the next
     /// address.
-    pub(super) fn undialed(&mut self, at: usize, failed: ConnId, failure: Failure) {
+    pub(super) fn on_dial_failed(&mut self, at: usize, failed: ConnId, failure: Failure) {
         if self.shortcut_ended(failed, failure) {
             return;
         }
         let Some(registration) = self.registrations.get(at) else { return };
-        if let Stage::Trying { conn, tried, counts, after } = registration.stage
+        if let Stage::Trying { conn, tried, counts, retry_after } = registration.stage
             && conn == failed
         {
-            if failure.is_of_user() {
+            if failure.is_auth_failure() {
                 // All of the proxy's addresses would reject the same credentials, so do not try the
                 // others.
-                self.leave_proxy_alone();
-                return self.set_back(at, failure);
+                self.back_off_from_proxy();
+                return self.on_failure(at, failure);
             }
-            let after = after.max(failure.after);
-            self.dial_next(at, tried + 1, counts, Failure { after, ..failure });
+            let retry_after = retry_after.max(failure.retry_after);
+            self.dial_next(at, tried + 1, counts, Failure { retry_after, ..failure });
         }
     }
 
@@ -251,12 +255,12 @@ impl Agent {
     /// the old tunnel keeps serving calls.
     pub(super) fn peer_drains(&mut self, at: usize, conn: ConnId, node: String) {
         let now = self.clock.now();
-        self.names.distrust(self.server);
+        self.names.invalidate(self.server);
         if self.registrations.get(at).and_then(Registration::conn) != Some(conn) {
             return;
         }
-        let beside = self.others(at).any(Registration::is_online);
-        if !beside {
+        let other_online = self.others(at).any(Registration::is_online);
+        if !other_online {
             self.try_alone(at);
         }
         let Some(registration) = self.registrations.get_mut(at) else { return };
@@ -264,23 +268,23 @@ impl Agent {
         registration.first = registration.first.wrapping_add(1);
         registration.old.push(conn);
         registration.node = String::new();
-        let surplus = registration.old.len() > OLD_MAX;
+        let surplus = registration.old.len() > DRAINING_MAX;
         let surplus = surplus.then(|| registration.old.first().copied()).flatten();
-        let wait = if registration.has_held(now, self.limits.backoff_reset) {
+        let wait = if registration.is_stable(now, self.limits.backoff_reset) {
             registration.failures = 0;
             jitter(&mut self.dice, self.limits.backoff_min)
         } else {
-            let served = if beside { Served::Beside } else { Served::ByOld };
+            let served = if other_online { Served::ByOther } else { Served::ByDraining };
             registration.backoff(&mut self.dice, &self.limits, Duration::ZERO, served)
         };
-        let (endpoint, service) = self.names_of(at);
+        let (endpoint, service) = self.display_names(at);
         self.actions.push_back(Action::Note(Note::Moving { endpoint, service, node }));
         self.wait(at, wait);
         if let Some(oldest) = surplus {
             self.close_tunnel(oldest, Reason::Closed);
         }
-        if beside {
-            self.leave_later(at);
+        if other_online {
+            self.schedule_drain(at);
         }
     }
 
@@ -290,15 +294,15 @@ impl Agent {
             return;
         }
         let now = self.clock.now();
-        self.dials.doubt();
+        self.dials.require_trial();
         let Some(registration) = self.registrations.get_mut(at) else { return };
-        let left = registration.has_left(ended);
+        let left = registration.is_draining(ended);
         registration.old.retain(|old| *old != ended);
         let listener = registration.listener;
         if registration.conn() == Some(ended) {
             registration.first = registration.first.wrapping_add(1);
-            let after = registration.after();
-            self.set_back(at, Failure { after, ..why.into() });
+            let retry_after = registration.retry_after();
+            self.on_failure(at, Failure { retry_after, ..why.into() });
         } else if left
             && !self.tunnels(listener).any(Registration::serves)
             && let Some(retry) = self.tunnels(listener).filter_map(|one| one.retry(now)).min()
@@ -318,15 +322,15 @@ impl Agent {
             return;
         }
         if self.others(at).any(Registration::is_online) {
-            return self.set_back(at, Why::Status(status).into());
+            return self.on_failure(at, Why::Status(status).into());
         }
         self.stage(at, Stage::Ended);
-        if self.others(at).any(|other| !other.rests()) {
+        if self.others(at).any(|other| !other.is_inactive()) {
             return;
         }
         self.active = self.active.saturating_sub(1);
         self.rejections += 1;
-        let (endpoint, service) = self.names_of(at);
+        let (endpoint, service) = self.display_names(at);
         self.actions.push_back(Action::Note(Note::Rejected { endpoint, service, status, code }));
     }
 
@@ -340,8 +344,8 @@ impl Agent {
     }
 
     /// Deactivates a registration until it is needed.
-    pub(super) fn rest(&mut self, at: usize) {
-        self.stage(at, Stage::Resting);
+    pub(super) fn deactivate(&mut self, at: usize) {
+        self.stage(at, Stage::Inactive);
     }
 
     /// Dials the server's next address, or backs off if none is left. `failure` is the result of
@@ -349,11 +353,11 @@ impl Agent {
     pub(super) fn dial_next(&mut self, at: usize, tried: usize, counts: Counts, failure: Failure) {
         let Some(first) = self.registrations.get(at).map(|one| one.first) else { return };
         if let Some(conn) = self.dial_server(at, first, tried) {
-            let after = failure.after;
-            self.stage(at, Stage::Trying { conn, tried, counts, after });
+            let retry_after = failure.retry_after;
+            self.stage(at, Stage::Trying { conn, tried, counts, retry_after });
         } else {
-            self.names.distrust(self.server);
-            self.set_back(at, failure);
+            self.names.invalidate(self.server);
+            self.on_failure(at, failure);
         }
     }
 
@@ -372,56 +376,56 @@ impl Agent {
             (false, true) => self.dials.begin(),
             (true, false) => {
                 self.dials.over();
-                self.dial_on();
+                self.start_queued_dials();
             }
             (false, false) | (true, true) => {}
         }
     }
 
     /// Handles a failed attempt or a lost tunnel: reports it and schedules the retry.
-    fn set_back(&mut self, at: usize, failure: Failure) {
+    fn on_failure(&mut self, at: usize, failure: Failure) {
         let now = self.clock.now();
-        let (served, surplus) = (self.served_but_by(at), self.is_surplus(at));
+        let (served, surplus) = (self.served_by_others(at), self.is_surplus(at));
         let raced = self.others(at).any(|other| matches!(other.stage, Stage::Trying { .. }));
         let Some(registration) = self.registrations.get_mut(at) else { return };
-        if core::mem::take(&mut registration.extra) && served == Served::Beside {
-            return self.lacks_extra(at, failure.after);
+        if core::mem::take(&mut registration.extra) && served == Served::ByOther {
+            return self.on_extra_failed(at, failure.retry_after);
         }
         if !registration.is_online() && (surplus || raced && served == Served::No) {
             // No retry is needed: another registration is online, or is connecting and will report
             // its own result.
-            return self.rest(at);
+            return self.deactivate(at);
         }
-        if registration.has_held(now, self.limits.backoff_reset) {
+        if registration.is_stable(now, self.limits.backoff_reset) {
             registration.failures = 0;
         }
-        if served != Served::Beside {
+        if served != Served::ByOther {
             self.try_alone(at);
         }
         let Some(registration) = self.registrations.get_mut(at) else { return };
-        if registration.is_online() && served == Served::Beside {
+        if registration.is_online() && served == Served::ByOther {
             // This tunnel was online, so a node exists for it and earlier failures should not delay
             // it much.
             registration.failures = registration.failures.min(3);
         }
-        let retry = if registration.refused.is_some_and(|token| token != self.tokens) {
+        let retry = if registration.refused.is_some_and(|token| token != self.token_generation) {
             // The rejected token has since been replaced, so retry immediately.
             Duration::ZERO
         } else {
-            registration.backoff(&mut self.dice, &self.limits, failure.after, served)
+            registration.backoff(&mut self.dice, &self.limits, failure.retry_after, served)
         };
         let retry = retry.max(self.dials.refused_for(now));
         let node = core::mem::take(&mut registration.node);
         match served {
             // Reaching a node that already has a tunnel is not an error, so report nothing.
-            _ if failure.taken => {}
-            Served::Beside => {
-                let (endpoint, service) = self.names_of(at);
+            _ if failure.wrong_node => {}
+            Served::ByOther => {
+                let (endpoint, service) = self.display_names(at);
                 let (server, why) = (self.server_of(at), failure.why);
                 let note = Note::TunnelDown { endpoint, service, node, server, why, retry };
                 self.actions.push_back(Action::Note(note));
             }
-            Served::ByOld => {}
+            Served::ByDraining => {}
             Served::No => self.offline(at, failure.why, retry),
         }
         self.wait(at, retry);
@@ -429,19 +433,19 @@ impl Agent {
 
     /// Returns how a registration's listener is served, not counting the registration's current
     /// connection.
-    fn served_but_by(&self, at: usize) -> Served {
+    fn served_by_others(&self, at: usize) -> Served {
         let own = self.registrations.get(at).is_some_and(|one| !one.old.is_empty());
         if self.others(at).any(Registration::is_online) {
-            Served::Beside
+            Served::ByOther
         } else if own || self.others(at).any(Registration::serves) {
-            Served::ByOld
+            Served::ByDraining
         } else {
             Served::No
         }
     }
 
     fn offline(&mut self, at: usize, why: Why, retry: Duration) {
-        let (endpoint, service) = self.names_of(at);
+        let (endpoint, service) = self.display_names(at);
         let server = self.server_of(at);
         let note = Note::Offline { endpoint, service, server, why, retry };
         self.actions.push_back(Action::Note(note));
@@ -455,7 +459,7 @@ impl Agent {
     }
 
     /// Returns the endpoint ID and service name of a registration's listener, for use in events.
-    pub(super) fn names_of(&self, at: usize) -> (String, String) {
+    pub(super) fn display_names(&self, at: usize) -> (String, String) {
         let listener = self.registrations.get(at).and_then(|one| self.listeners.get(one.listener));
         listener.map(Listener::names).unwrap_or_default()
     }
@@ -476,11 +480,11 @@ impl Agent {
 
 impl Registration {
     /// Returns `true` if the tunnel has been online for long enough to reset the backoff.
-    fn has_held(&self, now: Instant, enough: Duration) -> bool {
+    fn is_stable(&self, now: Instant, enough: Duration) -> bool {
         matches!(self.stage, Stage::Online { since, .. } if now.since(since) >= enough)
     }
 }
 
 /// The maximum number of draining tunnels per registration. If the server requests moves faster
 /// than tunnels drain, the oldest is closed.
-const OLD_MAX: usize = 4;
+const DRAINING_MAX: usize = 4;

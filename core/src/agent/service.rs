@@ -1,7 +1,7 @@
 //! HTTP/1 connections to local services, and the forwarding of responses to the server.
 
 use super::Agent;
-use super::call::{CallId, Manner, Path, Tail};
+use super::call::{CallId, Path, RequestKind, Tail};
 use super::conn::Conn;
 use super::names::NameId;
 use super::pool::keep_alive;
@@ -39,7 +39,7 @@ pub(super) struct ServiceConnection {
     pub(super) reused: Option<Instant>,
     /// Whether connection-bound authentication was used, after which the service may attribute
     /// every request on the connection to that client.
-    pub(super) signed_in: bool,
+    pub(super) auth_bound: bool,
     /// The client connection to which this connection is exclusively bound.
     pub(super) client: Option<u64>,
     /// Whether the encryption keys are near their usage limit, so that the connection must not be
@@ -61,7 +61,7 @@ impl ServiceConnection {
             http: None,
             due: Some(due),
             reused: None,
-            signed_in: false,
+            auth_bound: false,
             client: None,
             expires: false,
             idle_since: due,
@@ -82,7 +82,7 @@ impl ServiceConnection {
     }
 
     /// Passes a stream event from the caller to the HTTP/1 state machine.
-    pub(super) fn say(&mut self, now: Instant, word: Word) {
+    pub(super) fn forward(&mut self, now: Instant, word: Word) {
         let Some(http) = &mut self.http else { return };
         let input = match word {
             Word::Data { bytes, end } => client::Input::Data { bytes, end },
@@ -124,21 +124,21 @@ impl Agent {
             }
         }
         self.drain_local(conn);
-        self.note_end(conn);
+        self.record_service_close(conn);
         let Some(held) = self.conns.get_mut(conn) else { return };
         held.lost = Some(fault);
         let Some(local) = held.service_mut() else { return };
         let (call, reused, sent) = (local.call.take(), local.reused.is_some(), local.has_sent());
         self.remove(conn);
         if let Some(id) = call {
-            self.broken(id, Reason::ConnectionLost, reused, sent);
+            self.retry_or_reset(id, Reason::ConnectionLost, reused, sent);
         }
     }
 
     /// Handles the connect timeout or idle timeout of a service connection.
     pub(super) fn local_expired(&mut self, conn: ConnId) {
         if self.conns.get(conn).is_some_and(Conn::is_dialing) {
-            self.local_undialed(conn, Fault::TimedOut);
+            self.on_service_dial_failed(conn, Fault::TimedOut);
         } else {
             self.expire_idle(conn);
         }
@@ -150,16 +150,16 @@ impl Agent {
         let now = self.clock.now();
         let Some(call) = self.calls.get_mut(id) else { return };
         let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
-        let Some(ServiceConnection { http: Some(http), reused, signed_in, client, keep, .. }) =
+        let Some(ServiceConnection { http: Some(http), reused, auth_bound, client, keep, .. }) =
             local
         else {
             return;
         };
         let Some(replay) = call.replay.take() else { return };
-        *signed_in |= rules::signs_in_connection(&replay.head.fields);
+        *auth_bound |= rules::signs_in_connection(&replay.head.fields);
         *client = call.client;
         call.path = Path::Open { conn, stream: 0 };
-        let upgrade = call.manner == Manner::Upgrade;
+        let upgrade = call.kind == RequestKind::Upgrade;
         let has_body = if upgrade { call.body.0 > 0 } else { !replay.end };
         *keep = if has_body { Duration::ZERO } else { self.limits.pool_timeout };
         if reused.is_some() || upgrade {
@@ -189,20 +189,20 @@ impl Agent {
             let call = *call;
             match (http.poll(), call) {
                 (None, _) => return,
-                (Some(client::Action::Idle), call) => self.settle_exchange(conn, call),
+                (Some(client::Action::Idle), call) => self.finish_exchange(conn, call),
                 (Some(client::Action::Finish), _) => self.actions.push_back(Action::Finish(conn)),
                 (Some(client::Action::Failed { reason, started }), call) => {
                     if let Some((defect, id)) = http.defect().cloned().zip(call) {
                         self.note_defect(id, defect);
                     }
                     if !started {
-                        self.note_end(conn);
+                        self.record_service_close(conn);
                     }
                     self.local_failed(conn, call, reason);
                 }
                 (Some(client::Action::Closed(reason)), call) => {
                     if call.is_none() {
-                        self.note_end(conn);
+                        self.record_service_close(conn);
                     }
                     self.local_failed(conn, call, reason);
                     self.remove(conn);
@@ -214,7 +214,7 @@ impl Agent {
                     self.response_data(id, bytes, end);
                 }
                 (Some(client::Action::Trailers(fields)), Some(id)) => {
-                    self.say_fields(id, Word::Trailers(fields));
+                    self.send_headers(id, Word::Trailers(fields));
                     self.response_ended(id);
                 }
                 (Some(client::Action::Taken(count)), Some(id)) => self.taken(id, count),
@@ -241,11 +241,11 @@ impl Agent {
             return;
         };
         if let Some(listener) = self.listeners.get_mut(call.listener) {
-            listener.persistence.answers_again |= reused.is_some();
+            listener.persistence.reuses_connections |= reused.is_some();
         }
         if let Some(pool) = self.pools.get_mut(service) {
             match reused {
-                Some(since) => pool.backlog.took(now.since(*since)),
+                Some(since) => pool.backlog.record_latency(now.since(*since)),
                 None => pool.backlog.answered(now, conn),
             }
         }
@@ -253,7 +253,7 @@ impl Agent {
         let replay = call.replay.take();
         let interim = head.status.is_informational() && !upgraded;
         if upgraded {
-            call.manner = Manner::Raw;
+            call.kind = RequestKind::Upgraded;
             if let Some(mut replay) = replay {
                 // Skip the request body, which was already sent and is not part of the upgraded
                 // protocol.
@@ -269,13 +269,13 @@ impl Agent {
             if !unread {
                 *keep = keep_alive(&head.fields, &self.limits);
             }
-            if call.manner == Manner::Upgrade {
+            if call.kind == RequestKind::Upgrade {
                 // The upgrade was declined. The request is complete unless part of its body is
                 // still outstanding.
-                call.asked |= call.body.1 == 0;
-                call.manner = Manner::Once;
+                call.request_complete |= call.body.1 == 0;
+                call.kind = RequestKind::NonIdempotent;
             }
-        } else if call.manner == Manner::Upgrade {
+        } else if call.kind == RequestKind::Upgrade {
             call.replay = replay;
         }
         self.pass_head(id, head, end);
@@ -287,19 +287,19 @@ impl Agent {
         let interim = head.status.is_informational() && !upgraded;
         let Some(call) = self.calls.get_mut(id) else { return };
         call.response = if interim { Response::Interim } else { Response::Begun };
-        if call.manner != Manner::Upgrade {
+        if call.kind != RequestKind::Upgrade {
             call.replay = None;
         }
         let tunnel = self.conns.get_mut(call.tunnel).and_then(Conn::tunnel_mut);
         let full = tunnel.is_some_and(|tunnel| tunnel.is_full());
-        if interim && !call::passes(head.status, &mut call.continued, full) {
+        if interim && !call::should_forward_interim(head.status, &mut call.continued, full) {
             return;
         }
         if let Some(rewrite) = &call.rewrite {
             rewrite.response(&mut head);
         }
         rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
-        self.say_fields(id, Word::Response { head, end });
+        self.send_headers(id, Word::Response { head, end });
         if end {
             self.response_ended(id);
         }
@@ -308,7 +308,7 @@ impl Agent {
     /// Sends response headers or trailers to the server, and reports an error if they exceed the
     /// node's size limit. The check is made here because the call may be removed before its reset
     /// is polled.
-    pub(super) fn say_fields(&mut self, id: CallId, word: Word) {
+    pub(super) fn send_headers(&mut self, id: CallId, word: Word) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (conn, stream) = (call.tunnel, call.stream);
         let Some(tunnel) = self.conns.get_mut(conn).and_then(Conn::tunnel_mut) else { return };
@@ -333,7 +333,7 @@ impl Agent {
             record.bytes_out = record.bytes_out.saturating_add(wide(bytes.len()));
         }
         self.moved(id, bytes.len());
-        self.say(id, Word::Data { bytes, end });
+        self.send_to_server(id, Word::Data { bytes, end });
         if end {
             self.response_ended(id);
         }
@@ -355,7 +355,7 @@ impl Agent {
         call.skip -= known;
         call.taken = call.taken.saturating_add(news);
         if news > 0 {
-            self.say(id, Word::Credit(news));
+            self.send_to_server(id, Word::Credit(news));
         }
     }
 
@@ -364,18 +364,18 @@ impl Agent {
         local.call = None;
         let (reused, sent) = (local.reused.is_some(), local.has_sent());
         if let Some(id) = call {
-            self.broken(id, reason, reused, sent);
+            self.retry_or_reset(id, reason, reused, sent);
         }
     }
 
     /// Handles a connection failure during a call. Retries on a new connection if that is safe, and
     /// otherwise resets the call.
-    pub(super) fn broken(&mut self, id: CallId, reason: Reason, reused: bool, sent: bool) {
+    pub(super) fn retry_or_reset(&mut self, id: CallId, reason: Reason, reused: bool, sent: bool) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let again = reused
             && call.response == Response::None
             && call.replay.is_some()
-            && (!sent || call.manner == Manner::Idempotent);
+            && (!sent || call.kind == RequestKind::Idempotent);
         call.path = Path::Resolving { stale: None };
         call.started |= sent;
         let started = call.started;
@@ -386,15 +386,18 @@ impl Agent {
         } else if call.response < Response::Begun && reason == Reason::WriteTimeout {
             // Send `UpstreamTimeout`, because the node would attribute `WriteTimeout` to the
             // tunnel.
-            self.say(id, Word::Reset(Reset { reason: Reason::UpstreamTimeout, started }));
+            self.send_to_server(
+                id,
+                Word::Reset(Reset { reason: Reason::UpstreamTimeout, started }),
+            );
             self.finish(id, Some(reason));
         } else if call.response < Response::Begun {
             // Report `BadResponse`, unless the request's own framing caused the failure.
-            let told = reason == Reason::BadFraming;
-            self.reset(id, if told { reason } else { Reason::BadResponse }, started);
+            let is_request_error = reason == Reason::BadFraming;
+            self.reset(id, if is_request_error { reason } else { Reason::BadResponse }, started);
         } else if call.response == Response::Ended {
             // The service responded in full and closed without reading the rest of the request.
-            self.say(id, rest_unwanted());
+            self.send_to_server(id, stop_sending());
             self.finish(id, None);
         } else {
             self.reset(id, reason, true);
@@ -403,7 +406,7 @@ impl Agent {
 }
 
 /// Returns the reset that stops the rest of a request after the service has responded in full.
-pub(super) fn rest_unwanted() -> Word {
+pub(super) fn stop_sending() -> Word {
     Word::Reset(Reset { reason: Reason::Closed, started: true })
 }
 

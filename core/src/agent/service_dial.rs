@@ -27,14 +27,14 @@ impl Agent {
         if http2 {
             self.share(at, id);
         } else if call.retries > 0 || !self.reuse(service, id) {
-            self.reach(id);
+            self.resolve_service(id);
         }
     }
 
     /// Resolves the name of a call's service, and dials it if the addresses are cached.
-    pub(super) fn reach(&mut self, id: CallId) {
+    pub(super) fn resolve_service(&mut self, id: CallId) {
         let Some(service) = self.service_of(id) else { return };
-        match self.look(service, Waiter::Call(id)) {
+        match self.lookup(service, Waiter::Call(id)) {
             Lookup::Known => self.dial_service(id, 0, true, Fault::NoSuchHost),
             Lookup::Waiting | Lookup::Ask(..) => {}
         }
@@ -65,7 +65,7 @@ impl Agent {
         let (wire, kind) = if let Some(wire) = call.http2 {
             (wire, Kind::Shared(Box::new(SharedConnection::new(at, id, due))))
         } else {
-            self.await_answer(service, conn);
+            self.track_new_connection(service, conn);
             let wire = self.listeners.get(at).map_or(Wire::Plain, |listener| listener.wire);
             (wire, Kind::Service(Box::new(ServiceConnection::new(service, at, id, due))))
         };
@@ -78,10 +78,10 @@ impl Agent {
     /// the name again before failing the call.
     fn service_exhausted(&mut self, id: CallId, cached: bool, fault: Fault) {
         let Some(service) = self.service_of(id) else { return };
-        self.names.distrust(service);
+        self.names.invalidate(service);
         if let Some(call) = self.calls.get_mut(id).filter(|_| cached) {
             call.path = Path::Resolving { stale: Some(fault) };
-            match self.look(service, Waiter::Call(id)) {
+            match self.lookup(service, Waiter::Call(id)) {
                 Lookup::Waiting | Lookup::Ask(..) => return,
                 Lookup::Known => {}
             }
@@ -92,7 +92,7 @@ impl Agent {
     pub(super) fn unreachable_service(&mut self, id: CallId, fault: Fault) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (at, shares) = (call.listener, call.http2.is_some());
-        let failed = if shares { self.shared_undialed(at, id) } else { VecDeque::from([id]) };
+        let failed = if shares { self.on_shared_dial_failed(at, id) } else { VecDeque::from([id]) };
         let Some(listener) = self.listeners.get_mut(at).filter(|_| !failed.is_empty()) else {
             return;
         };
@@ -117,7 +117,7 @@ impl Agent {
         if local.http.is_some() {
             return;
         }
-        local.http = Some(client::Machine::new(now, Arc::clone(&self.patient)));
+        local.http = Some(client::Machine::new(now, Arc::clone(&self.service_limits)));
         local.due = None;
         let call = local.call;
         if let Some(listener) = self.listeners.get_mut(local.listener) {
@@ -129,7 +129,7 @@ impl Agent {
     }
 
     /// Handles a failed attempt to connect to a service, by trying the next address.
-    pub(super) fn local_undialed(&mut self, conn: ConnId, fault: Fault) {
+    pub(super) fn on_service_dial_failed(&mut self, conn: ConnId, fault: Fault) {
         let call = self.conns.get_mut(conn).and_then(Conn::take_dialer);
         self.remove(conn);
         let Some(id) = call else { return };

@@ -11,7 +11,7 @@
 use super::Agent;
 use super::call::{CallId, Path, Tail};
 use super::conn::Conn;
-use super::service::rest_unwanted;
+use super::service::stop_sending;
 use crate::call::Response;
 use crate::host::{Action, Event, Fault};
 use crate::http1::{Cause, Defect};
@@ -36,7 +36,7 @@ pub(super) struct Sharing {
     /// Calls that are waiting for a connection with an available stream.
     waiting: VecDeque<CallId>,
     /// The number of consecutive connections that closed without carrying any of the waiting calls.
-    useless: u8,
+    unused_closes: u8,
 }
 
 impl Sharing {
@@ -48,7 +48,7 @@ impl Sharing {
 
 /// After this many consecutive connections close unused, all waiting calls fail as
 /// `ServiceUnreachable`.
-const USELESS_MAX: u8 = 2;
+const UNUSED_CLOSES_MAX: u8 = 2;
 /// The maximum number of retries of a request that the service refused unprocessed. Some services
 /// accept only a few requests per connection.
 const REFUSALS_MAX: u8 = 8;
@@ -82,7 +82,7 @@ impl SharedConnection {
     }
 
     /// Passes a stream event from the caller to the HTTP/2 stream `stream`.
-    pub(super) fn say(&mut self, now: Instant, stream: StreamId, word: Word) {
+    pub(super) fn forward(&mut self, now: Instant, stream: StreamId, word: Word) {
         let input = match word {
             Word::Data { bytes, end } => Input::Data { stream, bytes, end },
             Word::Trailers(fields) => Input::Trailers(stream, fields),
@@ -142,12 +142,12 @@ impl Agent {
             } else if sharing.dialer.is_none() && !greeting {
                 sharing.waiting.pop_front();
                 sharing.dialer = Some(id);
-                if sharing.useless < USELESS_MAX {
-                    self.reach(id);
+                if sharing.unused_closes < UNUSED_CLOSES_MAX {
+                    self.resolve_service(id);
                 } else {
                     // Something, such as a port forwarder, accepts connections for a service that
                     // is down.
-                    sharing.useless = 0;
+                    sharing.unused_closes = 0;
                     self.unreachable_service(id, Fault::Reset);
                 }
             } else {
@@ -169,7 +169,7 @@ impl Agent {
 
     /// Handles a failure to connect on behalf of a call. Returns the calls to fail: that call and
     /// all waiting calls, except those that now fit on an existing connection.
-    pub(super) fn shared_undialed(&mut self, at: usize, id: CallId) -> VecDeque<CallId> {
+    pub(super) fn on_shared_dial_failed(&mut self, at: usize, id: CallId) -> VecDeque<CallId> {
         if let Some(listener) = self.listeners.get_mut(at) {
             listener.sharing.waiting.push_front(id);
         }
@@ -186,7 +186,7 @@ impl Agent {
         let Some(held) = self.conns.get_mut(conn) else { return };
         let scheme = if held.is_plain() { "http" } else { "https" };
         let Some(shared) = held.shared_mut().filter(|shared| shared.http.is_none()) else { return };
-        shared.http = Some(Machine::new(now, Arc::clone(&self.patient)).with_scheme(scheme));
+        shared.http = Some(Machine::new(now, Arc::clone(&self.service_limits)).with_scheme(scheme));
         shared.due = None;
         let (at, dialer) = (shared.listener, shared.dialer.take());
         if let Some(listener) = self.listeners.get_mut(at) {
@@ -219,7 +219,7 @@ impl Agent {
         shared.calls.insert(stream, id);
         (shared.used, shared.due) = (true, None);
         if let Some(listener) = self.listeners.get_mut(shared.listener) {
-            listener.sharing.useless = 0;
+            listener.sharing.unused_closes = 0;
         }
         shared.tell(now, Input::Request { stream, head: replay.head, end: replay.end });
         if call.credit > 0 {
@@ -241,7 +241,7 @@ impl Agent {
             && let Some(http) = &mut shared.http
             && let Some(action) = http.poll()
         {
-            let strange = !http.is_greeted();
+            let no_preface = !http.is_greeted();
             let call = |stream| shared.calls.get(&stream).copied();
             match action {
                 client::Action::Response { stream, head, end } => {
@@ -256,7 +256,7 @@ impl Agent {
                 }
                 client::Action::Trailers(stream, fields) => {
                     if let Some(id) = call(stream) {
-                        self.say_fields(id, Word::Trailers(fields));
+                        self.send_headers(id, Word::Trailers(fields));
                         self.response_ended(id);
                     }
                 }
@@ -267,7 +267,7 @@ impl Agent {
                 }
                 client::Action::Finished(stream) => {
                     if let Some(id) = shared.calls.remove(&stream) {
-                        self.exchanged(id);
+                        self.on_stream_finished(id);
                     }
                 }
                 client::Action::Failed { stream, reason, started } => {
@@ -278,12 +278,12 @@ impl Agent {
                         if let Some(call) = self.calls.get_mut(id) {
                             call.replay.take_if(|_| sheds && call.retries > 0);
                         }
-                        if strange && reason == Reason::BadResponse {
+                        if no_preface && reason == Reason::BadResponse {
                             self.note_defect(id, Defect::of_all(Cause::NoHttp2));
                         } else if reason == Reason::BadResponse {
                             self.note_defect(id, Defect::of_all(Cause::BadHttp2));
                         }
-                        self.broken(id, reason, true, started);
+                        self.retry_or_reset(id, reason, true, started);
                     }
                 }
                 client::Action::Finish => self.actions.push_back(Action::Finish(conn)),
@@ -292,13 +292,13 @@ impl Agent {
                     // A timeout before the service's preface does not count as a failure: the
                     // service may just be busy.
                     let is_late = matches!(reason, Reason::UpstreamTimeout | Reason::IdleTimeout);
-                    let is_useless = !shared.used && !is_late;
+                    let is_unused = !shared.used && !is_late;
                     self.remove(conn);
                     if let Some(listener) = self.listeners.get_mut(at)
-                        && is_useless
+                        && is_unused
                         && !listener.sharing.waiting.is_empty()
                     {
-                        listener.sharing.useless += 1;
+                        listener.sharing.unused_closes += 1;
                     }
                     return self.serve_waiting(at);
                 }
@@ -309,9 +309,9 @@ impl Agent {
 
     /// Handles a finished HTTP/2 stream. If the response completed before the request did, stops
     /// the rest of the request.
-    fn exchanged(&mut self, id: CallId) {
+    fn on_stream_finished(&mut self, id: CallId) {
         if self.calls.get_mut(id).is_some_and(|call| call.response == Response::Ended) {
-            self.say(id, rest_unwanted());
+            self.send_to_server(id, stop_sending());
             self.finish(id, None);
         }
     }

@@ -69,7 +69,7 @@ impl Agent {
         if let Some(Shortcut { stage: Stage::Open { conn, until, .. }, .. }) = known {
             // Extend the shortcut's lifetime. It may be receiving no calls only because the owning
             // node's other tunnels have no shortcuts yet.
-            *until = self.clock.now() + KEPT;
+            *until = self.clock.now() + MIN_LIFETIME;
             let conn = *conn;
             if !wanted && self.uplink_mut(conn).is_some_and(|its| its.boot == Some(holder)) {
                 self.leave_shortcut(conn);
@@ -79,7 +79,7 @@ impl Agent {
             let (field, stage) = (ShortcutField { first, holder, splice: false }, Stage::Resolving);
             self.shortcuts.push(Shortcut { tunnel, registration, field, dials: 0, stage });
             self.names.leave(self.server, Waiter::Shortcuts);
-            if self.look(self.server, Waiter::Shortcuts) == Lookup::Known {
+            if self.lookup(self.server, Waiter::Shortcuts) == Lookup::Known {
                 self.shortcuts_resolved();
             }
         }
@@ -101,7 +101,7 @@ impl Agent {
 
     /// Marks a shortcut as open after a node granted it.
     pub(super) fn shortcut_opened(&mut self, conn: ConnId) {
-        let until = self.clock.now() + KEPT;
+        let until = self.clock.now() + MIN_LIFETIME;
         self.move_shortcut(conn, |_| Stage::Open { conn, until, calls: 0 });
     }
 
@@ -113,16 +113,16 @@ impl Agent {
         // address or node.
         let unreached = matches!(failure.why, Why::Fault(_)) && self.proxy.is_none();
         let known = self.move_shortcut(conn, |stage| match stage {
-            Stage::Trying(_) if failure.taken || unreached => Stage::Queued,
+            Stage::Trying(_) if failure.wrong_node || unreached => Stage::Queued,
             Stage::Leaving(_) => Stage::Failed(now),
             Stage::Resolving
             | Stage::Queued
             | Stage::Trying(_)
             | Stage::Open { .. }
-            | Stage::Failed(_) => Stage::Failed(now + KEPT.max(failure.after)),
+            | Stage::Failed(_) => Stage::Failed(now + MIN_LIFETIME.max(failure.retry_after)),
         });
-        if known && failure.is_of_user() {
-            self.leave_proxy_alone();
+        if known && failure.is_auth_failure() {
+            self.back_off_from_proxy();
         }
         known
     }
@@ -133,7 +133,7 @@ impl Agent {
         let now = self.clock.now();
         if self.uplink_mut(conn).is_some_and(|uplink| uplink.stage.is_open()) {
             if self.move_shortcut(conn, |_| Stage::Leaving(conn)) {
-                self.tell_rpc(conn, rpc::Input::Drain);
+                self.feed_rpc(conn, rpc::Input::Drain);
             }
         } else if self.move_shortcut(conn, |_| Stage::Failed(now)) {
             self.remove(conn);
@@ -155,11 +155,11 @@ impl Agent {
                 Stage::Queued if !dialing => {
                     let conn = self.dial_shortcut(one);
                     dialing = conn.is_some();
-                    one.stage = conn.map_or(Stage::Failed(now + KEPT), Stage::Trying);
+                    one.stage = conn.map_or(Stage::Failed(now + MIN_LIFETIME), Stage::Trying);
                 }
                 Stage::Open { conn, until, calls: before } if until <= now => {
                     let calls = self.uplink_mut(conn).map_or(0, |one| one.stage.calls_accepted());
-                    one.stage = Stage::Open { conn, until: now + KEPT, calls };
+                    one.stage = Stage::Open { conn, until: now + MIN_LIFETIME, calls };
                     let tunnel = self.conns.get_mut(conn).and_then(Conn::tunnel_mut);
                     let idle = tunnel.is_none_or(|tunnel| tunnel.calls() == 0);
                     useless.extend((idle && calls < before + CALLS_MIN).then_some(conn));
@@ -207,8 +207,8 @@ impl Agent {
 }
 
 /// The minimum lifetime of a shortcut, and the delay before a failed shortcut can be tried again.
-const KEPT: Duration = Duration::from_mins(1);
-/// The number of calls that a shortcut must carry per `KEPT` period to stay open.
+const MIN_LIFETIME: Duration = Duration::from_mins(1);
+/// The number of calls that a shortcut must carry per `MIN_LIFETIME` period to stay open.
 const CALLS_MIN: u64 = 100;
 /// The maximum number of shortcuts, in any stage.
 const SHORTCUTS_MAX: usize = 32;

@@ -22,15 +22,15 @@ impl core::fmt::Debug for Token {
 impl Agent {
     /// Replaces the agent's token and sends the new one on all open tunnels. Registrations that are
     /// backing off after a rejected token retry immediately.
-    pub(super) fn take_token(&mut self, Token(token): Token) {
+    pub(super) fn replace_token(&mut self, Token(token): Token) {
         let is_new = self.token.as_deref() != Some(token);
-        let can_be_shown = (1..=auth::TOKEN_MAX).contains(&token.len());
-        if !is_new || !can_be_shown || !valid_target(token.as_bytes()) {
+        let has_valid_length = (1..=auth::TOKEN_MAX).contains(&token.len());
+        if !is_new || !has_valid_length || !valid_target(token.as_bytes()) {
             return;
         }
         self.token = Some(token.into());
-        self.tokens += 1;
-        self.tell_tunnels(|| rpc::Input::Token(auth::Token::new(token.as_bytes())));
+        self.token_generation += 1;
+        self.feed_all_tunnels(|| rpc::Input::Token(auth::Token::new(token.as_bytes())));
         for at in 0..self.registrations.len() {
             if self.registrations.get(at).is_some_and(Registration::waits_for_token) {
                 self.wait(at, Duration::ZERO);

@@ -103,7 +103,7 @@ impl Agent {
     }
 
     /// Starts the WebSocket handshake on a newly established connection.
-    pub(super) fn ask_for_tunnel(&mut self, conn: ConnId) {
+    pub(super) fn start_handshake(&mut self, conn: ConnId) {
         let (now, shortcut) = (self.clock.now(), self.shortcut_field(conn));
         let Some(uplink) = self.conns.get_mut(conn).and_then(Conn::uplink_mut) else { return };
         let Some(registration) = self.registrations.get(uplink.registration) else { return };
@@ -120,7 +120,7 @@ impl Agent {
         let handshake =
             ClientHandshake::new(now, &mut self.dice, &self.authority, &target, &more, limits);
         uplink.due = Some(now + self.limits.handshake_timeout);
-        uplink.token = self.tokens;
+        uplink.token = self.token_generation;
         uplink.stage = Stage::Opening(Dial::Asking(Box::new(handshake)));
         self.mark(conn);
     }
@@ -140,7 +140,7 @@ impl Agent {
                 None => break,
                 Some(Step::Handshake(event)) => self.handshake(conn, event),
                 Some(Step::Tunnel(tunnel::Action::Rpc(action))) => {
-                    self.called(conn, at, action);
+                    self.handle_rpc_action(conn, at, action);
                 }
                 Some(Step::Tunnel(tunnel::Action::Finish)) => {
                     self.actions.push_back(Action::Finish(conn));
@@ -167,7 +167,7 @@ impl Agent {
                 tunnel.handle(now, tunnel::Input::Lost);
                 self.mark(conn);
             }
-            None => self.not_opened(conn, Why::Fault(fault)),
+            None => self.fail_handshake(conn, Why::Fault(fault)),
         }
     }
 
@@ -176,13 +176,15 @@ impl Agent {
         let Some(uplink) = self.conns.get_mut(conn).and_then(Conn::uplink_mut) else { return };
         uplink.due = None;
         let at = uplink.registration;
-        let left = self.registrations.get(at).is_some_and(|one| one.has_left(conn));
+        let left = self.registrations.get(at).is_some_and(|one| one.is_draining(conn));
         match &mut uplink.stage {
             Stage::Opening(Dial::Connecting(_)) => {
                 self.remove(conn);
-                self.undialed(at, conn, Fault::TimedOut.into());
+                self.on_dial_failed(at, conn, Fault::TimedOut.into());
             }
-            Stage::Opening(Dial::Asking(_)) => self.not_opened(conn, Why::Fault(Fault::TimedOut)),
+            Stage::Opening(Dial::Asking(_)) => {
+                self.fail_handshake(conn, Why::Fault(Fault::TimedOut));
+            }
             Stage::Open(_) if left => self.leave(conn),
             Stage::Open(_) => self.close_tunnel(conn, Reason::HeartbeatTimeout),
             Stage::Closed => {}
@@ -191,13 +193,13 @@ impl Agent {
 
     fn handshake(&mut self, conn: ConnId, event: HandshakeEvent) {
         match event {
-            HandshakeEvent::Agreed(head) => self.agreed(conn, &head.fields),
+            HandshakeEvent::Agreed(head) => self.on_handshake_accepted(conn, &head.fields),
             HandshakeEvent::Refused(refusal) => self.refused(conn, &refusal),
             // The connection closed during the handshake, before a tunnel existed.
             HandshakeEvent::Failed(Reason::ConnectionLost) => {
-                self.not_opened(conn, Why::Reason(Reason::UpstreamLost));
+                self.fail_handshake(conn, Why::Reason(Reason::UpstreamLost));
             }
-            HandshakeEvent::Failed(reason) => self.not_opened(conn, Why::Reason(reason)),
+            HandshakeEvent::Failed(reason) => self.fail_handshake(conn, Why::Reason(reason)),
             HandshakeEvent::Finish => self.actions.push_back(Action::Finish(conn)),
         }
     }
@@ -205,7 +207,7 @@ impl Agent {
     /// Handles a successful WebSocket handshake. Closes the connection instead of opening a tunnel
     /// if the listener already has a tunnel to this node, or if the requested shortcut was not
     /// granted.
-    fn agreed(&mut self, conn: ConnId, answer: &Fields) {
+    fn on_handshake_accepted(&mut self, conn: ConnId, answer: &Fields) {
         let (boot, shortcut) = (node::read_boot(answer), self.shortcut_field(conn));
         let Some(uplink) = self.uplink_mut(conn) else { return };
         uplink.boot = boot;
@@ -214,8 +216,8 @@ impl Agent {
         let extra = self.registrations.get(at).is_some_and(|one| one.extra);
         if shortcut.map_or(taken && !extra, |asked| ShortcutField::read(answer) != Some(asked)) {
             self.remove(conn);
-            let failure = Failure { taken: true, ..Why::Reason(Reason::Closed).into() };
-            return self.undialed(at, conn, failure);
+            let failure = Failure { wrong_node: true, ..Why::Reason(Reason::Closed).into() };
+            return self.on_dial_failed(at, conn, failure);
         }
         if shortcut.is_some() {
             self.shortcut_opened(conn);
@@ -238,7 +240,7 @@ impl Agent {
 
     /// Closes a connection whose handshake did not complete, and fails the attempt. A partially
     /// received rejection takes precedence over `why`, because it is more informative.
-    fn not_opened(&mut self, conn: ConnId, why: Why) {
+    fn fail_handshake(&mut self, conn: ConnId, why: Why) {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let at = uplink.registration;
         if let Stage::Opening(Dial::Asking(handshake)) = &mut uplink.stage
@@ -255,17 +257,17 @@ impl Agent {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let (at, status, token) = (uplink.registration, refusal.status, uplink.token);
         self.remove(conn);
-        let failure = Failure { after: refusal.retry_after, ..Why::Status(status).into() };
+        let failure = Failure { retry_after: refusal.retry_after, ..Why::Status(status).into() };
         if self.shortcut_ended(conn, failure) {
             return;
         }
         let code = refusal.code();
         // Only a node's rejection is permanent. Any other comes from a proxy in front of it and may
         // be transient.
-        let lasts = Refusal::lasts(status) && is_of_node(&code, &refusal.body);
+        let lasts = Refusal::lasts(status) && is_from_node(&code, &refusal.body);
         // If the agent has been online before, `bad_request` is not permanent: this one node may
         // have switched to TLS.
-        let lasts = lasts && !(self.served && code == Reason::BadRequest.told().code);
+        let lasts = lasts && !(self.ever_online && code == Reason::BadRequest.told().code);
         // If the token can be replaced, a later token may be accepted or grant more endpoints.
         let by_token = self.fresh_tokens && matches!(status, 401 | 403);
         if let Some(registration) = self.registrations.get_mut(at).filter(|_| by_token) {
@@ -274,19 +276,19 @@ impl Agent {
         if lasts && !by_token {
             self.rejected(at, conn, status, code);
         } else {
-            self.undialed(at, conn, failure);
+            self.on_dial_failed(at, conn, failure);
         }
     }
 
     /// Handles an action from a tunnel's RPC state machine.
-    fn called(&mut self, conn: ConnId, at: usize, action: rpc::Action<CallId>) {
+    fn handle_rpc_action(&mut self, conn: ConnId, at: usize, action: rpc::Action<CallId>) {
         match action {
             rpc::Action::Ready(peer) => {
                 if let Some(uplink) = self.uplink_mut(conn) {
                     uplink.node = peer.id;
                 }
                 if self.paused {
-                    self.tell_rpc(conn, rpc::Input::Paused(true));
+                    self.feed_rpc(conn, rpc::Input::Paused(true));
                 }
             }
             rpc::Action::Opened { stream, head, end } => {
@@ -297,7 +299,7 @@ impl Agent {
             rpc::Action::Said { stream, tag, word } => {
                 let recent = || self.untagged.iter().rev().find(|(s, _)| *s == stream);
                 if let Some(call) = tag.or_else(|| recent().map(|(_, call)| *call)) {
-                    self.said(call, word);
+                    self.handle_stream_event(call, word);
                 }
             }
             // On a shortcut these events only confirm that it is up. Their contents are taken from
@@ -311,16 +313,16 @@ impl Agent {
             rpc::Action::RoundTrip(rtt) => {
                 if self.came_online(at, conn) {
                     self.set_due(conn, None);
-                    self.tell_online(conn, at, rtt);
+                    self.report_online(conn, at, rtt);
                 }
             }
-            rpc::Action::Nodes(nodes) => self.nodes_told(at, nodes),
+            rpc::Action::Nodes(nodes) => self.on_cluster_size(at, nodes),
             rpc::Action::Urls(urls) => {
                 if let Some(listener) = self.registrations.get(at).map(|one| one.listener) {
-                    self.urls_told(listener, urls);
+                    self.on_public_urls(listener, urls);
                 }
             }
-            rpc::Action::PeerDrains => self.move_away(conn),
+            rpc::Action::PeerDrains => self.replace_tunnel(conn),
             rpc::Action::Drained => {
                 if let Some(uplink) = self.uplink_mut(conn) {
                     uplink.drained = true;
@@ -332,7 +334,7 @@ impl Agent {
 
     /// Opens a replacement tunnel and then drains this one, because its node requested that or its
     /// encryption keys are near their usage limit.
-    pub(super) fn move_away(&mut self, conn: ConnId) {
+    pub(super) fn replace_tunnel(&mut self, conn: ConnId) {
         if self.shortcut_field(conn).is_some() {
             return self.leave_shortcut(conn);
         }
@@ -362,7 +364,7 @@ impl Agent {
     }
 
     /// Passes an input to a tunnel's RPC state machine.
-    pub(super) fn tell_rpc(&mut self, conn: ConnId, input: rpc::Input<CallId>) {
+    pub(super) fn feed_rpc(&mut self, conn: ConnId, input: rpc::Input<CallId>) {
         let now = self.clock.now();
         if let Some(tunnel) = self.conns.get_mut(conn).and_then(Conn::tunnel_mut) {
             tunnel.handle(now, tunnel::Input::Rpc(input));
@@ -371,53 +373,53 @@ impl Agent {
     }
 
     /// Passes an input to the RPC state machine of every tunnel.
-    pub(super) fn tell_tunnels(&mut self, input: impl Fn() -> rpc::Input<CallId>) {
+    pub(super) fn feed_all_tunnels(&mut self, input: impl Fn() -> rpc::Input<CallId>) {
         let conns: Vec<_> = self.conns.ids().collect();
         for conn in conns {
-            self.tell_rpc(conn, input());
+            self.feed_rpc(conn, input());
         }
     }
 
     /// Pauses or resumes the agent, and notifies the connected nodes of the change.
     pub(super) fn pause(&mut self, paused: bool) {
         if core::mem::replace(&mut self.paused, paused) != paused {
-            self.tell_tunnels(|| rpc::Input::Paused(paused));
+            self.feed_all_tunnels(|| rpc::Input::Paused(paused));
         }
     }
 
     /// Reports that a registration came online, and updates the listener's other registrations.
-    fn tell_online(&mut self, conn: ConnId, at: usize, rtt: Duration) {
+    fn report_online(&mut self, conn: ConnId, at: usize, rtt: Duration) {
         let node = self.uplink_mut(conn).map(|uplink| uplink.node.clone()).unwrap_or_default();
-        let beside = self.others(at).any(Registration::is_online);
-        if self.registrations.get(at).is_some_and(|one| one.extra) && beside {
+        let other_online = self.others(at).any(Registration::is_online);
+        if self.registrations.get(at).is_some_and(|one| one.extra) && other_online {
             // An extra tunnel is not reported: the listener is already online at this node.
-            return self.keep_extra(at);
+            return self.review_extra(at);
         }
-        let (endpoint, service) = self.names_of(at);
+        let (endpoint, service) = self.display_names(at);
         self.registrations.get_mut(at).into_iter().for_each(|one| {
             one.node.clone_from(&node);
             one.extra = false;
         });
-        self.served = true;
-        let note = if beside {
+        self.ever_online = true;
+        let note = if other_online {
             Note::TunnelUp { endpoint, service, node, rtt }
         } else {
             Note::Online { endpoint, service, node, rtt }
         };
         self.actions.push_back(Action::Note(note));
         let Some(listener) = self.registrations.get(at).map(|one| one.listener) else { return };
-        self.tell_urls(listener);
-        for at in self.places(listener) {
-            self.leave_later(at);
+        self.report_urls(listener);
+        for at in self.indexes_of(listener) {
+            self.schedule_drain(at);
         }
-        self.look_again(listener);
+        self.restart_waiting(listener);
     }
 
     /// Schedules a registration's replaced tunnels to drain after `leave_delay`, now that the
     /// listener is online again.
-    pub(super) fn leave_later(&mut self, at: usize) {
+    pub(super) fn schedule_drain(&mut self, at: usize) {
         let due = self.clock.now() + self.limits.leave_delay;
-        let left = self.registrations.get(at).map(Registration::left).unwrap_or_default();
+        let left = self.registrations.get(at).map(Registration::draining).unwrap_or_default();
         for conn in left {
             self.set_due(conn, Some(due));
             self.mark(conn);
@@ -430,7 +432,7 @@ impl Agent {
         let at = uplink.registration;
         let Some(listener) = self.registrations.get(at).map(|one| one.listener) else { return };
         if self.tunnels(listener).any(Registration::is_online) {
-            self.tell_rpc(conn, rpc::Input::Drain);
+            self.feed_rpc(conn, rpc::Input::Drain);
         }
     }
 
@@ -448,7 +450,7 @@ impl Agent {
 
 /// Returns `true` if an error response came from a Pico node. The error code alone does not settle
 /// that: API gateways also send codes, and a newer node can send unknown ones.
-fn is_of_node(code: &str, body: &[u8]) -> bool {
+fn is_from_node(code: &str, body: &[u8]) -> bool {
     let known = Reason::ALL.iter().any(|reason| reason.told().code == code);
     let has = |key: &[u8]| memchr::memmem::find(body, key).is_some();
     let is_foreign = has(b"\"message\"") || has(b"\"msg\"");

@@ -17,11 +17,11 @@ pub(crate) struct Body {
     /// The receiver's unused credit, in bytes.
     allowed: usize,
     /// The total credit that the receiver has granted in the current attempt.
-    asked: usize,
+    requested: usize,
     /// The total credit passed on to the sender, across all attempts.
     granted: usize,
     end: End,
-    said_end: bool,
+    end_sent: bool,
     /// A copy of all data pushed so far, kept while a retry is possible.
     replay: Option<BytesMut>,
     replay_left: usize,
@@ -44,10 +44,10 @@ impl Body {
         Self {
             queue: VecDeque::new(),
             allowed: 0,
-            asked: 0,
+            requested: 0,
             granted: 0,
             end: if end { End::Plain } else { End::Open },
-            said_end: end,
+            end_sent: end,
             replay: replay.map(|_| BytesMut::new()),
             replay_left: replay.unwrap_or_default(),
             stalls: 0,
@@ -58,8 +58,8 @@ impl Body {
     /// sender.
     pub(crate) fn credit(&mut self, more: usize) -> usize {
         self.allowed = self.allowed.saturating_add(more);
-        self.asked = self.asked.saturating_add(more);
-        let extra = self.asked.saturating_sub(self.granted);
+        self.requested = self.requested.saturating_add(more);
+        let extra = self.requested.saturating_sub(self.granted);
         self.granted = self.granted.saturating_add(extra);
         extra
     }
@@ -77,7 +77,7 @@ impl Body {
                 self.replay_left = left;
                 self.replay.iter_mut().for_each(|held| held.extend_from_slice(&bytes));
             }
-            Some(_) | None => self.settle(),
+            Some(_) | None => self.discard_replay(),
         }
         match self.queue.back_mut() {
             // Coalesce small chunks, whose overhead would otherwise exceed their contents.
@@ -111,14 +111,14 @@ impl Body {
     }
 
     /// Discards the replay buffer, once a retry is no longer possible.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn discard_replay(&mut self) {
         self.replay = None;
     }
 
     /// Returns `true` if the body can be resent from the start: either it is in the replay buffer,
     /// or the current receiver has granted no credit and so received nothing.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.asked == 0 || self.replay.is_some()
+    pub(crate) fn can_replay(&self) -> bool {
+        self.requested == 0 || self.replay.is_some()
     }
 
     /// Returns `true` if the sender has finished the body.
@@ -127,7 +127,7 @@ impl Body {
     }
 
     /// Returns `true` if the receiver has unused credit and is waiting for the sender.
-    pub(crate) fn is_ahead(&self) -> bool {
+    pub(crate) fn awaits_sender(&self) -> bool {
         self.allowed > 0 && self.queue.is_empty()
     }
 
@@ -138,7 +138,7 @@ impl Body {
 
     /// Returns `true` if the whole body, including its end, has been passed to the receiver.
     pub(crate) fn is_over(&self) -> bool {
-        self.said_end
+        self.end_sent
     }
 
     /// Rewinds the body for a retry with a new receiver. Returns `true` if the body is empty.
@@ -148,9 +148,9 @@ impl Body {
             self.queue.extend((!held.is_empty()).then(|| held.clone()));
         }
         self.allowed = 0;
-        self.asked = 0;
-        self.said_end = self.queue.is_empty() && matches!(self.end, End::Plain);
-        self.said_end
+        self.requested = 0;
+        self.end_sent = self.queue.is_empty() && matches!(self.end, End::Plain);
+        self.end_sent
     }
 
     /// Returns the next stream event for the receiver, as far as its credit allows.
@@ -166,7 +166,7 @@ impl Body {
             }
             return Some(self.spend(bytes));
         }
-        if self.said_end {
+        if self.end_sent {
             return None;
         }
         let word = match &mut self.end {
@@ -174,7 +174,7 @@ impl Body {
             End::Plain => Word::Data { bytes: BytesMut::new(), end: true },
             End::Trailers(fields) => Word::Trailers((**fields).clone()),
         };
-        self.said_end = true;
+        self.end_sent = true;
         Some(word)
     }
 
@@ -182,7 +182,7 @@ impl Body {
     fn spend(&mut self, bytes: BytesMut) -> Word {
         self.allowed -= bytes.len();
         let end = self.queue.is_empty() && matches!(self.end, End::Plain);
-        self.said_end = end;
+        self.end_sent = end;
         self.stalls += u64::from(self.allowed == 0 && !end);
         Word::Data { bytes, end }
     }
@@ -246,13 +246,13 @@ mod tests {
         body.push(BytesMut::from(&b"hello"[..]), false);
         let Some(Word::Data { bytes, end: false }) = body.next() else { panic!("no chunk") };
         assert_eq!(bytes, b"he"[..]);
-        assert!(body.is_whole() && !body.restart());
+        assert!(body.can_replay() && !body.restart());
         body.push(BytesMut::from(&b"!"[..]), true);
         for _ in 0..2 {
             body.credit(100);
             let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("no end") };
             assert_eq!(bytes, b"hello!"[..]);
-            assert!(body.is_whole() && !body.restart());
+            assert!(body.can_replay() && !body.restart());
         }
     }
 }

@@ -37,11 +37,11 @@ pub(crate) struct Call {
     /// If the target is a shortcut, the owning node whose tunnel the shortcut substitutes for.
     holder: Option<Boot>,
     /// The endpoint and request head, kept while a retry is possible.
-    again: Option<(EndpointId, RequestHead)>,
+    retry_request: Option<(EndpointId, RequestHead)>,
     /// The number of retries after a refusal.
     refusals: u8,
     /// Whether the call has already been retried after a failure other than a refusal.
-    was_lost: bool,
+    retried_after_loss: bool,
     /// Targets that would refuse the call again: agents that are paused or cannot reach their
     /// service, and targets that no longer serve the endpoint.
     refused_at: Vec<Tried>,
@@ -61,7 +61,7 @@ pub(crate) struct Call {
     upgrade: bool,
     /// The number of body bytes still expected in an upgrade request. Later bytes belong to the
     /// upgraded protocol.
-    lacking: u64,
+    upgrade_body_left: u64,
     /// The reset by which the callee, having responded in full, declined the rest of the request.
     /// It is forwarded after the response.
     stop_sending: Option<Reset>,
@@ -168,9 +168,9 @@ impl Call {
             caller,
             stage: Stage::Over,
             holder: None,
-            again: None,
+            retry_request: None,
             refusals: 0,
-            was_lost: false,
+            retried_after_loss: false,
             refused_at: Vec::new(),
             upload: Body::new(end, replay),
             download: Body::new(false, None),
@@ -179,7 +179,7 @@ impl Call {
             response: Response::None,
             continued: false,
             upgrade,
-            lacking: 0,
+            upgrade_body_left: 0,
             stop_sending: None,
             due: None,
             record,
@@ -196,7 +196,8 @@ impl Call {
         out: &mut VecDeque<Action>,
     ) {
         if self.upgrade {
-            self.lacking = framing::offered_body(&head.fields).saturating_sub(self.record.bytes_in);
+            self.upgrade_body_left =
+                framing::offered_body(&head.fields).saturating_sub(self.record.bytes_in);
         }
         self.stage = Stage::Seeking(None);
         self.await_response(now);
@@ -217,21 +218,21 @@ impl Call {
         match found {
             Ok(Placement { place, holder, endpoint, head }) => {
                 self.holder = holder;
-                self.again = Some((endpoint, head));
+                self.retry_request = Some((endpoint, head));
                 self.stage = Stage::Live(place);
                 self.record.place = Some(place);
                 self.send(now, place, out);
             }
-            Err(nobody) => {
+            Err(route_error) => {
                 self.stage = Stage::Over;
                 let first = failed.map(|failed| failed.reset);
                 if self.caller == Caller::Node {
-                    let reset = first.unwrap_or(Reset { reason: nobody, started: false });
+                    let reset = first.unwrap_or(Reset { reason: route_error, started: false });
                     out.extend([Action::Tell(Word::Reset(reset)), Action::Over(false)]);
                 } else {
-                    let told = first.map(|reset| reason_for_client(reset.reason, self.started));
-                    let told = told.filter(|reason| *reason != Reason::NoUpstream);
-                    self.fail(told.unwrap_or(nobody), out);
+                    let mapped = first.map(|reset| reason_for_client(reset.reason, self.started));
+                    let mapped = mapped.filter(|reason| *reason != Reason::NoUpstream);
+                    self.fail(mapped.unwrap_or(route_error), out);
                 }
             }
         }
@@ -250,8 +251,8 @@ impl Call {
                 let record = &mut self.record;
                 let taken = wide(bytes.len());
                 record.bytes_in = record.bytes_in.saturating_add(taken);
-                self.lacking = self.lacking.saturating_sub(taken);
-                self.upload.push(bytes, end || self.is_refused_offer());
+                self.upgrade_body_left = self.upgrade_body_left.saturating_sub(taken);
+                self.upload.push(bytes, end || self.is_upgrade_declined());
                 self.moved(taken, out);
             }
             Word::Trailers(fields) => self.upload.trailers(fields),
@@ -325,7 +326,7 @@ impl Call {
     /// The timeout is ignored if the call is only waiting for more of the client's body (`owes`).
     /// The next body chunk restarts it.
     pub(crate) fn tick(&mut self, now: Instant, owes: bool, out: &mut VecDeque<Action>) {
-        if self.due.take_if(|due| *due <= now).is_some() && !(owes && self.upload.is_ahead()) {
+        if self.due.take_if(|due| *due <= now).is_some() && !(owes && self.upload.awaits_sender()) {
             self.cancel(Reason::UpstreamTimeout, out);
             self.fail(Reason::UpstreamTimeout, out);
         }
@@ -362,23 +363,23 @@ impl Call {
             }
             moved = true;
         }
-        if !self.settle(out) && moved {
+        if !self.finish_if_complete(out) && moved {
             self.await_response(now);
         }
     }
 
     /// Starts or restarts the response timeout, which runs from the last forwarded request byte.
     fn await_response(&mut self, now: Instant) {
-        if let Caller::Client(patience) = self.caller
+        if let Caller::Client(timeout) = self.caller
             && self.response <= Response::Interim
         {
-            self.due = Some(now + patience);
+            self.due = Some(now + timeout);
         }
     }
 
     /// Finishes the call at the callee if the request and response are both complete. Returns
     /// `true` if it did.
-    fn settle(&mut self, out: &mut VecDeque<Action>) -> bool {
+    fn finish_if_complete(&mut self, out: &mut VecDeque<Action>) -> bool {
         if self.response < Response::Ended
             || !(self.upload.is_over() || self.stop_sending.is_some())
         {
@@ -424,13 +425,13 @@ impl Call {
 
     /// Returns `true` if the service declined the request's upgrade and the whole request body has
     /// arrived.
-    fn is_refused_offer(&self) -> bool {
-        let refused = self.response >= Response::Begun && !self.is_raw();
-        self.upgrade && refused && self.lacking == 0
+    fn is_upgrade_declined(&self) -> bool {
+        let refused = self.response >= Response::Begun && !self.is_upgraded();
+        self.upgrade && refused && self.upgrade_body_left == 0
     }
 
     /// Returns `true` if the connection was upgraded, so that each direction closes independently.
-    fn is_raw(&self) -> bool {
+    fn is_upgraded(&self) -> bool {
         self.upgrade && self.record.status == 101
     }
 }
@@ -438,7 +439,7 @@ impl Call {
 impl Prefetch for Call {
     #[inline]
     fn prefetch(&self, depth: usize) {
-        if let Some((_, head)) = &self.again {
+        if let Some((_, head)) = &self.retry_request {
             head.fields.prefetch(depth);
         }
     }
@@ -449,7 +450,7 @@ impl Prefetch for Call {
 /// Interim responses are not flow controlled, so they are dropped while the receiver's buffer is
 /// `full`. The first `100 Continue` is always forwarded, because some clients wait for it before
 /// they send a body. `continued` tracks whether that has happened.
-pub(crate) fn passes(status: StatusCode, continued: &mut bool, full: bool) -> bool {
+pub(crate) fn should_forward_interim(status: StatusCode, continued: &mut bool, full: bool) -> bool {
     let needed = status == StatusCode::CONTINUE && !core::mem::replace(continued, true);
     needed || !full
 }

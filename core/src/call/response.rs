@@ -1,6 +1,6 @@
 //! Forwards the callee's response to the caller.
 
-use super::{Action, Body, Call, Caller, Response, Stage, length, passes};
+use super::{Action, Body, Call, Caller, Response, Stage, length, should_forward_interim};
 use crate::head::ResponseHead;
 use crate::reason::Reason;
 use crate::rpc::Word;
@@ -32,7 +32,7 @@ impl Call {
                 if self.caller == Caller::Node {
                     // Credit means that the callee has started the call, so it can no longer be
                     // retried.
-                    self.again = None;
+                    self.retry_request = None;
                 }
                 if extra > 0 && self.caller != Caller::Node {
                     out.push_back(Action::Tell(Word::Credit(extra)));
@@ -107,11 +107,11 @@ impl Call {
             self.cancel(Reason::ProtocolError, out);
             return self.fail(Reason::BadResponse, out);
         }
-        self.again = None;
-        self.upload.settle();
+        self.retry_request = None;
+        self.upload.discard_replay();
         if head.status.is_informational() && !switching {
             self.response = Response::Interim;
-            if passes(head.status, &mut self.continued, full) {
+            if should_forward_interim(head.status, &mut self.continued, full) {
                 out.push_back(Action::Tell(Word::Response { head, end: false }));
             }
             return;
@@ -120,7 +120,7 @@ impl Call {
         self.due = None;
         self.record.respond(now, head.status);
         out.push_back(Action::Tell(Word::Response { head, end }));
-        if self.is_refused_offer() {
+        if self.is_upgrade_declined() {
             // The upgrade was declined, so end the request and discard data meant for the new
             // protocol.
             self.upload.push(BytesMut::new(), true);
@@ -138,7 +138,7 @@ impl Call {
     /// rest, which is no longer needed.
     fn response_ended(&mut self, out: &mut VecDeque<Action>) {
         self.response = Response::Ended;
-        if !self.settle(out) && self.caller != Caller::Node && !self.is_raw() {
+        if !self.finish_if_complete(out) && self.caller != Caller::Node && !self.is_upgraded() {
             self.cancel(Reason::Closed, out);
         }
     }

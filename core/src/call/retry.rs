@@ -68,7 +68,7 @@ impl Call {
     ) {
         self.started |= reset.started;
         let failed = Failed { place, reset };
-        let again = if self.may_retry(failed) { self.again.take() } else { None };
+        let retry_request = if self.may_retry(failed) { self.retry_request.take() } else { None };
         let tried = match self.holder {
             Some(holder) => failed.tried_by_shortcut(holder),
             None => failed.tried(self.caller, self.started),
@@ -78,13 +78,13 @@ impl Call {
         let refused = avoided || tried.failure == Failure::Stale;
         self.refused_at.extend(refused.then_some(Tried { place, ..tried }));
         self.leave(out);
-        if let Some((endpoint, mut head)) = again {
+        if let Some((endpoint, mut head)) = retry_request {
             // Remove the endpoint header that was added for another node: the next target may be a
             // local tunnel.
             head.fields.retain_of_hop(|name| name != HEADER.as_bytes());
             if self.holder.is_none() || reset.started {
                 self.refusals += u8::from(failed.is_refusal());
-                self.was_lost |= !failed.is_refusal();
+                self.retried_after_loss |= !failed.is_refusal();
             }
             let end = self.upload.restart();
             self.stage = Stage::Seeking(Some(failed));
@@ -94,7 +94,7 @@ impl Call {
         if self.caller != Caller::Node {
             if self.response < Response::Ended {
                 self.fail(reason_for_client(reset.reason, self.started), out);
-            } else if self.is_raw() {
+            } else if self.is_upgraded() {
                 // The service's FIN was already forwarded, but the client must also stop sending,
                 // because nothing receives its data anymore.
                 out.push_back(Action::Tell(Word::Reset(reset)));
@@ -117,10 +117,14 @@ impl Call {
     fn may_retry(&self, failed: Failed) -> bool {
         let idempotent = self.caller != Caller::Node && self.record.is_idempotent();
         let harmless = !self.started || idempotent;
-        let left = if failed.is_refusal() { self.refusals < REFUSALS_MAX } else { !self.was_lost };
+        let left = if failed.is_refusal() {
+            self.refusals < REFUSALS_MAX
+        } else {
+            !self.retried_after_loss
+        };
         let live = matches!(self.stage, Stage::Live(_));
-        let untold = self.upload.is_whole() && self.response == Response::None;
-        live && harmless && left && untold
+        let replayable = self.upload.can_replay() && self.response == Response::None;
+        live && harmless && left && replayable
     }
 
     /// Returns the owning node if a new target is being chosen because a shortcut was lost. The
@@ -176,9 +180,9 @@ mod tests {
     #[test]
     fn of_what_may_have_run_nobody_is_told_that_it_has_not() {
         for reason in Reason::ALL {
-            let told = reason_for_client(reason, true);
+            let mapped = reason_for_client(reason, true);
             let denies = [Reason::NoUpstream, Reason::Overloaded, Reason::Draining, Reason::Paused];
-            assert!(!denies.contains(&told), "{reason:?} becomes {told:?}");
+            assert!(!denies.contains(&mapped), "{reason:?} becomes {mapped:?}");
         }
         assert_eq!(reason_for_client(Reason::NotMine, false), Reason::NoUpstream);
         assert_eq!(reason_for_client(Reason::StreamLimit, false), Reason::Overloaded);

@@ -185,8 +185,10 @@ pub trait App: Sized {
     fn tell(&mut self, conn: ConnId) {
         let room = self.room_for(conn);
         let Io { conns, agenda, actions, .. } = self.io_mut();
-        let Some(Held { machine, told: Some(told), .. }) = conns.get_mut(conn) else { return };
-        told.tell(conn, Some(machine.outbox()), room, actions);
+        let Some(Held { machine, interest: Some(interest), .. }) = conns.get_mut(conn) else {
+            return;
+        };
+        interest.tell(conn, Some(machine.outbox()), room, actions);
         agenda.want(conn, machine.deadline());
     }
 
@@ -238,7 +240,7 @@ pub struct Held<A: App> {
     finished: bool,
     dialed: bool,
     /// The interest last reported to the driver, or `None` until the connection is open.
-    told: Option<Interest>,
+    interest: Option<Interest>,
 }
 
 impl<A: App> Io<A> {
@@ -281,13 +283,13 @@ impl<A: App> Io<A> {
 
 impl<A: App> Held<A> {
     fn new(machine: A::Machine, own: A::Own, dialed: bool) -> Self {
-        let told = (!dialed).then(Interest::default);
-        Self { machine, own, ended: false, fault: None, finished: false, dialed, told }
+        let interest = (!dialed).then(Interest::default);
+        Self { machine, own, ended: false, fault: None, finished: false, dialed, interest }
     }
 
     /// Returns `true` if the connection was accepted or has finished connecting.
     pub fn is_open(&self) -> bool {
-        self.told.is_some()
+        self.interest.is_some()
     }
 
     /// Returns `true` if a FIN has been sent, or will be once the outbox is empty.
@@ -310,7 +312,7 @@ impl<A: App> Machine for A {
             Input::Lost { conn, fault } => (conn, Event::Lost(fault)),
             Input::Accepted { conn, .. } | Input::Connected { conn, .. } => {
                 if let Some(held) = self.io_mut().conns.get_mut(conn) {
-                    held.told = Some(Interest::default());
+                    held.interest = Some(Interest::default());
                 }
                 self.react(input);
                 self.run(conn);

@@ -33,7 +33,7 @@ pub enum ProxyError {
 
 impl ProxyError {
     /// Returns `true` if the proxy rejected the username and password.
-    pub(crate) const fn is_of_user(self) -> bool {
+    pub(crate) const fn is_auth_failure(self) -> bool {
         matches!(self, Self::Status(401) | Self::Unauthorized { shown: true, .. })
     }
 }

@@ -204,18 +204,18 @@ pub fn choose(
     tried: Option<Tried>,
     dice: &mut Dice,
 ) -> Option<Upstream> {
-    let stands = |u: &Upstream| match u.place {
+    let health = |u: &Upstream| match u.place {
         Place::Tunnel { .. } if loads.is_doubtful(u.place) => Some(PeerHealth::Suspect),
         Place::Tunnel { .. } => Some(PeerHealth::Alive),
         Place::Node(boot) => standing(boot),
     };
     if let ([only], None) = (upstreams, tried) {
-        return stands(only).map(|_| *only);
+        return health(only).map(|_| *only);
     }
-    let fit = |well: bool| {
-        let stands = &stands;
+    let fit = |healthy: bool| {
+        let health = &health;
         move |u: &&Upstream| {
-            let fits = stands(u).is_some_and(|stands| (stands == PeerHealth::Alive) == well);
+            let fits = health(u).is_some_and(|health| (health == PeerHealth::Alive) == healthy);
             fits && tried.is_none_or(|tried| tried.place != u.place)
         }
     };
@@ -224,15 +224,15 @@ pub fn choose(
         let upstream = upstreams.iter().find(|u| u.place == tried.place)?;
         may(tried, upstream).then_some(*upstream)
     };
-    let well = upstreams.iter().any(|u| fit(true)(&u));
-    let same = again(Tried::may_serve).filter(|u| stands(u) == Some(PeerHealth::Alive) && !well);
+    let healthy = upstreams.iter().any(|u| fit(true)(&u));
+    let same = again(Tried::may_serve).filter(|u| health(u) == Some(PeerHealth::Alive) && !healthy);
     if same.is_some() {
         return same;
     }
-    let mut fits = upstreams.iter().filter(fit(well));
+    let mut fits = upstreams.iter().filter(fit(healthy));
     let count = fits.clone().count();
     if count == 0 {
-        return again(Tried::may_be_reached).filter(|u| stands(u).is_some());
+        return again(Tried::may_be_reached).filter(|u| health(u).is_some());
     }
     if count == 1 {
         return fits.next().copied();
@@ -242,7 +242,7 @@ pub fn choose(
     let other = (first + 1 + dice.below(bound - 1)) % bound;
     let nth = |at: u64| fits.clone().nth(usize::try_from(at).unwrap_or(0));
     let (first, other) = (nth(first)?, nth(other)?);
-    Some(if lighter(other, first, loads) { *other } else { *first })
+    Some(if is_less_loaded(other, first, loads) { *other } else { *first })
 }
 
 /// Chooses an upstream with session affinity, by rendezvous hashing.
@@ -257,7 +257,7 @@ pub(crate) fn choose_for(
     standing: impl Fn(Boot) -> Option<PeerHealth>,
     tried: Option<Tried>,
 ) -> Option<Upstream> {
-    let well = |u: &&Upstream| match u.place {
+    let healthy = |u: &&Upstream| match u.place {
         _ if tried.is_some_and(|tried| tried.place == u.place) => false,
         Place::Tunnel { .. } => !loads.is_doubtful(u.place),
         Place::Node(boot) => standing(boot) == Some(PeerHealth::Alive),
@@ -269,12 +269,12 @@ pub(crate) fn choose_for(
         };
         fnv1a(&[&kind.to_le_bytes()[..], &number.to_le_bytes(), client].concat())
     };
-    upstreams.iter().filter(well).max_by_key(rank).copied()
+    upstreams.iter().filter(healthy).max_by_key(rank).copied()
 }
 
 /// Returns `true` if `a` has a strictly lower weighted load than `b`. Cross-multiplies to avoid
 /// division.
-fn lighter(a: &Upstream, b: &Upstream, loads: &Loads) -> bool {
+fn is_less_loaded(a: &Upstream, b: &Upstream, loads: &Loads) -> bool {
     let work = |u: &Upstream| loads.work(u.place) << u32::from(u.place.is_remote());
     let weight = |u: &Upstream| u64::from(u.weight.max(1));
     work(a) * weight(b) < work(b) * weight(a)

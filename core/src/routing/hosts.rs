@@ -10,9 +10,9 @@ use thiserror::Error;
 #[doc(alias = "CustomDomains")]
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Hosts {
-    whole: BTreeMap<String, EndpointId>,
+    exact: BTreeMap<String, EndpointId>,
     /// Wildcard domains, keyed by the part after `*.`.
-    below: BTreeMap<String, EndpointId>,
+    wildcards: BTreeMap<String, EndpointId>,
     /// The exact (non-wildcard) host names of each endpoint.
     names: BTreeMap<EndpointId, Vec<String>>,
 }
@@ -31,8 +31,9 @@ pub enum HostError {
 impl Hosts {
     /// Assigns a host name to an endpoint. A name that starts with `*.` assigns all subdomains.
     pub fn add(&mut self, host: &str, endpoint: &EndpointId) -> Result<(), HostError> {
-        let (hosts, name) =
-            host.strip_prefix("*.").map_or((&mut self.whole, host), |name| (&mut self.below, name));
+        let (hosts, name) = host
+            .strip_prefix("*.")
+            .map_or((&mut self.exact, host), |name| (&mut self.wildcards, name));
         let name = name.strip_suffix('.').unwrap_or(name);
         let letter = |b: u8| b.is_ascii_alphanumeric() || b"-_".contains(&b);
         let is_label = |label: &str| !label.is_empty() && label.bytes().all(letter);
@@ -58,20 +59,20 @@ impl Hosts {
     /// Returns the endpoint for `host`, ignoring any port. An exact match takes precedence,
     /// followed by the longest matching wildcard.
     pub(super) fn find(&self, host: &[u8]) -> Option<&EndpointId> {
-        if self.whole.is_empty() && self.below.is_empty() {
+        if self.exact.is_empty() && self.wildcards.is_empty() {
             return None;
         }
         let name = core::str::from_utf8(without_port(host)?).ok()?;
         let name = name.strip_suffix('.').unwrap_or(name);
         let name = Some(name).filter(|name| name.len() <= NAME_MAX)?.to_ascii_lowercase();
-        if let Some(found) = self.whole.get(&name) {
+        if let Some(found) = self.exact.get(&name) {
             return Some(found);
         }
         let mut rest = name.as_str();
         while let Some((label, above)) = rest.split_once('.')
             && !label.is_empty()
         {
-            if let Some(found) = self.below.get(above) {
+            if let Some(found) = self.wildcards.get(above) {
                 return Some(found);
             }
             rest = above;

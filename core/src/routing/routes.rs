@@ -85,7 +85,7 @@ impl Routes {
 
     /// Returns the upstreams that serve `endpoint`.
     pub fn get(&self, endpoint: &EndpointId) -> &[Upstream] {
-        let (group, shard) = place_of(endpoint);
+        let (group, shard) = shard_of(endpoint);
         let shard = self.groups.get(group).and_then(|group| group.get(shard));
         let held = shard.expect("group and shard indexes are less than FAN").get(endpoint);
         held.map_or(&[], |upstreams| upstreams)
@@ -141,7 +141,7 @@ impl Routes {
             Change::Put(_, upstream) => others.chain([*upstream]).collect(),
             Change::Remove(..) => others.collect(),
         };
-        let (group, shard) = place_of(endpoint);
+        let (group, shard) = shard_of(endpoint);
         let group = self.groups.get_mut(group).map(Arc::make_mut);
         let shard = group.and_then(|group| group.get_mut(shard)).map(Arc::make_mut);
         let shard = shard.expect("group and shard indexes are less than FAN");
@@ -166,7 +166,7 @@ impl Default for Routes {
 }
 
 /// Returns the index of an endpoint's group, and of its shard within that group.
-fn place_of(endpoint: &EndpointId) -> (usize, usize) {
+fn shard_of(endpoint: &EndpointId) -> (usize, usize) {
     let fan = u64::try_from(FAN).expect("FAN fits in u64");
     let hash = fnv1a(endpoint.as_str().as_bytes());
     let below = |number: u64| usize::try_from(number % fan).expect("less than FAN");
