@@ -15,13 +15,13 @@ use alloc::vec::Vec;
 pub(crate) struct StreamMap<T> {
     /// A removed stream leaves a tombstone until tombstones make up more than three quarters of the
     /// vector.
-    places: Vec<(StreamId, Option<T>)>,
+    entries: Vec<(StreamId, Option<T>)>,
     len: usize,
 }
 
 impl<T> StreamMap<T> {
     pub(crate) const fn new() -> Self {
-        Self { places: Vec::new(), len: 0 }
+        Self { entries: Vec::new(), len: 0 }
     }
 
     pub(crate) const fn len(&self) -> usize {
@@ -34,30 +34,30 @@ impl<T> StreamMap<T> {
 
     /// Inserts a stream. `id` must never have been inserted before.
     pub(crate) fn insert(&mut self, id: StreamId, value: T) {
-        if self.places.last().is_none_or(|(last, _)| *last < id) {
-            self.places.push((id, Some(value)));
+        if self.entries.last().is_none_or(|(last, _)| *last < id) {
+            self.entries.push((id, Some(value)));
         } else {
-            let at = self.places.partition_point(|(other, _)| *other < id);
-            self.places.insert(at, (id, Some(value)));
+            let at = self.entries.partition_point(|(other, _)| *other < id);
+            self.entries.insert(at, (id, Some(value)));
         }
         self.len += 1;
     }
 
     pub(crate) fn get(&self, id: StreamId) -> Option<&T> {
-        self.places.get(self.place(id)?)?.1.as_ref()
+        self.entries.get(self.index_of(id)?)?.1.as_ref()
     }
 
     pub(crate) fn get_mut(&mut self, id: StreamId) -> Option<&mut T> {
-        let at = self.place(id)?;
-        self.places.get_mut(at)?.1.as_mut()
+        let at = self.index_of(id)?;
+        self.entries.get_mut(at)?.1.as_mut()
     }
 
     pub(crate) fn remove(&mut self, id: StreamId) -> Option<T> {
-        let at = self.place(id)?;
-        let value = self.places.get_mut(at)?.1.take()?;
+        let at = self.index_of(id)?;
+        let value = self.entries.get_mut(at)?.1.take()?;
         self.len -= 1;
-        if self.places.len() > self.len * 4 {
-            self.places.retain(|(_, value)| value.is_some());
+        if self.entries.len() > self.len * 4 {
+            self.entries.retain(|(_, value)| value.is_some());
         }
         Some(value)
     }
@@ -69,28 +69,28 @@ impl<T> StreamMap<T> {
 
     /// Iterates over the streams with an ID greater than `id`, in ascending order.
     pub(crate) fn behind(&self, id: StreamId) -> impl Iterator<Item = (StreamId, &T)> {
-        let lower = self.places.partition_point(|(other, _)| *other <= id);
-        self.places.iter().skip(lower).filter_map(|(id, value)| Some((*id, value.as_ref()?)))
+        let lower = self.entries.partition_point(|(other, _)| *other <= id);
+        self.entries.iter().skip(lower).filter_map(|(id, value)| Some((*id, value.as_ref()?)))
     }
 
     /// Returns an upper bound on the stream IDs in the map.
     pub(crate) fn last(&self) -> StreamId {
-        self.places.last().map(|(id, _)| *id).unwrap_or_default()
+        self.entries.last().map(|(id, _)| *id).unwrap_or_default()
     }
 
     /// Removes and returns all streams, freeing the map's memory.
     pub(crate) fn take(&mut self) -> impl Iterator<Item = (StreamId, T)> + use<T> {
-        let Self { places, .. } = core::mem::take(self);
-        places.into_iter().filter_map(|(id, value)| Some((id, value?)))
+        let Self { entries, .. } = core::mem::take(self);
+        entries.into_iter().filter_map(|(id, value)| Some((id, value?)))
     }
 
-    fn place(&self, id: StreamId) -> Option<usize> {
-        let behind = self.places.last()?.0.0.checked_sub(id.0)? / 2;
-        let at = (self.places.len() - 1).saturating_sub(narrow(behind));
-        if self.places.get(at)?.0 == id {
+    fn index_of(&self, id: StreamId) -> Option<usize> {
+        let behind = self.entries.last()?.0.0.checked_sub(id.0)? / 2;
+        let at = (self.entries.len() - 1).saturating_sub(narrow(behind));
+        if self.entries.get(at)?.0 == id {
             return Some(at);
         }
-        self.places.binary_search_by_key(&id, |(id, _)| *id).ok()
+        self.entries.binary_search_by_key(&id, |(id, _)| *id).ok()
     }
 }
 
@@ -104,7 +104,7 @@ impl<T> StreamMap<Box<T>> {
     /// Prefetches the stream two positions after `id`, because responses mostly arrive in stream
     /// order.
     pub(crate) fn prefetch_behind(&self, id: StreamId) {
-        if let Some((_, Some(later))) = self.place(id).and_then(|at| self.places.get(at + 2)) {
+        if let Some((_, Some(later))) = self.index_of(id).and_then(|at| self.entries.get(at + 2)) {
             prefetch::value(&**later);
         }
     }
@@ -134,7 +134,7 @@ mod tests {
                     assert!(map.behind(id).eq(higher));
                     assert_eq!(map.remove(id), model.remove(&id));
                 }
-                assert!(map.len() == model.len() && map.places.len() <= 4 * map.len());
+                assert!(map.len() == model.len() && map.entries.len() <= 4 * map.len());
             }
             assert!(map.take().eq(model) && map.is_empty());
         }

@@ -97,7 +97,7 @@ impl EndpointRule {
         }
         if !self.paths.is_empty() {
             // An invalid or ambiguous path becomes empty, and so matches no pattern.
-            let path = path_of(head).and_then(paths::plain).unwrap_or_default();
+            let path = path_of(head).and_then(paths::normalize).unwrap_or_default();
             if !self.paths.iter().any(|pattern| pattern.fits(&path)) {
                 return Err((Reason::NotFound, None));
             }

@@ -8,22 +8,23 @@ use alloc::vec::Vec;
 pub struct PathPattern {
     start: Vec<u8>,
     /// Whether the pattern requires an exact match instead of a prefix match.
-    is_whole: bool,
+    is_exact: bool,
 }
 
 impl PathPattern {
     /// Parses a pattern. Returns `None` if no valid path could match it.
     pub fn parse(text: &str) -> Option<Self> {
         let start = text.strip_suffix('*');
-        let (path, is_whole) = start.map_or((text, true), |start| (start, false));
+        let (path, is_exact) = start.map_or((text, true), |start| (start, false));
         let is_path = path.starts_with('/') && !path.contains(['*', '?', '#']);
-        let start = plain(path.as_bytes()).filter(|_| is_path)?;
-        Some(Self { start, is_whole })
+        let start = normalize(path.as_bytes()).filter(|_| is_path)?;
+        Some(Self { start, is_exact })
     }
 
-    /// Returns `true` if the pattern matches `path`, which must have been normalized by [`plain`].
+    /// Returns `true` if the pattern matches `path`, which must have been normalized by
+    /// [`normalize`].
     pub(super) fn fits(&self, path: &[u8]) -> bool {
-        path.strip_prefix(&*self.start).is_some_and(|rest| rest.is_empty() || !self.is_whole)
+        path.strip_prefix(&*self.start).is_some_and(|rest| rest.is_empty() || !self.is_exact)
     }
 }
 
@@ -32,29 +33,29 @@ impl PathPattern {
 ///
 /// Returns `None` if a service could interpret the path as having a different prefix, for example
 /// because of dot segments or control characters.
-pub(super) fn plain(path: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
     let all = unescaped(path);
     let text = core::str::from_utf8(&all).ok()?;
     if text.chars().any(char::is_control) || text.split(['/', '\\']).any(is_dots) {
         return None;
     }
-    let (mut plain, mut rest) = (Vec::with_capacity(path.len()), path);
+    let (mut normalized, mut rest) = (Vec::with_capacity(path.len()), path);
     while let Some((byte, after)) = rest.split_first() {
         rest = after;
         if *byte != b'%' {
-            plain.push(*byte);
+            normalized.push(*byte);
             continue;
         }
         let ([high, low], after) = rest.split_first_chunk()?;
         rest = after;
         match byte_of(*high, *low)? {
             b'/' | b'\\' | b'%' | b';' | b'?' | b'#' => {
-                plain.extend([b'%', high.to_ascii_uppercase(), low.to_ascii_uppercase()]);
+                normalized.extend([b'%', high.to_ascii_uppercase(), low.to_ascii_uppercase()]);
             }
-            byte => plain.push(byte),
+            byte => normalized.push(byte),
         }
     }
-    Some(plain)
+    Some(normalized)
 }
 
 /// Fully percent-decodes a path, including multiply encoded escapes such as `%252e`.
@@ -90,7 +91,7 @@ mod tests {
 
     fn fits(pattern: &str, path: &str) -> bool {
         let pattern = PathPattern::parse(pattern).unwrap();
-        plain(path.as_bytes()).is_some_and(|path| pattern.fits(&path))
+        normalize(path.as_bytes()).is_some_and(|path| pattern.fits(&path))
     }
 
     #[test]
