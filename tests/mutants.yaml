@@ -470,7 +470,7 @@
   killed-by: { tests: [server::calls] }
 - name: credit-is-kept-from-the-callee
   file: core/src/call/mod.rs
-  find: out.push_back(Action::Say(place, Word::Credit(count)));
+  find: out.push_back(Action::ToCallee(place, Word::Credit(count)));
   replace: let _ = (place, count);
   killed-by: { tests: [server::calls] }
 - name: a-drain-forgets-its-delay
@@ -708,7 +708,7 @@
   killed-by: { tests: [server::links_lost] }
 - name: what-the-relay-took-is-not-granted-again
   file: core/src/call/mod.rs
-  find: out.push_back(Action::Tell(Word::Credit(taken)));
+  find: out.push_back(Action::ToCaller(Word::Credit(taken)));
   replace: let _ = taken;
   killed-by: { tests: [server::links] }
 - name: the-rest-of-an-answer-is-dropped-when-its-service-has-had-enough

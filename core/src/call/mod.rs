@@ -1,9 +1,10 @@
 //! A call: one request and its response passing through a node.
 //!
 //! A [`Call`] is independent of sockets and of the HTTP version. Its connection passes it stream
-//! events from the caller ([`asked`](Call::asked)), the routing result ([`placed`](Call::placed))
-//! and stream events from the callee ([`answered`](Call::answered)). The call appends the resulting
-//! actions to a queue that all calls on the connection share.
+//! events from the caller ([`on_caller_event`](Call::on_caller_event)), the routing result
+//! ([`on_routed`](Call::on_routed)) and stream events from the callee
+//! ([`on_callee_event`](Call::on_callee_event)). The call appends the resulting actions to a queue
+//! that all calls on the connection share.
 
 mod body;
 mod record;
@@ -87,8 +88,8 @@ pub(crate) enum Caller {
 /// An operation that a call requests from its connection. Actions must be executed in order.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// Choose a target that serves the endpoint, and report it with [`Call::placed`].
-    Seek {
+    /// Choose a target that serves the endpoint, and report it with [`Call::on_routed`].
+    Route {
         /// The requested endpoint.
         endpoint: EndpointId,
         /// The previous failed attempt, if this is a retry.
@@ -99,7 +100,7 @@ pub(crate) enum Action {
         end: bool,
     },
     /// Send this stream event to the callee at this target.
-    Say(Place, Word),
+    ToCallee(Place, Word),
     /// The call is no longer in flight at this target.
     Leave(Place),
     /// Prefer other targets for a while, because this target's agent is paused or cannot reach its
@@ -110,9 +111,9 @@ pub(crate) enum Action {
     /// Send this stream event to the caller. `Credit` lets the caller send more of the request
     /// body. `Reset` aborts the response or, if the caller is a node, reports why there is no
     /// response.
-    Tell(Word),
+    ToCaller(Word),
     /// Send the client an error response on behalf of the service, and report it with
-    /// [`Call::refused`].
+    /// [`Call::on_local_response`].
     Refuse(Reason),
     /// A call from another node has finished. The flag is set if the response was complete. A
     /// client's call instead finishes when its connection has written the whole response.
@@ -201,13 +202,13 @@ impl Call {
         }
         self.stage = Stage::Seeking(None);
         self.await_response(now);
-        out.push_back(Action::Seek { endpoint, tried: None, head, end });
+        out.push_back(Action::Route { endpoint, tried: None, head, end });
     }
 
     /// Handles the routing result: the chosen target, or the reason that there is none. Returns
     /// `true` if the request should be sent to the target, which is not the case if the caller has
     /// left in the meantime.
-    pub(crate) fn placed(
+    pub(crate) fn on_routed(
         &mut self,
         now: Instant,
         found: Result<Placement, Reason>,
@@ -228,7 +229,7 @@ impl Call {
                 let first = failed.map(|failed| failed.reset);
                 if self.caller == Caller::Node {
                     let reset = first.unwrap_or(Reset { reason: route_error, started: false });
-                    out.extend([Action::Tell(Word::Reset(reset)), Action::Over(false)]);
+                    out.extend([Action::ToCaller(Word::Reset(reset)), Action::Over(false)]);
                 } else {
                     let mapped = first.map(|reset| reason_for_client(reset.reason, self.started));
                     let mapped = mapped.filter(|reason| *reason != Reason::NoUpstream);
@@ -240,7 +241,7 @@ impl Call {
     }
 
     /// Handles a stream event from the caller.
-    pub(crate) fn asked(&mut self, now: Instant, word: Word, out: &mut VecDeque<Action>) {
+    pub(crate) fn on_caller_event(&mut self, now: Instant, word: Word, out: &mut VecDeque<Action>) {
         match word {
             Word::Data { .. } | Word::Trailers(_)
                 if self.stop_sending.is_some() || self.upload.has_ended() =>
@@ -262,7 +263,7 @@ impl Call {
             }
             Word::Reset(_) => {
                 if let Stage::Live(place) = self.stage {
-                    out.push_back(Action::Say(place, word));
+                    out.push_back(Action::ToCallee(place, word));
                 }
                 self.leave(out);
                 return out.push_back(Action::Over(self.download.is_over()));
@@ -277,17 +278,17 @@ impl Call {
 
     /// Grants the callee `count` bytes of credit after that much of the response body was written
     /// to the client's socket.
-    pub(crate) fn took(&mut self, count: usize, out: &mut VecDeque<Action>) {
+    pub(crate) fn on_written(&mut self, count: usize, out: &mut VecDeque<Action>) {
         if let Stage::Live(place) = self.stage
             && self.response < Response::Ended
         {
-            out.push_back(Action::Say(place, Word::Credit(count)));
+            out.push_back(Action::ToCallee(place, Word::Credit(count)));
         }
     }
 
     /// Records a response that this node generated itself, either an error or a final answer to a
     /// request that is not forwarded. `body` is the length of its body.
-    pub(crate) fn refused(
+    pub(crate) fn on_local_response(
         &mut self,
         now: Instant,
         status: StatusCode,
@@ -305,7 +306,7 @@ impl Call {
     pub(crate) fn cancel(&mut self, reason: Reason, out: &mut VecDeque<Action>) {
         if let Stage::Live(place) = self.stage {
             let word = Word::Reset(Reset { reason, started: true });
-            out.push_back(Action::Say(place, word));
+            out.push_back(Action::ToCallee(place, word));
         }
         self.leave(out);
     }
@@ -357,9 +358,9 @@ impl Call {
         let mut moved = false;
         while let Some(word) = self.upload.next() {
             let taken = length(&word);
-            out.push_back(Action::Say(place, word));
+            out.push_back(Action::ToCallee(place, word));
             if taken > 0 && self.caller == Caller::Node {
-                out.push_back(Action::Tell(Word::Credit(taken)));
+                out.push_back(Action::ToCaller(Word::Credit(taken)));
             }
             moved = true;
         }
@@ -386,7 +387,7 @@ impl Call {
             return false;
         }
         if let Some(reset) = self.stop_sending {
-            out.push_back(Action::Tell(Word::Reset(reset)));
+            out.push_back(Action::ToCaller(Word::Reset(reset)));
         }
         self.leave(out);
         if self.caller == Caller::Node {
@@ -402,7 +403,7 @@ impl Call {
             return out.push_back(Action::Refuse(reason));
         }
         self.record.reason = Some(reason);
-        out.push_back(Action::Tell(Word::Reset(Reset { reason, started: true })));
+        out.push_back(Action::ToCaller(Word::Reset(Reset { reason, started: true })));
     }
 
     /// Counts transferred body bytes, and reports the target as busy after every [`BUSY_BYTES`].

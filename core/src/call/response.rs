@@ -15,7 +15,7 @@ impl Call {
     ///
     /// `full` indicates that the caller's output buffer is over its limit. Interim responses are
     /// not flow controlled and are then dropped, except for the first `100 Continue`.
-    pub(crate) fn answered(
+    pub(crate) fn on_callee_event(
         &mut self,
         now: Instant,
         word: Word,
@@ -35,7 +35,7 @@ impl Call {
                     self.retry_request = None;
                 }
                 if extra > 0 && self.caller != Caller::Node {
-                    out.push_back(Action::Tell(Word::Credit(extra)));
+                    out.push_back(Action::ToCaller(Word::Credit(extra)));
                 }
                 self.send(now, place, out);
             }
@@ -47,7 +47,7 @@ impl Call {
                 self.deliver(out);
             }
             Word::Data { bytes, end } => {
-                out.push_back(Action::Tell(Word::Data { bytes, end }));
+                out.push_back(Action::ToCaller(Word::Data { bytes, end }));
                 if end {
                     self.response_ended(out);
                 }
@@ -57,7 +57,7 @@ impl Call {
                 self.deliver(out);
             }
             Word::Trailers(_) => {
-                out.push_back(Action::Tell(word));
+                out.push_back(Action::ToCaller(word));
                 self.response_ended(out);
             }
             Word::Reset(reset) => self.failed(now, place, reset, out),
@@ -81,12 +81,12 @@ impl Call {
     #[inline]
     fn relay(&self, word: Word, out: &mut VecDeque<Action>) {
         let taken = length(&word);
-        out.push_back(Action::Tell(word));
+        out.push_back(Action::ToCaller(word));
         if let Stage::Live(place) = self.stage
             && taken > 0
             && !self.download.has_ended()
         {
-            out.push_back(Action::Say(place, Word::Credit(taken)));
+            out.push_back(Action::ToCallee(place, Word::Credit(taken)));
         }
     }
 
@@ -112,14 +112,14 @@ impl Call {
         if head.status.is_informational() && !switching {
             self.response = Response::Interim;
             if should_forward_interim(head.status, &mut self.continued, full) {
-                out.push_back(Action::Tell(Word::Response { head, end: false }));
+                out.push_back(Action::ToCaller(Word::Response { head, end: false }));
             }
             return;
         }
         self.response = Response::Begun;
         self.due = None;
         self.record.respond(now, head.status);
-        out.push_back(Action::Tell(Word::Response { head, end }));
+        out.push_back(Action::ToCaller(Word::Response { head, end }));
         if self.is_upgrade_declined() {
             // The upgrade was declined, so end the request and discard data meant for the new
             // protocol.

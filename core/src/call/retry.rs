@@ -89,7 +89,7 @@ impl Call {
             let end = self.upload.restart();
             self.stage = Stage::Seeking(Some(failed));
             self.await_response(now);
-            return out.push_back(Action::Seek { endpoint, tried: Some(tried), head, end });
+            return out.push_back(Action::Route { endpoint, tried: Some(tried), head, end });
         }
         if self.caller != Caller::Node {
             if self.response < Response::Ended {
@@ -97,7 +97,7 @@ impl Call {
             } else if self.is_upgraded() {
                 // The service's FIN was already forwarded, but the client must also stop sending,
                 // because nothing receives its data anymore.
-                out.push_back(Action::Tell(Word::Reset(reset)));
+                out.push_back(Action::ToCaller(Word::Reset(reset)));
             }
             return;
         }
@@ -105,7 +105,7 @@ impl Call {
         if whole && !self.download.is_over() && reset.reason == Reason::Closed {
             self.stop_sending = Some(reset);
         } else {
-            out.extend([Action::Tell(Word::Reset(reset)), Action::Over(whole)]);
+            out.extend([Action::ToCaller(Word::Reset(reset)), Action::Over(whole)]);
         }
     }
 

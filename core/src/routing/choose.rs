@@ -50,7 +50,7 @@ impl Loads {
 
     /// Briefly avoids a local tunnel whose agent could not reach its service.
     pub(crate) fn avoid(&mut self, now: Instant, place: Place) {
-        if !place.is_remote() && !self.is_doubtful(place) {
+        if !place.is_remote() && !self.is_degraded(place) {
             // Bound the list: lookups are linear, and avoiding this many tunnels at once does not
             // help.
             self.avoided.truncate(AVOIDED_MAX - 1);
@@ -59,14 +59,14 @@ impl Loads {
     }
 
     /// Removes expired entries from the lists of avoided and busy targets.
-    pub(crate) fn pass(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         for list in [&mut self.avoided, &mut self.busy] {
             while list.pop_front_if(|(until, _)| *until <= now).is_some() {}
         }
     }
 
     /// Returns `true` if this tunnel is suspected or avoided, so that other targets are preferred.
-    pub(crate) fn is_doubtful(&self, place: Place) -> bool {
+    pub(crate) fn is_degraded(&self, place: Place) -> bool {
         self.suspected.contains(&place) || self.avoided.iter().any(|(_, other)| *other == place)
     }
 
@@ -205,7 +205,7 @@ pub fn choose(
     dice: &mut Dice,
 ) -> Option<Upstream> {
     let health = |u: &Upstream| match u.place {
-        Place::Tunnel { .. } if loads.is_doubtful(u.place) => Some(PeerHealth::Suspect),
+        Place::Tunnel { .. } if loads.is_degraded(u.place) => Some(PeerHealth::Suspect),
         Place::Tunnel { .. } => Some(PeerHealth::Alive),
         Place::Node(boot) => standing(boot),
     };
@@ -250,7 +250,7 @@ pub fn choose(
 /// Returns the healthy upstream for which the hash of the upstream and `client` is highest. A
 /// client therefore keeps its upstream when other upstreams are removed, and rarely moves when one
 /// is added.
-pub(crate) fn choose_for(
+pub(crate) fn choose_sticky(
     client: &[u8],
     upstreams: &[Upstream],
     loads: &Loads,
@@ -259,7 +259,7 @@ pub(crate) fn choose_for(
 ) -> Option<Upstream> {
     let healthy = |u: &&Upstream| match u.place {
         _ if tried.is_some_and(|tried| tried.place == u.place) => false,
-        Place::Tunnel { .. } => !loads.is_doubtful(u.place),
+        Place::Tunnel { .. } => !loads.is_degraded(u.place),
         Place::Node(boot) => standing(boot) == Some(PeerHealth::Alive),
     };
     let rank = |u: &&Upstream| {
@@ -303,7 +303,7 @@ mod tests {
         for client in 0..900_u64 {
             let name = client.to_le_bytes();
             let pick = |some: &[Upstream], loads: &Loads| {
-                choose_for(&name, some, loads, alive, None).map(|upstream| upstream.place)
+                choose_sticky(&name, some, loads, alive, None).map(|upstream| upstream.place)
             };
             let place = pick(&all, &loads).unwrap();
             let Place::Node(boot) = place else { panic!("{place:?}") };
@@ -318,7 +318,7 @@ mod tests {
         let both = [Upstream { place: tunnel, weight: 1 }, node(1)];
         loads.suspect(tunnel);
         for client in 0..50_u64 {
-            let found = choose_for(&client.to_le_bytes(), &both, &loads, alive, None);
+            let found = choose_sticky(&client.to_le_bytes(), &both, &loads, alive, None);
             assert_eq!(found.map(|upstream| upstream.place), Some(Place::Node(Boot(1))));
         }
     }

@@ -10,7 +10,7 @@ mod public_url;
 mod routes;
 mod shortcuts;
 
-pub(crate) use choose::choose_for;
+pub(crate) use choose::choose_sticky;
 pub use choose::{Failure, Loads, Tried, choose};
 pub use endpoint::{EndpointId, HEADER, endpoint_among, endpoint_of};
 pub use hosts::{HostError, Hosts};

@@ -45,7 +45,7 @@ impl Shortcuts {
         dice: &mut Dice,
     ) -> Option<Place> {
         let mut fit = self.of(endpoint).iter().filter_map(|&(place, holder)| {
-            (Place::Node(holder) == chosen.place && !loads.is_doubtful(place)).then_some(place)
+            (Place::Node(holder) == chosen.place && !loads.is_degraded(place)).then_some(place)
         });
         let (count, tunnels) = (fit.clone().count(), narrow(chosen.weight.into()));
         // Use shortcuts only if each of the node's tunnels has one. Otherwise an agent without a

@@ -95,17 +95,17 @@ impl Exchange {
     pub(super) fn poll(&mut self, client: &mut Client) -> Option<Word> {
         while let Some(action) = next_action(&mut client.call_actions, false) {
             match action {
-                call::Action::Tell(Word::Reset(reset)) => return Some(self.cut(reset)),
-                call::Action::Tell(word) => return Some(word),
+                call::Action::ToCaller(Word::Reset(reset)) => return Some(self.cut(reset)),
+                call::Action::ToCaller(word) => return Some(word),
                 call::Action::Refuse(reason) => self.refuse(client, reason),
-                call::Action::Seek { endpoint, tried, head, end } => {
+                call::Action::Route { endpoint, tried, head, end } => {
                     self.serial += 1;
                     let call = client.call(self.serial);
                     let pending = PendingCall { call, endpoint, tried, head, end };
                     let token = self.subject(client);
                     client.actions.push_back(Action::Begin(Box::new(pending), token));
                 }
-                call::Action::Say(..)
+                call::Action::ToCallee(..)
                 | call::Action::Leave(_)
                 | call::Action::Avoid(_)
                 | call::Action::Busy(_)
@@ -312,14 +312,14 @@ impl Exchange {
             rules::strip_trailers(fields);
         }
         if let Some(call) = &mut self.call {
-            call.asked(client.clock.now(), word, &mut client.call_actions);
+            call.on_caller_event(client.clock.now(), word, &mut client.call_actions);
         }
     }
 
     /// Records that `count` bytes of the response body were written to the client's socket.
     pub(super) fn took(&mut self, client: &mut Client, count: usize) {
         if let Some(call) = &mut self.call {
-            call.took(count, &mut client.call_actions);
+            call.on_written(count, &mut client.call_actions);
         }
     }
 
@@ -333,7 +333,7 @@ impl Exchange {
     ) -> bool {
         let found = place.ok_or(client.admission.no_upstream_reason());
         let call = self.call.as_mut().filter(|_| serial == self.serial);
-        call.is_some_and(|call| call.placed(client.clock.now(), found, &mut client.call_actions))
+        call.is_some_and(|call| call.on_routed(client.clock.now(), found, &mut client.call_actions))
     }
 
     /// Returns the current call if it has this serial number.
@@ -359,7 +359,7 @@ impl Exchange {
         } else if let Word::Trailers(fields) = &mut word {
             rules::strip_response_trailers(fields);
         }
-        call.answered(client.clock.now(), word, full, &mut client.call_actions);
+        call.on_callee_event(client.clock.now(), word, full, &mut client.call_actions);
     }
 
     /// Fails the call if its response has timed out, unless the client still `owes` part of the
@@ -405,7 +405,7 @@ impl Exchange {
         call.cancel(Reason::Canceled, &mut client.call_actions);
         if call.response() > Response::Interim {
             let cut = Word::Reset(Reset { reason, started: true });
-            return client.call_actions.push_back(call::Action::Tell(cut));
+            return client.call_actions.push_back(call::Action::ToCaller(cut));
         }
         let refusal = error_reply(self.grpc, reason, why, &call.record.id);
         self.answer(client, refusal, Some(reason));
@@ -416,11 +416,11 @@ impl Exchange {
     fn answer(&mut self, client: &mut Client, (head, bytes): Reply, reason: Option<Reason>) {
         self.clear_pending();
         let Some(call) = &mut self.call else { return };
-        call.refused(client.clock.now(), head.status, bytes.len(), reason);
+        call.on_local_response(client.clock.now(), head.status, bytes.len(), reason);
         let end = bytes.is_empty();
         let body = (!end).then_some(Word::Data { bytes, end: true });
         let words = [Some(Word::Response { head, end }), body];
-        client.call_actions.extend(words.into_iter().flatten().map(call::Action::Tell));
+        client.call_actions.extend(words.into_iter().flatten().map(call::Action::ToCaller));
     }
 
     /// Aborts the request because the client has disconnected or is too slow, or because the node

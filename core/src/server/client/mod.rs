@@ -132,14 +132,14 @@ impl Client {
     fn carry_out(&mut self, serial: u64, action: call::Action) {
         let call = self.call(serial);
         self.actions.push_back(match action {
-            call::Action::Say(place, word) => Action::Ask(place, call, word),
+            call::Action::ToCallee(place, word) => Action::Ask(place, call, word),
             call::Action::Leave(place) => Action::Leave(place),
             call::Action::Avoid(place) => Action::Avoid(place),
             call::Action::Busy(place) => Action::Busy(place),
             // The exchange handles these actions. A client's call ends only when its response has
             // been sent.
-            call::Action::Seek { .. }
-            | call::Action::Tell(_)
+            call::Action::Route { .. }
+            | call::Action::ToCaller(_)
             | call::Action::Refuse(_)
             | call::Action::Over(_) => return,
         });

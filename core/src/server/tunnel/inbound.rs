@@ -204,7 +204,9 @@ impl InboundLink {
         match action {
             rpc::Action::Opened { stream, head, end } => self.begin(now, stream, head, end),
             rpc::Action::Said { stream, word, .. } => {
-                self.with_call(stream, |call, call_actions| call.asked(now, word, call_actions));
+                self.with_call(stream, |call, call_actions| {
+                    call.on_caller_event(now, word, call_actions);
+                });
             }
             rpc::Action::Drained => self.drained = true,
             rpc::Action::Ready(_)
@@ -258,17 +260,17 @@ impl InboundLink {
         let call = CallId { worker: self.me.0, conn: self.me.1, serial: stream.0 };
         while let Some(action) = next_action(&mut self.call_actions, false) {
             match action {
-                call::Action::Seek { endpoint, tried, head, end } => {
+                call::Action::Route { endpoint, tried, head, end } => {
                     let sought = PendingCall { call, endpoint, tried, head, end };
                     self.actions.push_back(Action::Begin(Box::new(sought), None));
                 }
-                call::Action::Say(place, word) => {
+                call::Action::ToCallee(place, word) => {
                     self.actions.push_back(Action::Ask(place, call, word));
                 }
                 call::Action::Leave(place) => self.actions.push_back(Action::Leave(place)),
                 call::Action::Avoid(place) => self.actions.push_back(Action::Avoid(place)),
                 call::Action::Busy(place) => self.actions.push_back(Action::Busy(place)),
-                call::Action::Tell(word) => self.send_event(stream, word),
+                call::Action::ToCaller(word) => self.send_event(stream, word),
                 call::Action::Over(answered) => {
                     let stalls = self.calls.remove(stream).map_or(0, |call| call.stalls());
                     self.actions.push_back(Action::Relayed { answered, stalls });
@@ -292,7 +294,7 @@ impl InboundLink {
         for stream in streams {
             let reset = Reset { reason: Reason::ConnectionLost, started: true };
             self.with_call(stream, |call, call_actions| {
-                call.asked(now, Word::Reset(reset), call_actions);
+                call.on_caller_event(now, Word::Reset(reset), call_actions);
             });
         }
         self.actions.push_back(Action::Closed);
@@ -367,7 +369,7 @@ impl Connection for InboundLink {
         let (now, found) = (self.clock.advance(now), place.ok_or(Reason::NotMine));
         let mut goes = false;
         self.with_call(StreamId(serial), |call, call_actions| {
-            goes = call.placed(now, found, call_actions);
+            goes = call.on_routed(now, found, call_actions);
         });
         goes
     }
@@ -383,7 +385,7 @@ impl Connection for InboundLink {
         }
         let full = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_full());
         self.with_call(StreamId(serial), |call, call_actions| {
-            call.answered(now, word, full, call_actions);
+            call.on_callee_event(now, word, full, call_actions);
         });
     }
 

@@ -9,7 +9,7 @@ use crate::id::ConnId;
 use crate::outbox::unpin;
 use crate::prefetch;
 use crate::reason::Reason;
-use crate::routing::{self, Failure, PeerHealth, Place, Tried, Upstream, choose, choose_for};
+use crate::routing::{self, Failure, PeerHealth, Place, Tried, Upstream, choose, choose_sticky};
 use crate::rpc::{Reset, Word};
 use crate::server::connection::{Connection, Entry, Kind, Role};
 use crate::server::letter::{CallId, Letter, PendingCall};
@@ -53,7 +53,7 @@ impl Worker {
             self.tally.calls.retried += 1;
         }
         let now = self.clock.now();
-        self.loads.pass(now);
+        self.loads.expire(now);
         if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut pending, node_asked)) {
             return self.send_to_node(Letter::Seek(pending));
         }
@@ -67,7 +67,7 @@ impl Worker {
             let others = (!refused_at.is_empty()).then(|| without(upstreams, refused_at));
             let upstreams = others.as_deref().unwrap_or(upstreams);
             client
-                .and_then(|client| choose_for(client, upstreams, &self.loads, standing, tried))
+                .and_then(|client| choose_sticky(client, upstreams, &self.loads, standing, tried))
                 .or_else(|| choose(upstreams, &self.loads, standing, tried, &mut self.dice))
         };
         let mut found = find(&refused_at);

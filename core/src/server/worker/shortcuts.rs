@@ -156,7 +156,7 @@ impl Worker {
             Place::Node(boot) => {
                 self.links.standing(boot, self.clock.now()) == Some(PeerHealth::Alive)
             }
-            Place::Tunnel { .. } => !self.loads.is_doubtful(place),
+            Place::Tunnel { .. } => !self.loads.is_degraded(place),
         };
         let place = Place::Node(holder);
         let mut others = self.routes.get(&call.endpoint).iter().filter(|one| one.place != place);
