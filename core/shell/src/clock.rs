@@ -75,7 +75,7 @@ impl Clock {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "this is where all others get the time from")]
+#[expect(clippy::disallowed_methods, reason = "this is the only place that reads the clock")]
 fn system_now() -> std::time::Instant {
     std::time::Instant::now()
 }

@@ -246,7 +246,7 @@ pub(crate) fn fault(error: &io::Error) -> Fault {
     if exhausted(error) {
         return Fault::Exhausted;
     }
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the standard library's list is open")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`ErrorKind` is non-exhaustive")]
     match error.kind() {
         ErrorKind::ConnectionRefused => Fault::Refused,
         ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted | ErrorKind::BrokenPipe => {

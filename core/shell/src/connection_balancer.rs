@@ -307,7 +307,7 @@ mod tests {
         for (limit, slack) in [(65_536, 256), (80, 10), (4, 0)] {
             let (mut node, mut turns) = (Node::new(3, limit), Vec::new());
             for _ in 0..3 * limit.min(1_000) {
-                let [at] = node.accepting()[..] else { panic!("one at a time") };
+                let [at] = node.accepting()[..] else { panic!("expected one accepting worker") };
                 turns.push(at);
                 let handle = &node.workers[at].0;
                 handle.holds(held(handle) + 1);
@@ -317,7 +317,7 @@ mod tests {
             }
             let accepted = turns.len();
             turns.dedup();
-            assert!(turns.len() * slack / 2 <= accepted, "each accepts many in a row");
+            assert!(turns.len() * slack / 2 <= accepted, "workers alternate too often");
         }
     }
 

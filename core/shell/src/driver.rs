@@ -83,7 +83,9 @@ impl<P: Platform, H: Host> Driver<P, H> {
         let Wiring { clock, post, me, ports, datagrams, wires, notes } = wiring;
         let ready = match post.letterbox(me) {
             Some(letterbox) => Arc::clone(&letterbox.ready),
-            None => return Err(io::Error::other("this machine has no letterbox")),
+            None => {
+                return Err(io::Error::other("cannot start the driver: its address has no mailbox"));
+            }
         };
         let mut acceptors = Vec::new();
         for (place, (port, bound)) in ports.into_iter().enumerate() {

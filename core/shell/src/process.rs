@@ -63,7 +63,7 @@ impl<T: Send + 'static> Threads<T> {
             self.threads.push(thread);
             return Ok(());
         }
-        joined(thread).and_then(|_| Err(io::Error::other("a worker ended before it began")))
+        joined(thread).and_then(|_| Err(io::Error::other("a worker thread exited during startup")))
     }
 
     /// Returns a future that completes when all threads spawned so far have exited.
@@ -92,7 +92,7 @@ impl Drop for Running {
 }
 
 fn joined<T>(thread: JoinHandle<io::Result<T>>) -> io::Result<T> {
-    thread.join().unwrap_or_else(|_| Err(io::Error::other("a worker panicked")))
+    thread.join().unwrap_or_else(|_| Err(io::Error::other("a worker thread panicked")))
 }
 
 /// A standalone state machine that runs on its own thread and whose events are discarded.

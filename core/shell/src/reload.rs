@@ -144,7 +144,7 @@ fn read_anew(file: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let opened = File::open(file).map_err(|error| {
         let here = std::env::current_dir().ok().filter(|_| file.is_relative());
-        let here = here.map(|here| format!(", looked for in {}", here.display()));
+        let here = here.map(|here| format!("; the path is relative to {}", here.display()));
         format!("cannot be read: {error}{}", here.unwrap_or_default())
     })?;
     let read = opened.take(FILE_MAX).read_to_end(&mut bytes);
@@ -178,7 +178,7 @@ mod tests {
             let file = file.clone();
             move || {
                 let text = String::from_utf8(read(&file).map_err(|why| vec![why])?).unwrap();
-                text.parse::<u8>().map_err(|_| vec![format!("{text} is no number")])
+                text.parse::<u8>().map_err(|_| vec![format!("{text} is not a number")])
             }
         };
         write("one");
@@ -189,7 +189,7 @@ mod tests {
         write("2");
         assert_eq!((reloaded.look(), reloaded.get()), (Some(Change::Taken), 2));
         write("half");
-        let why = Change::Unusable("half is no number".into());
+        let why = Change::Unusable("half is not a number".into());
         assert_eq!([reloaded.look(), reloaded.look(), reloaded.look()], [None, Some(why), None]);
         assert_eq!((reloaded.get(), reloaded.is_unusable()), (2, true));
         write("2");
@@ -200,7 +200,7 @@ mod tests {
         fs::remove_file(&file).unwrap();
         assert_eq!((reloaded.look(), reloaded.get()), (None, 3));
         write("3");
-        assert_eq!(reloaded.look(), None, "it was away for a moment");
+        assert_eq!(reloaded.look(), None, "a briefly missing file is not reported");
         fs::remove_file(&file).unwrap();
     }
 

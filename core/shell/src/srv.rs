@@ -151,7 +151,7 @@ fn read(answer: &[u8]) -> io::Result<Option<Vec<(String, u16)>>> {
         return Ok(None);
     }
     if code != RCODE::NoError {
-        return Err(io::Error::other(format!("the name server said {code:?}")));
+        return Err(io::Error::other(format!("the name server returned {code:?}")));
     }
     let place = |data: &RData<'_>| {
         let RData::SRV(srv) = data else { return None };
@@ -222,13 +222,13 @@ mod tests {
         code: RCODE,
     ) -> SocketAddr {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("loopback");
-        let at = socket.local_addr().expect("it is bound");
+        let at = socket.local_addr().expect("the socket is bound");
         thread::spawn(move || {
             let mut buffer = [0; 512];
             while let Ok((count, from)) = socket.recv_from(&mut buffer) {
-                socket.send_to(b"nobody asked", from).expect("it is sent");
+                socket.send_to(b"unrelated", from).expect("the send succeeds");
                 let reply = answer(&buffer[..count], host, ports, flags, code);
-                socket.send_to(&reply, from).expect("it is sent");
+                socket.send_to(&reply, from).expect("the send succeeds");
             }
         });
         at
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn a_service_is_where_its_records_say() {
         let at = server("localhost", &[7001, 7002], WHOLE, RCODE::NoError);
-        let found = find(SERVICE, &[at]).expect("it is found");
+        let found = find(SERVICE, &[at]).expect("the lookup succeeds");
         for port in [7001, 7002] {
             assert!(found.iter().any(|f| f.port() == port && f.ip().is_loopback()), "{found:?}");
         }
@@ -246,10 +246,10 @@ mod tests {
     #[test]
     fn a_service_that_there_is_not_is_not_found() {
         let at = server("localhost", &[], WHOLE, RCODE::NameError);
-        assert_eq!(find(SERVICE, &[at]).expect_err("none").kind(), ErrorKind::NotFound);
+        assert_eq!(find(SERVICE, &[at]).expect_err("NXDOMAIN").kind(), ErrorKind::NotFound);
         // A root target also means that the service does not exist.
         let at = server("", &[7001], WHOLE, RCODE::NoError);
-        assert_eq!(find(SERVICE, &[at]).expect("nothing"), []);
+        assert_eq!(find(SERVICE, &[at]).expect("an empty result"), []);
     }
 
     #[test]
@@ -257,9 +257,9 @@ mod tests {
         for code in [RCODE::ServerFailure, RCODE::Refused] {
             let broken = server("localhost", &[], WHOLE, code);
             let servers = [broken, server("localhost", &[7001], WHOLE, RCODE::NoError)];
-            let found = find(SERVICE, &servers).expect("it is found");
+            let found = find(SERVICE, &servers).expect("the lookup succeeds");
             assert!(found.iter().any(|found| found.port() == 7001), "{found:?}");
-            let error = find(SERVICE, &[broken]).expect_err("nobody can say");
+            let error = find(SERVICE, &[broken]).expect_err("the only server fails");
             assert!(error.to_string().contains(&format!("{code:?}")), "{error}");
         }
         // NXDOMAIN is a final answer, so the second name server is not queried.
@@ -267,7 +267,7 @@ mod tests {
             server("localhost", &[], WHOLE, RCODE::NameError),
             server("localhost", &[7001], WHOLE, RCODE::NoError),
         ];
-        assert_eq!(find(SERVICE, &servers).expect_err("none").kind(), ErrorKind::NotFound);
+        assert_eq!(find(SERVICE, &servers).expect_err("NXDOMAIN").kind(), ErrorKind::NotFound);
     }
 
     #[test]
@@ -278,19 +278,21 @@ mod tests {
                 let at = server("localhost", &[7001], PacketFlag::TRUNCATION, RCODE::NoError);
                 Some((at, TcpListener::bind(at).ok()?))
             })
-            .expect("a port for both");
+            .expect("a port that is free for UDP and TCP");
         thread::spawn(move || {
-            let (mut stream, _) = listener.accept().expect("somebody comes");
+            let (mut stream, _) = listener.accept().expect("the resolver connects");
             let mut length = [0; 2];
             stream.read_exact(&mut length).expect("a length");
             let mut query = vec![0; usize::from(u16::from_be_bytes(length))];
             stream.read_exact(&mut query).expect("a query");
             let ports = [7001, 7002, 7003];
             let reply = answer(&query, "localhost", &ports, WHOLE, RCODE::NoError);
-            let length = u16::try_from(reply.len()).expect("it is short");
-            stream.write_all(&[&length.to_be_bytes(), &reply[..]].concat()).expect("it is sent");
+            let length = u16::try_from(reply.len()).expect("the reply fits in 64 KiB");
+            stream
+                .write_all(&[&length.to_be_bytes(), &reply[..]].concat())
+                .expect("the send succeeds");
         });
-        let found = find(SERVICE, &[at]).expect("it is found");
+        let found = find(SERVICE, &[at]).expect("the lookup succeeds");
         assert!(found.iter().any(|found| found.port() == 7003), "{found:?}");
     }
 

@@ -54,7 +54,7 @@ admin:
     cert: good.pem
 log.level: loud
 ";
-    let here = format!("looked for in {}", dir.display());
+    let here = format!("the path is relative to {}", dir.display());
     are(
         &wrong(on, &dir, text),
         &[

@@ -52,7 +52,7 @@ fn status_that_cannot_be_trusted_is_one_line_with_the_reason(on: &'static Runtim
         (&tls, &["--tls.root-cas", &unknown], 1, "certificate has an unknown issuer"),
         (&tls, &["--tls.root-cas", &known], 1, "does not match the host name"),
         (&clear, &["--tls.root-cas", &known], 1, "uses plain HTTP instead of TLS"),
-        (&http, &[], 1, "ask by https://"),
+        (&http, &[], 1, "use https://, not http://"),
         (&http, &["--tls.root-cas", &known], 2, "--url must start with https://"),
         (&tls, &["--tls.root-cas", "none.pem"], 2, "--tls.root-cas: none.pem: cannot be read"),
     ];

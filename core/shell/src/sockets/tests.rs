@@ -207,7 +207,7 @@ impl Node {
     fn until(&mut self, is_so: impl Fn(&Self) -> bool) {
         let clock = Clock::start();
         while !is_so(self) {
-            assert!(clock.now() < Instant::ZERO + PATIENCE, "it does not come about");
+            assert!(clock.now() < Instant::ZERO + PATIENCE, "timed out waiting for the condition");
             self.workers.iter_mut().for_each(Worker::turn);
         }
     }

@@ -30,7 +30,7 @@ use pico_core::note::Distrust;
 use std::sync::Arc;
 
 /// The former name of [`PendingHandshakes`].
-#[deprecated(note = "they are `PendingHandshakes`")]
+#[deprecated(note = "renamed to `PendingHandshakes`")]
 pub type Trust = PendingHandshakes;
 
 /// The transport of one connection, which determines how its data is encrypted.
@@ -192,7 +192,7 @@ impl Wires {
             host::Wire::Cluster => self.noise(Noise::dial),
             host::Wire::Profile(number) => {
                 let profile = usize::try_from(number).ok().and_then(|at| self.profiles.get(at));
-                match profile.expect("a machine dials by what its driver was given") {
+                match profile.expect("the state machine dials only configured profiles") {
                     DialProfile::Tls(profile) => Wire::Tls(Box::new(profile.dial())),
                     DialProfile::Connect(to) => Wire::Connect(Box::new(Connect::new(to.clone()))),
                 }
@@ -203,7 +203,7 @@ impl Wires {
     /// Creates the transport for a connection accepted on `port`.
     pub fn accepted(&mut self, port: Port) -> Wire {
         if let Some(tls_port) = self.tls.iter().find(|tls_port| tls_port.port() == port) {
-            let tls = Tls::accept(tls_port.config()).expect("what was loaded can be used");
+            let tls = Tls::accept(tls_port.config()).expect("a loaded TLS config is valid");
             return Wire::Tls(Box::new(tls.or_plain(tls_port.accepts_plain())));
         }
         match port {

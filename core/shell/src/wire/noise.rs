@@ -53,10 +53,10 @@ struct Talk {
 impl Noise {
     /// Creates the initiator, with the first handshake message in its outbox.
     pub(super) fn dial(cluster: &Cluster, seed: Seed) -> Self {
-        let key = cluster.keys.first().expect("a cluster with keys has a first one");
+        let key = cluster.keys.first().expect("the cluster key ring is not empty");
         let mut state = builder(cluster, key, seed).build_initiator().expect(PARTS);
         let mut first = [0; HELLO];
-        let length = state.write_message(&[], &mut first).expect("a first message can be written");
+        let length = state.write_message(&[], &mut first).expect("the handshake message fits");
         let mut noise = Self::new(Stage::Asking(Box::new(state)));
         noise.put(&first[..length]);
         noise
@@ -260,7 +260,7 @@ impl Noise {
     }
 
     fn put(&mut self, message: &[u8]) {
-        let length = u16::try_from(message.len()).expect("a message of a handshake is short");
+        let length = u16::try_from(message.len()).expect("a handshake length fits in u16");
         self.outbox.put(&length.to_be_bytes());
         self.outbox.put(message);
     }
@@ -302,12 +302,12 @@ impl Talk {
 
     /// Encrypts `plain` into a complete record, including the length prefix.
     fn seal(&mut self, plain: &[u8]) -> BytesMut {
-        let length = u16::try_from(plain.len() + TAG).expect("a record is short");
+        let length = u16::try_from(plain.len() + TAG).expect("a record length fits in u16");
         let mut record = BytesMut::zeroed(2 + usize::from(length));
         let (head, body) = record.split_at_mut(2);
         head.copy_from_slice(&length.to_be_bytes());
         let sealed = self.keys.write_message(plain, body);
-        assert_eq!(sealed, Ok(usize::from(length)), "a record can be sealed");
+        assert_eq!(sealed, Ok(usize::from(length)), "failed to encrypt a record");
         self.sealed += 1;
         if self.sealed == REKEY {
             self.sealed = 0;
@@ -349,13 +349,13 @@ fn greet(cluster: &Cluster, seed: &Seed, first: &[u8]) -> Option<(TransportState
 }
 
 fn builder<'a>(cluster: &'a Cluster, key: &'a Key, seed: Seed) -> Builder<'a> {
-    let params = PROTOCOL.parse().expect("the protocol's name can be read");
+    let params = PROTOCOL.parse().expect("the Noise protocol name is valid");
     let builder = Builder::with_resolver(params, Box::new(Resolver(seed)));
     builder.prologue(&cluster.prologue).and_then(|one| one.psk(0, key.bytes())).expect(PARTS)
 }
 
 /// The panic message for building a Noise handshake, which cannot fail because of any input.
-const PARTS: &str = "a handshake with these parts can be made";
+const PARTS: &str = "the Noise handshake parameters are valid";
 
 /// Provides snow's default cryptographic primitives with an RNG derived from a seed.
 struct Resolver(Seed);

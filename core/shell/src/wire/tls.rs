@@ -358,7 +358,7 @@ fn take<D>(
             Ok(Step::Rest(Sealed::default()))
         }
         // Early data (0-RTT) is not supported.
-        ConnectionState::ReadEarlyData(_) | _ => Err(Error::General("an unknown state".into())),
+        ConnectionState::ReadEarlyData(_) | _ => Err(Error::General("unexpected TLS state".into())),
     });
     (discard, step)
 }
@@ -439,7 +439,7 @@ fn put(
 }
 
 /// Maps a rustls error to the error that is reported to the user.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the list is open, and long")]
+#[expect(clippy::wildcard_enum_match_arm, reason = "rustls errors are non-exhaustive")]
 fn reason(error: &Error) -> TlsError {
     match error {
         Error::AlertReceived(alert) => TlsError::Refused(u8::from(*alert)),
@@ -481,8 +481,8 @@ const ALERT: usize = 2;
 /// The response to a client that sends plain HTTP to a TLS port, in the format of `spec/errors.md`.
 const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\n\
     content-type: application/json\r\n\
-    content-length: 102\r\n\
+    content-length: 101\r\n\
     connection: close\r\n\
     \r\n\
-    {\"error\":\"this port speaks HTTPS: ask by https://, not http://\",\"code\":\"bad_request\",\
+    {\"error\":\"this port requires HTTPS: use https://, not http://\",\"code\":\"bad_request\",\
     \"request_id\":\"\"}\n";
