@@ -14,7 +14,7 @@ use std::task::{Context, Poll, ready};
 #[derive(Debug)]
 pub struct Signals {
     signals: async_signal::Signals,
-    came: bool,
+    received_any: bool,
 }
 
 impl Signals {
@@ -24,7 +24,7 @@ impl Signals {
         if !platform::ignores_hangup() {
             signals.add_signals([Signal::Hup])?;
         }
-        Ok(Self { signals, came: false })
+        Ok(Self { signals, received_any: false })
     }
 }
 
@@ -33,7 +33,7 @@ impl platform::Signals for Signals {
         loop {
             let signal = ready!(Pin::new(&mut self.signals).poll_next(cx));
             let hangup = matches!(signal, Some(Ok(Signal::Hup)));
-            if !std::mem::replace(&mut self.came, true) || !hangup {
+            if !std::mem::replace(&mut self.received_any, true) || !hangup {
                 return Poll::Ready(());
             }
         }

@@ -11,7 +11,7 @@ use std::sync::Once;
 /// idle.
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
     static STARTED: Once = Once::new();
-    STARTED.call_once(|| patiently(start));
+    STARTED.call_once(|| with_timer_slack(start));
     task::block_on(future)
 }
 
@@ -32,7 +32,7 @@ fn start() {
 /// to help, and then has to be woken by the other thread. The slack makes such takeovers rarer. In
 /// exchange, a worker may see its socket events up to that much later while another worker holds
 /// the reactor during a long turn.
-fn patiently(start: impl FnOnce()) {
+fn with_timer_slack(start: impl FnOnce()) {
     #[cfg(target_os = "linux")]
     let before = rustix::thread::current_timer_slack().unwrap_or(0);
     #[cfg(target_os = "linux")]

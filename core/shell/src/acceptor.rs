@@ -25,7 +25,7 @@ pub(crate) struct Acceptor<P: Platform> {
     /// Whether the acceptor is closing: it accepts the connections in the backlog and then stops.
     pub(crate) closing: bool,
     /// Whether accepting is paused until a TLS handshake on this port ends.
-    pub(crate) waiting: bool,
+    pub(crate) paused: bool,
     /// The latest event loop turn that accepted here, and the number of attempts in that turn.
     accepted: (u64, usize),
     /// Whether accepted sockets inherit the listener's options. Detected on the first connection.
@@ -35,14 +35,14 @@ pub(crate) struct Acceptor<P: Platform> {
 impl<P: Platform> Acceptor<P> {
     /// Registers `bound` with the runtime as the driver's listener at the given index.
     pub(crate) fn open(
-        place: usize,
+        index: usize,
         port: Port,
         bound: TcpListener,
         ready: &Arc<Ready>,
     ) -> io::Result<Self> {
-        let waker = ready.waker(Token::Accept(place));
+        let waker = ready.waker(Token::Accept(index));
         let listener = Some(P::listener(bound.try_clone()?)?);
-        let (closing, waiting) = (false, false);
+        let (closing, paused) = (false, false);
         Ok(Self {
             port,
             listener,
@@ -50,7 +50,7 @@ impl<P: Platform> Acceptor<P> {
             bound,
             waker,
             closing,
-            waiting,
+            paused,
             accepted: (0, 0),
             inherited: None,
         })
@@ -63,7 +63,7 @@ impl<P: Platform> Acceptor<P> {
 
     /// Deregisters a shared listener, so that new connections do not wake this worker. The next
     /// poll registers the listener again.
-    pub(crate) fn rest(&mut self) {
+    pub(crate) fn deregister(&mut self) {
         if self.is_shared() && self.listener.is_some() {
             self.listener = None;
             self.spare = self.bound.try_clone().ok();
@@ -76,15 +76,15 @@ impl<P: Platform> Acceptor<P> {
             self.accepted = (turn, 0);
         }
         self.accepted.1 += 1;
-        self.accepted.1 <= ACCEPTS
+        self.accepted.1 <= ACCEPTS_PER_TURN
     }
 
     /// Accepts the next connection. While closing, `Pending` means that the backlog is empty, and
     /// no waker is registered.
     pub(crate) fn poll_accept(&mut self) -> Poll<io::Result<(P::Stream, SocketAddr)>> {
         let (stream, peer) = ready!(self.poll_next())?;
-        if !*self.inherited.get_or_insert_with(|| listen::sends_promptly(&stream.socket())) {
-            listen::send_promptly(&stream.socket());
+        if !*self.inherited.get_or_insert_with(|| listen::is_low_latency(&stream.socket())) {
+            listen::set_low_latency(&stream.socket());
         }
         // A dual-stack socket reports the IPv4 peer 192.0.2.7 as ::ffff:192.0.2.7.
         Poll::Ready(Ok((stream, SocketAddr::new(peer.ip().to_canonical(), peer.port()))))
@@ -114,4 +114,4 @@ impl<P: Platform> Acceptor<P> {
 
 /// Maximum number of connections accepted per port and event loop turn, so that a burst of new
 /// connections does not starve established connections or other ports.
-const ACCEPTS: usize = 16;
+const ACCEPTS_PER_TURN: usize = 16;

@@ -77,8 +77,8 @@ impl Handle {
     }
 
     /// Waits for the next event and returns it with its exchange ID, or `None` on timeout.
-    pub(crate) fn hear(&self, patience: Duration) -> Option<(u64, Event)> {
-        self.events.recv_timeout(patience).ok()
+    pub(crate) fn hear(&self, timeout: Duration) -> Option<(u64, Event)> {
+        self.events.recv_timeout(timeout).ok()
     }
 }
 

@@ -51,7 +51,7 @@ impl Clock {
     /// Returns the local date and time formatted as `YYYY-MM-DD HH:MM:SS`, for log lines.
     pub fn date_and_time() -> String {
         let wall = Self::wall();
-        LATEST.with_borrow_mut(|(second, text)| {
+        LAST_FORMATTED.with_borrow_mut(|(second, text)| {
             if second.replace(wall) != Some(wall) {
                 *text = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S").to_string();
             }
@@ -71,7 +71,7 @@ impl Clock {
     pub fn system(self, at: Instant) -> std::time::Instant {
         let span = Duration::from_nanos(at.as_nanos());
         // A far-future instant overflows on some platforms. One year from now is late enough.
-        self.0.checked_add(span).unwrap_or_else(|| system_now() + FAR)
+        self.0.checked_add(span).unwrap_or_else(|| system_now() + FAR_FUTURE)
     }
 }
 
@@ -83,7 +83,8 @@ fn system_now() -> std::time::Instant {
 thread_local! {
     /// The last second that this thread formatted, and the resulting text. Cached because
     /// consecutive log lines usually fall in the same second.
-    static LATEST: RefCell<(Option<Wall>, String)> = const { RefCell::new((None, String::new())) };
+    static LAST_FORMATTED: RefCell<(Option<Wall>, String)> =
+        const { RefCell::new((None, String::new())) };
 }
 
-const FAR: Duration = Duration::from_hours(365 * 24);
+const FAR_FUTURE: Duration = Duration::from_hours(365 * 24);

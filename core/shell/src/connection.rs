@@ -29,7 +29,7 @@ pub(crate) struct Connection<P: Platform> {
     /// Whether reading is deferred to a later burst. Writes are also held back until then, because
     /// the unread input may contain the peer's FIN.
     pub(crate) deferred: bool,
-    spent: Spent,
+    usage: TurnUsage,
     lowat: NotSentLowat,
 }
 
@@ -41,7 +41,7 @@ pub(crate) enum Socket<P: Platform> {
 /// The bytes read from and written to a socket in one event loop turn. They are capped so that one
 /// connection cannot starve the others.
 #[derive(Default)]
-struct Spent {
+struct TurnUsage {
     turn: u64,
     read: usize,
     written: usize,
@@ -52,7 +52,7 @@ struct Io<'a, S> {
     stream: &'a mut S,
     reader: &'a Waker,
     writer: &'a Waker,
-    spent: &'a mut Spent,
+    usage: &'a mut TurnUsage,
     buffer: &'a mut ReadBuffer,
 }
 
@@ -72,7 +72,7 @@ impl<P: Platform> Connection<P> {
             writer: ready.waker(Token::Write(conn)),
             in_batch: false,
             deferred: false,
-            spent: Spent::default(),
+            usage: TurnUsage::default(),
             lowat: NotSentLowat::default(),
         }
     }
@@ -90,7 +90,7 @@ impl<P: Platform> Connection<P> {
                 Poll::Pending => return Err(Stop::Pending),
                 Poll::Ready(dialled) => dialled.map_err(|error| Stop::Broken(fault(&error)))?,
             };
-            listen::send_promptly(&stream.socket());
+            listen::set_low_latency(&stream.socket());
             let _ = listen::keep_alive(&stream.socket());
             self.socket = Socket::Open(stream);
             return Ok(self.channel.connected());
@@ -100,13 +100,13 @@ impl<P: Platform> Connection<P> {
     }
 
     /// Returns the number of bytes read in the given event loop turn.
-    pub(crate) fn read_in(&self, turn: u64) -> usize {
-        if self.spent.turn == turn { self.spent.read } else { 0 }
+    pub(crate) fn bytes_read_in(&self, turn: u64) -> usize {
+        if self.usage.turn == turn { self.usage.read } else { 0 }
     }
 
     /// Returns the last event loop turn in which the connection was read or written.
     pub(crate) fn last_turn(&self) -> u64 {
-        self.spent.turn
+        self.usage.turn
     }
 
     /// Writes as much of `outbox` as the socket accepts in one call. Sends the FIN after the last
@@ -122,14 +122,14 @@ impl<P: Platform> Connection<P> {
     }
 
     /// Records a write of `count` bytes and adapts `TCP_NOTSENT_LOWAT` to the data in flight.
-    pub(crate) fn took(
+    pub(crate) fn record_write(
         &mut self,
         now: Instant,
         count: usize,
         round_trip: impl FnOnce() -> Option<Duration>,
     ) {
         if let Socket::Open(stream) = &self.socket
-            && let Some(bytes) = self.lowat.took(now, count, round_trip)
+            && let Some(bytes) = self.lowat.record_write(now, count, round_trip)
         {
             notsent_lowat::set(&stream.socket(), bytes);
         }
@@ -150,10 +150,10 @@ impl<P: Platform> Connection<P> {
 
     /// Sends an immediate ACK (`TCP_QUICKACK`) if this turn read so little that the kernel would
     /// delay the ACK.
-    pub(crate) fn acknowledge(&self, turn: u64) {
+    pub(crate) fn quick_ack(&self, turn: u64) {
         #[cfg(any(target_os = "android", target_os = "linux"))]
         if let Socket::Open(stream) = &self.socket
-            && (1..16 * 1024).contains(&self.read_in(turn))
+            && (1..16 * 1024).contains(&self.bytes_read_in(turn))
         {
             let _ = stream.socket().set_tcp_quickack(true);
         }
@@ -163,7 +163,7 @@ impl<P: Platform> Connection<P> {
 
     /// Makes closing the socket send a TCP reset, unless the write side was already shut down
     /// cleanly. Call this before dropping a connection that the state machine closes.
-    pub(crate) fn cut_off(&self) {
+    pub(crate) fn reset_on_close(&self) {
         if let Socket::Open(stream) = &self.socket
             && !self.channel.is_finished()
         {
@@ -177,40 +177,41 @@ impl<P: Platform> Connection<P> {
         turn: u64,
         buffer: &'a mut ReadBuffer,
     ) -> Option<(&'a mut Channel, Io<'a, P::Stream>)> {
-        let Self { socket: Socket::Open(stream), channel, reader, writer, spent, .. } = self else {
+        let Self { socket: Socket::Open(stream), channel, reader, writer, usage, .. } = self else {
             return None;
         };
-        if spent.turn != turn {
-            *spent = Spent { turn, ..Spent::default() };
+        if usage.turn != turn {
+            *usage = TurnUsage { turn, ..TurnUsage::default() };
         }
-        Some((channel, Io { stream, reader, writer, spent, buffer }))
+        Some((channel, Io { stream, reader, writer, usage, buffer }))
     }
 }
 
 impl<S: Stream> wire::Socket for Io<'_, S> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
-        if self.spent.read >= TURN {
+        if self.usage.read >= BYTES_PER_TURN {
             return Err(Stop::Later);
         }
         let space = self.buffer.space();
         let context = &mut Context::from_waker(self.reader);
-        let count = tried(|| self.stream.poll_read(context, space))?;
-        self.spent.read += count;
+        let count = retry_interrupted(|| self.stream.poll_read(context, space))?;
+        self.usage.read += count;
         Ok(space.split_to(count))
     }
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
-        if self.spent.written >= TURN {
+        if self.usage.written >= BYTES_PER_TURN {
             return Err(Stop::Later);
         }
         let context = &mut Context::from_waker(self.writer);
-        let mut write = |slices: &[IoSlice<'_>]| tried(|| self.stream.poll_write(context, slices));
+        let mut write =
+            |slices: &[IoSlice<'_>]| retry_interrupted(|| self.stream.poll_write(context, slices));
         let count = if outbox.chunk().len() == outbox.len() {
             write(&[IoSlice::new(outbox.chunk())])?
         } else {
-            write(&outbox.pieces().take(SLICES).map(IoSlice::new).collect::<Vec<_>>())?
+            write(&outbox.pieces().take(IO_SLICES_MAX).map(IoSlice::new).collect::<Vec<_>>())?
         };
-        self.spent.written += count;
+        self.usage.written += count;
         if count == 0 { Err(Stop::Broken(Fault::Other)) } else { Ok(count) }
     }
 
@@ -220,9 +221,11 @@ impl<S: Stream> wire::Socket for Io<'_, S> {
 }
 
 /// Polls a socket operation, retrying if a signal interrupts it (`EINTR`).
-fn tried(mut ask: impl FnMut() -> Poll<io::Result<usize>>) -> Result<usize, Stop> {
+fn retry_interrupted(
+    mut operation: impl FnMut() -> Poll<io::Result<usize>>,
+) -> Result<usize, Stop> {
     loop {
-        return match ask() {
+        return match operation() {
             Poll::Pending => Err(Stop::Pending),
             Poll::Ready(Ok(count)) => Ok(count),
             Poll::Ready(Err(error)) if error.kind() == ErrorKind::Interrupted => continue,
@@ -233,7 +236,7 @@ fn tried(mut ask: impl FnMut() -> Poll<io::Result<usize>>) -> Result<usize, Stop
 
 /// Returns whether an `accept` error affects only one pending connection, so that the next `accept`
 /// can succeed. Linux reports a pending connection's network errors this way; see accept(2).
-pub(crate) fn is_of_one(error: &io::Error) -> bool {
+pub(crate) fn is_connection_error(error: &io::Error) -> bool {
     // The Linux values of ENONET, EPROTO, ENOPROTOOPT, EOPNOTSUPP and EHOSTDOWN.
     let known = [64, 71, 92, 95, 112];
     matches!(fault(error), Fault::Reset | Fault::TimedOut | Fault::Unreachable)
@@ -272,9 +275,9 @@ fn exhausted(error: &io::Error) -> bool {
 /// Maximum bytes per socket and direction in one event loop turn, which takes 1 to 2 ms. With a
 /// smaller budget a tunnel falls behind the connections that it serves, and bodies cost more CPU
 /// time.
-const TURN: usize = 4 * 1024 * 1024;
+const BYTES_PER_TURN: usize = 4 * 1024 * 1024;
 /// Maximum number of outbox segments passed to one vectored write.
-const SLICES: usize = 64;
+const IO_SLICES_MAX: usize = 64;
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
@@ -286,10 +289,10 @@ mod tests {
         let network = [E::NETDOWN, E::PROTO, E::NOPROTOOPT, E::HOSTDOWN, E::NONET, E::HOSTUNREACH];
         let others = [E::OPNOTSUPP, E::NETUNREACH, E::CONNABORTED, E::INTR, E::PERM];
         for error in network.into_iter().chain(others) {
-            assert!(is_of_one(&error.into()), "{error}");
+            assert!(is_connection_error(&error.into()), "{error}");
         }
         for error in [E::MFILE, E::NFILE, E::NOMEM, E::BADF] {
-            assert!(!is_of_one(&error.into()), "{error}");
+            assert!(!is_connection_error(&error.into()), "{error}");
         }
     }
 }

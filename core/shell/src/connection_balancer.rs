@@ -57,7 +57,7 @@ pub(crate) struct BalancerHandle {
 struct LoadSample {
     at: Instant,
     turn: u64,
-    ran: Duration,
+    cpu_time: Duration,
 }
 
 impl ConnectionBalancer {
@@ -85,17 +85,18 @@ impl ConnectionBalancer {
     fn accepts(&mut self, me: usize, now: Instant) -> bool {
         let load: u32 = self.workers.iter().map(|worker| worker.load(now)).sum();
         let fewest = self.workers.iter().map(|worker| worker.connections).min().unwrap_or(0);
-        let slack = SLACK.min(self.limit / 8);
+        let slack = CONNECTION_LEAD_MAX.min(self.limit / 8);
         for one in &mut self.workers {
             one.ahead = one.connections > fewest + if one.ahead { slack / 2 } else { slack };
         }
         let has_room = |one: &WorkerLoad| one.connections < self.limit && !one.full;
-        let is_fit = |one: &WorkerLoad| has_room(one) && !one.ahead && one.load(now) < SATURATED;
-        let all = self.draining || !self.workers.iter().any(is_fit);
-        let mut needed = if load < BUSY { 1 } else { load.div_ceil(HALF) };
+        let is_eligible =
+            |one: &WorkerLoad| has_room(one) && !one.ahead && one.load(now) < SATURATED;
+        let all = self.draining || !self.workers.iter().any(is_eligible);
+        let mut needed = if load < BUSY { 1 } else { load.div_ceil(TARGET_LOAD) };
         let mut accepts = false;
         for (at, worker) in self.workers.iter_mut().enumerate() {
-            let chosen = all || needed > 0 && is_fit(worker);
+            let chosen = all || needed > 0 && is_eligible(worker);
             needed = needed.saturating_sub(chosen.into());
             if at == me {
                 (worker.listens, accepts) = (chosen, chosen);
@@ -122,7 +123,7 @@ impl BalancerHandle {
     /// Reports this worker's state and returns whether it should listen for connections. If not,
     /// another worker is listening, and this worker is woken when it is needed again.
     pub(crate) fn accepts(&self, now: Instant, connections: usize, full: bool) -> bool {
-        self.tell(|me| (me.connections, me.full) = (connections, full));
+        self.update(|me| (me.connections, me.full) = (connections, full));
         self.lock().accepts(self.me, now)
     }
 
@@ -151,8 +152,8 @@ impl BalancerHandle {
     }
 
     /// Reports this worker's current number of connections.
-    pub(crate) fn holds(&self, connections: usize) {
-        self.tell(|me| me.connections = connections);
+    pub(crate) fn set_connections(&self, connections: usize) {
+        self.update(|me| me.connections = connections);
     }
 
     /// Reports that this worker is closing a port. From now on every worker accepts until it has
@@ -173,21 +174,21 @@ impl BalancerHandle {
         self.measure(now, turn, Clock::thread_time()?)
     }
 
-    fn measure(&mut self, now: Instant, turn: u64, ran: Duration) -> Option<u64> {
-        let last = std::mem::replace(&mut self.measured, LoadSample { at: now, turn, ran });
-        let load =
-            (ran.saturating_sub(last.ran) * WHOLE).as_nanos() / now.since(last.at).as_nanos();
-        let load = u32::try_from(load).unwrap_or(WHOLE).min(WHOLE);
-        self.tell(|me| me.load = (load, now + BELIEVED));
+    fn measure(&mut self, now: Instant, turn: u64, cpu_time: Duration) -> Option<u64> {
+        let last = std::mem::replace(&mut self.measured, LoadSample { at: now, turn, cpu_time });
+        let load = (cpu_time.saturating_sub(last.cpu_time) * FULL_LOAD).as_nanos()
+            / now.since(last.at).as_nanos();
+        let load = u32::try_from(load).unwrap_or(FULL_LOAD).min(FULL_LOAD);
+        self.update(|me| me.load = (load, now + SAMPLE_TTL));
         self.saturated = if load < SATURATED { 0 } else { self.saturated + 1 };
-        if self.saturated < PATIENCE {
+        if self.saturated < SHED_AFTER_PERIODS {
             return None;
         }
         self.saturated = 0;
-        self.lock().workers.iter().any(|worker| worker.load(now) < HALF).then_some(last.turn)
+        self.lock().workers.iter().any(|worker| worker.load(now) < TARGET_LOAD).then_some(last.turn)
     }
 
-    fn tell(&self, change: impl FnOnce(&mut WorkerLoad)) {
+    fn update(&self, change: impl FnOnce(&mut WorkerLoad)) {
         self.lock().workers.get_mut(self.me).map(change);
     }
 
@@ -198,24 +199,24 @@ impl BalancerHandle {
 
 /// The load that each accepting worker is expected to carry once one worker is not enough. All
 /// loads are in percent of a core.
-const HALF: u32 = 50;
+const TARGET_LOAD: u32 = 50;
 /// The total load at which one accepting worker is no longer enough.
 const BUSY: u32 = 80;
 /// The load at which a worker is saturated and stops accepting.
 const SATURATED: u32 = 90;
 /// The load of a fully used core.
-const WHOLE: u32 = 100;
+const FULL_LOAD: u32 = 100;
 /// The interval over which a worker's CPU load is measured.
 const PERIOD: Duration = Duration::from_millis(100);
 /// How long a load sample remains valid.
-const BELIEVED: Duration = Duration::from_millis(300);
+const SAMPLE_TTL: Duration = Duration::from_millis(300);
 /// The number of consecutive saturated periods after which a worker sheds connections.
-const PATIENCE: u32 = 10;
+const SHED_AFTER_PERIODS: u32 = 10;
 /// Minimum interval between two rounds of asking agents to move to another worker.
 const MOVE_PAUSE: Duration = Duration::from_mins(10);
 /// How many more connections than another worker a worker may hold and still accept. The lead is
 /// limited because idle connections may become busy later, and not all of them can be shed.
-const SLACK: usize = 256;
+const CONNECTION_LEAD_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
@@ -278,7 +279,9 @@ mod tests {
             let sheds = |at: &usize| {
                 let (handle, load) =
                     (&mut self.workers[*at].0, loads.get(*at).map_or(0, |load| *load));
-                handle.measure(self.now, 0, handle.measured.ran + PERIOD * load / 100).is_some()
+                handle
+                    .measure(self.now, 0, handle.measured.cpu_time + PERIOD * load / 100)
+                    .is_some()
             };
             all.filter(sheds).collect()
         }
@@ -298,7 +301,7 @@ mod tests {
             node.run(loads);
             assert_eq!(node.accepting(), accepting, "{loads:?}");
         }
-        node.now = node.now + BELIEVED;
+        node.now = node.now + SAMPLE_TTL;
         assert_eq!(node.accepting(), [0]);
     }
 
@@ -310,7 +313,7 @@ mod tests {
                 let [at] = node.accepting()[..] else { panic!("expected one accepting worker") };
                 turns.push(at);
                 let handle = &node.workers[at].0;
-                handle.holds(held(handle) + 1);
+                handle.set_connections(held(handle) + 1);
                 let held = || node.workers.iter().map(|worker| held(&worker.0));
                 assert!(held().max().unwrap() <= held().min().unwrap() + slack + 1);
                 assert!(held().all(|held| held <= limit));
@@ -327,7 +330,7 @@ mod tests {
         assert_eq!(node.accepting(), [0]);
         node.workers[0].2 = node.workers[0].0.accepts(node.now, 0, true);
         node.run(&[0]);
-        node.now = node.now + BELIEVED;
+        node.now = node.now + SAMPLE_TTL;
         assert_eq!(node.accepting(), [1]);
         node.workers[1].0.drain(node.now);
         assert_eq!(node.accepting(), [0, 1, 2, 3]);

@@ -17,7 +17,7 @@ pub(crate) struct Datagrams<P: Platform> {
     /// A clone of the socket, used to send directly because sends never wait for readiness.
     bound: UdpSocket,
     /// Whether this is an IPv6 socket, on which IPv4 destinations must be IPv4-mapped addresses.
-    wide: bool,
+    is_ipv6: bool,
     waker: Waker,
     buffer: Box<[u8]>,
     turn: u64,
@@ -32,8 +32,8 @@ impl<P: Platform> Datagrams<P> {
         let waker = ready.waker(Token::Datagram);
         // The extra byte makes oversized datagrams detectable.
         let buffer = vec![0; DATAGRAM_MAX + 1].into();
-        let wide = bound.local_addr()?.is_ipv6();
-        Ok(Self { socket, bound, wide, waker, buffer, turn: 0, count: 0 })
+        let is_ipv6 = bound.local_addr()?.is_ipv6();
+        Ok(Self { socket, bound, is_ipv6, waker, buffer, turn: 0, count: 0 })
     }
 
     /// Returns the next datagram and its sender. Oversized datagrams are dropped.
@@ -42,7 +42,7 @@ impl<P: Platform> Datagrams<P> {
             (self.turn, self.count) = (turn, 0);
         }
         let context = &mut Context::from_waker(&self.waker);
-        while self.count < TURN {
+        while self.count < DATAGRAMS_PER_TURN {
             let Poll::Ready(received) = self.socket.poll_receive(context, &mut self.buffer) else {
                 return Err(Stop::Pending);
             };
@@ -68,8 +68,8 @@ impl<P: Platform> Datagrams<P> {
     pub(crate) fn send(&self, to: SocketAddr, bytes: &[u8]) {
         if bytes.len() <= DATAGRAM_MAX {
             let to = match to {
-                SocketAddr::V4(narrow) if self.wide => {
-                    SocketAddr::new(narrow.ip().to_ipv6_mapped().into(), narrow.port())
+                SocketAddr::V4(v4) if self.is_ipv6 => {
+                    SocketAddr::new(v4.ip().to_ipv6_mapped().into(), v4.port())
                 }
                 SocketAddr::V4(_) | SocketAddr::V6(_) => to,
             };
@@ -80,5 +80,5 @@ impl<P: Platform> Datagrams<P> {
 
 /// Maximum number of datagrams received per event loop turn, so that a flood cannot starve other
 /// sockets.
-const TURN: usize = 64;
+const DATAGRAMS_PER_TURN: usize = 64;
 const HARMLESS: [Fault; 3] = [Fault::Refused, Fault::Reset, Fault::Unreachable];

@@ -64,13 +64,13 @@ impl<L> Wiring<L> {
 pub struct Driver<P: Platform, H: Host> {
     host: H,
     sockets: Sockets<P, H::Letter>,
-    alarm: Alarm<P>,
+    alarm: DeadlineTimer<P>,
     clock: Clock,
     sources: Vec<Arc<SourceWaker>>,
 }
 
 /// The driver's single runtime timer, which covers all of its deadlines.
-struct Alarm<P: Platform> {
+struct DeadlineTimer<P: Platform> {
     timer: P::Timer,
     set: Option<Instant>,
     waker: Waker,
@@ -81,19 +81,21 @@ impl<P: Platform, H: Host> Driver<P, H> {
     /// will poll the driver.
     pub fn new(host: H, wiring: Wiring<H::Letter>) -> io::Result<Self> {
         let Wiring { clock, post, me, ports, datagrams, wires, notes } = wiring;
-        let ready = match post.letterbox(me) {
-            Some(letterbox) => Arc::clone(&letterbox.ready),
+        let ready = match post.mailbox(me) {
+            Some(mailbox) => Arc::clone(&mailbox.ready),
             None => {
-                return Err(io::Error::other("cannot start the driver: its address has no mailbox"));
+                return Err(io::Error::other(
+                    "cannot start the driver: its address has no mailbox",
+                ));
             }
         };
         let mut acceptors = Vec::new();
-        for (place, (port, bound)) in ports.into_iter().enumerate() {
-            acceptors.push(Acceptor::open(place, port, bound, &ready)?);
+        for (index, (port, bound)) in ports.into_iter().enumerate() {
+            acceptors.push(Acceptor::open(index, port, bound, &ready)?);
         }
         let datagrams = datagrams.map(|bound| Datagrams::open(bound, &ready)).transpose()?;
         let waker = ready.waker(Token::Alarm);
-        let alarm = Alarm { timer: P::timer(), set: None, waker };
+        let alarm = DeadlineTimer { timer: P::timer(), set: None, waker };
         let sockets = Sockets::new(ready, post, me, acceptors, datagrams, wires, notes);
         Ok(Self { host, sockets, alarm, clock, sources: Vec::new() })
     }
@@ -120,7 +122,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
         if self.sockets.done {
             return Poll::Ready(());
         }
-        let deadline = deadline.into_iter().chain(self.sockets.again()).min();
+        let deadline = deadline.into_iter().chain(self.sockets.next_deadline()).min();
         if !self.alarm.set(deadline, self.clock) {
             self.sockets.later.push(Token::Alarm);
         }
@@ -143,14 +145,14 @@ impl<P: Platform, H: Host> Future for Driver<P, H> {
 
 impl<P: Platform, H: Host> Drop for Driver<P, H> {
     fn drop(&mut self) {
-        if let Some(letterbox) = self.sockets.post.letterbox(self.sockets.me) {
-            letterbox.close();
+        if let Some(mailbox) = self.sockets.post.mailbox(self.sockets.me) {
+            mailbox.close();
         }
         self.sockets.ready.take(Waker::noop(), &mut self.sources);
     }
 }
 
-impl<P: Platform> Alarm<P> {
+impl<P: Platform> DeadlineTimer<P> {
     /// Polls the timer and clears the stored deadline if the timer has fired.
     fn poll(&mut self) {
         if self.set.is_some() && self.timer.poll(&mut Context::from_waker(&self.waker)).is_ready() {

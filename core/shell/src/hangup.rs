@@ -15,12 +15,12 @@ use std::thread::Builder;
 /// Call this before the runtime installs its signal handlers.
 pub(crate) fn take_over(reload: impl Fn() + Send + 'static) -> io::Result<()> {
     // A process started with SIGHUP ignored, as under `nohup`, must outlive its terminal.
-    let outlives = crate::platform::ignores_hangup();
+    let outlives_terminal = crate::platform::ignores_hangup();
     let mut signals = SignalsInfo::<WithOrigin>::new([SIGHUP])?;
-    TAKEN.store(true, Ordering::Relaxed);
-    let heed = move || {
+    INSTALLED.store(true, Ordering::Relaxed);
+    let handle_signals = move || {
         for origin in signals.forever() {
-            if is_sent(&origin) || outlives {
+            if is_sent_by_process(&origin) || outlives_terminal {
                 reload();
             } else {
                 // `raise` cannot fail for a valid signal number.
@@ -28,19 +28,19 @@ pub(crate) fn take_over(reload: impl Fn() + Send + 'static) -> io::Result<()> {
             }
         }
     };
-    Builder::new().name("pico-hangup".into()).spawn(heed).map(|_| ())
+    Builder::new().name("pico-hangup".into()).spawn(handle_signals).map(|_| ())
 }
 
 /// Returns whether a process, rather than the kernel, sent the signal. Linux reports this
 /// explicitly, even for a sender outside the container, whose PID appears as 0.
-fn is_sent(origin: &Origin) -> bool {
+fn is_sent_by_process(origin: &Origin) -> bool {
     origin.process.is_some_and(|process| cfg!(target_os = "linux") || process.pid != 0)
 }
 
 /// Returns whether the SIGHUP reload handler is installed.
-pub(crate) fn is_taken() -> bool {
-    TAKEN.load(Ordering::Relaxed)
+pub(crate) fn is_installed() -> bool {
+    INSTALLED.load(Ordering::Relaxed)
 }
 
 /// Whether the SIGHUP reload handler is installed. Global because signal handlers are process-wide.
-static TAKEN: AtomicBool = AtomicBool::new(false);
+static INSTALLED: AtomicBool = AtomicBool::new(false);

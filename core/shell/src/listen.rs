@@ -64,7 +64,7 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_reuse_address(true)?;
     // Accepted sockets inherit these options from the listener.
     keep_alive(&socket)?;
-    send_promptly(&socket);
+    set_low_latency(&socket);
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
@@ -80,15 +80,15 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
 /// `TCP_NOTSENT_LOWAT`, where available, limits the unsent data in the kernel. Without it, the
 /// kernel accepts megabytes for a slow reader at once, and then nothing until the reader has caught
 /// up.
-pub(crate) fn send_promptly(socket: &Socket) {
+pub(crate) fn set_low_latency(socket: &Socket) {
     let _ = socket.set_tcp_nodelay(true);
-    notsent_lowat::set(socket, notsent_lowat::USUAL);
+    notsent_lowat::set(socket, notsent_lowat::DEFAULT_LIMIT);
 }
 
-/// Returns whether the socket already has the options that [`send_promptly`] sets.
-pub(crate) fn sends_promptly(socket: &Socket) -> bool {
+/// Returns whether the socket already has the options that [`set_low_latency`] sets.
+pub(crate) fn is_low_latency(socket: &Socket) -> bool {
     #[cfg(any(target_os = "android", target_os = "linux"))]
-    if socket.tcp_notsent_lowat().ok() != Some(notsent_lowat::USUAL) {
+    if socket.tcp_notsent_lowat().ok() != Some(notsent_lowat::DEFAULT_LIMIT) {
         return false;
     }
     socket.tcp_nodelay().unwrap_or(false)
@@ -97,7 +97,9 @@ pub(crate) fn sends_promptly(socket: &Socket) -> bool {
 /// Enables TCP keep-alive. This is the only way to detect a dead peer on an upgraded connection,
 /// where both sides may stay idle indefinitely.
 pub(crate) fn keep_alive(socket: &Socket) -> io::Result<()> {
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE).with_interval(PROBES))
+    socket.set_tcp_keepalive(
+        &TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL),
+    )
 }
 
 fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
@@ -112,10 +114,10 @@ fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
 /// Maximum number of ephemeral ports tried when looking for one that is free for both TCP and UDP.
 const ATTEMPTS: usize = 16;
 /// Idle time before the first TCP keep-alive probe.
-const SILENCE: Duration = Duration::from_mins(1);
+const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
 /// The interval between TCP keep-alive probes.
 /// The connection fails after about 9 unanswered probes.
-const PROBES: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The listen backlog. The OS may apply a lower limit.
 const BACKLOG: i32 = 4096;
 
@@ -139,9 +141,9 @@ mod tests {
             port.set_nonblocking(false).unwrap();
             let _client = std::net::TcpStream::connect(port.local_addr().unwrap()).unwrap();
             let accepted = Socket::from(port.accept().unwrap().0);
-            assert_eq!(sends_promptly(&accepted), inherited);
-            send_promptly(&accepted);
-            assert!(sends_promptly(&accepted));
+            assert_eq!(is_low_latency(&accepted), inherited);
+            set_low_latency(&accepted);
+            assert!(is_low_latency(&accepted));
         }
     }
 }

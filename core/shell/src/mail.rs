@@ -15,14 +15,14 @@ use std::task::Waker;
 #[derive(Debug)]
 #[doc(alias("mailbox", "mailboxes"))]
 pub struct Post<L> {
-    boxes: Arc<Vec<Letterbox<L>>>,
+    mailboxes: Arc<Vec<Mailbox<L>>>,
     balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Letterbox<L> {
+pub(crate) struct Mailbox<L> {
     pub(crate) ready: Arc<Ready>,
-    bell: Waker,
+    waker: Waker,
     state: Mutex<State<L>>,
 }
 
@@ -31,24 +31,28 @@ struct State<L> {
     letters: Vec<L>,
     closed: bool,
     /// Whether the owning driver must abort immediately.
-    cut: bool,
+    aborted: bool,
 }
 
 impl<L> Post<L> {
     /// Creates mailboxes for a node, its token verifier and `workers` workers.
     pub fn new(workers: u16) -> Self {
-        let boxes = FIRST_WORKER + usize::from(workers);
-        Self { boxes: Arc::new((0..boxes).map(|_| Letterbox::new()).collect()), balancer: None }
+        let mailboxes = FIRST_WORKER + usize::from(workers);
+        Self {
+            mailboxes: Arc::new((0..mailboxes).map(|_| Mailbox::new()).collect()),
+            balancer: None,
+        }
     }
 
     /// Adds a connection balancer for workers that share their ports and may each hold
     /// `connections` connections. Does nothing with a single worker, or if the OS does not report
     /// per-thread CPU time.
     pub(crate) fn balanced(self, connections: usize) -> Self {
-        let wakers = self.boxes.iter().skip(FIRST_WORKER).map(|one| one.ready.waker(Token::Listen));
-        let agree = wakers.len() > 1 && Clock::thread_time().is_some();
+        let wakers =
+            self.mailboxes.iter().skip(FIRST_WORKER).map(|one| one.ready.waker(Token::Listen));
+        let enabled = wakers.len() > 1 && Clock::thread_time().is_some();
         let balancer =
-            agree.then(|| Arc::new(Mutex::new(ConnectionBalancer::new(wakers, connections))));
+            enabled.then(|| Arc::new(Mutex::new(ConnectionBalancer::new(wakers, connections))));
         Self { balancer, ..self }
     }
 
@@ -67,13 +71,13 @@ impl<L> Post<L> {
     where
         L: Copy,
     {
-        (FIRST_WORKER..self.len()).for_each(|place| self.deliver(place, &mut vec![letter]));
+        (FIRST_WORKER..self.len()).for_each(|index| self.deliver(index, &mut vec![letter]));
     }
 
     /// Moves all of `letters` to the mailbox at the given index, leaving the vector empty.
-    pub(crate) fn deliver(&self, place: usize, letters: &mut Vec<L>) {
-        match self.boxes.get(place) {
-            Some(letterbox) => letterbox.deliver(letters),
+    pub(crate) fn deliver(&self, index: usize, letters: &mut Vec<L>) {
+        match self.mailboxes.get(index) {
+            Some(mailbox) => mailbox.deliver(letters),
             None => letters.clear(),
         }
     }
@@ -82,45 +86,45 @@ impl<L> Post<L> {
     /// killed, and buffered output is discarded.
     #[doc(alias = "abort")]
     pub fn cut(&self) {
-        for letterbox in self.boxes.iter() {
-            let mut state = letterbox.lock();
-            state.cut = true;
+        for mailbox in self.mailboxes.iter() {
+            let mut state = mailbox.lock();
+            state.aborted = true;
             drop(state);
-            letterbox.bell.wake_by_ref();
+            mailbox.waker.wake_by_ref();
         }
     }
 
     /// Returns the mailbox of a state machine.
-    pub(crate) fn letterbox(&self, of: Address) -> Option<&Letterbox<L>> {
-        self.boxes.get(place(of))
+    pub(crate) fn mailbox(&self, of: Address) -> Option<&Mailbox<L>> {
+        self.mailboxes.get(place(of))
     }
 
     /// Returns the number of mailboxes.
     pub(crate) fn len(&self) -> usize {
-        self.boxes.len()
+        self.mailboxes.len()
     }
 }
 
 impl<L> Clone for Post<L> {
     fn clone(&self) -> Self {
-        Self { boxes: Arc::clone(&self.boxes), balancer: self.balancer.clone() }
+        Self { mailboxes: Arc::clone(&self.mailboxes), balancer: self.balancer.clone() }
     }
 }
 
-impl<L> Letterbox<L> {
+impl<L> Mailbox<L> {
     fn new() -> Self {
         let ready = Arc::<Ready>::default();
-        let bell = ready.waker(Token::Mail);
-        let state = Mutex::new(State { letters: Vec::new(), closed: false, cut: false });
-        Self { ready, bell, state }
+        let waker = ready.waker(Token::Mail);
+        let state = Mutex::new(State { letters: Vec::new(), closed: false, aborted: false });
+        Self { ready, waker, state }
     }
 
     /// Swaps the queued messages with the empty vector `spare`. Returns `false` if the owner must
     /// abort.
-    pub(crate) fn collect(&self, spare: &mut Vec<L>) -> bool {
+    pub(crate) fn take_messages(&self, spare: &mut Vec<L>) -> bool {
         let mut state = self.lock();
         mem::swap(&mut state.letters, spare);
-        !state.cut
+        !state.aborted
     }
 
     /// Discards the queued messages and all future ones.
@@ -146,7 +150,7 @@ impl<L> Letterbox<L> {
         }
         drop(state);
         if first {
-            self.bell.wake_by_ref();
+            self.waker.wake_by_ref();
         }
     }
 

@@ -31,33 +31,33 @@ pub(crate) fn written(host: &str, port: u16) -> String {
 }
 
 /// A driver's pending DNS lookups.
-pub(crate) struct Names<P> {
-    asks: BTreeMap<AskId, Ask>,
+pub(crate) struct Resolver<P> {
+    lookups: BTreeMap<AskId, Lookup>,
     platform: PhantomData<P>,
 }
 
 /// The result of a DNS lookup: at least one address, or an error.
-type Found = Result<Vec<SocketAddr>, Fault>;
+type LookupResult = Result<Vec<SocketAddr>, Fault>;
 
-struct Ask {
+struct Lookup {
     answer: Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>>>>,
     waker: Waker,
 }
 
-impl<P: Platform> Names<P> {
+impl<P: Platform> Resolver<P> {
     pub(crate) fn new() -> Self {
-        Self { asks: BTreeMap::new(), platform: PhantomData }
+        Self { lookups: BTreeMap::new(), platform: PhantomData }
     }
 
     /// Starts resolving a host name or an SRV name. Returns the result immediately for an IP
     /// address. Otherwise, call [`poll`](Self::poll) now and whenever the lookup's token is ready.
-    pub(crate) fn ask(
+    pub(crate) fn start(
         &mut self,
         ask: AskId,
         host: String,
         port: u16,
         ready: &Arc<Ready>,
-    ) -> Option<Found> {
+    ) -> Option<LookupResult> {
         let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(&host);
         if let Ok(address) = bare.parse() {
             return Some(Ok(vec![SocketAddr::new(address, port)]));
@@ -68,16 +68,16 @@ impl<P: Platform> Names<P> {
         } else {
             Box::pin(P::resolve(host, port))
         };
-        self.asks.insert(ask, Ask { answer, waker });
+        self.lookups.insert(ask, Lookup { answer, waker });
         None
     }
 
     /// Returns the result of a DNS lookup if it has completed.
-    pub(crate) fn poll(&mut self, ask: AskId) -> Option<Found> {
-        let open = self.asks.get_mut(&ask)?;
+    pub(crate) fn poll(&mut self, ask: AskId) -> Option<LookupResult> {
+        let open = self.lookups.get_mut(&ask)?;
         let answer = open.answer.as_mut().poll(&mut Context::from_waker(&open.waker));
         let Poll::Ready(answer) = answer else { return None };
-        self.asks.remove(&ask);
+        self.lookups.remove(&ask);
         Some(match answer {
             Ok(addresses) if addresses.is_empty() => Err(Fault::NoSuchHost),
             Ok(addresses) => Ok(addresses),

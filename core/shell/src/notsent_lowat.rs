@@ -12,44 +12,48 @@ use socket2::Socket;
 use std::time::Duration;
 
 /// The default limit on unsent bytes per socket.
-pub(crate) const USUAL: u32 = 128 * 1024;
+pub(crate) const DEFAULT_LIMIT: u32 = 128 * 1024;
 /// The limit on unsent bytes for a socket with much data in flight. Sending this much takes up to
 /// eight round trips.
-const LARGE: u32 = 2 * 1024 * 1024;
-/// Bytes per round trip at or above which a socket switches to [`LARGE`].
-const MUCH: u128 = 768 * 1024;
-/// Bytes per round trip below which a socket switches back to [`USUAL`].
-const LITTLE: u128 = 256 * 1024;
+const LARGE_LIMIT: u32 = 2 * 1024 * 1024;
+/// Bytes per round trip at or above which a socket switches to [`LARGE_LIMIT`].
+const RAISE_THRESHOLD: u128 = 768 * 1024;
+/// Bytes per round trip below which a socket switches back to [`DEFAULT_LIMIT`].
+const LOWER_THRESHOLD: u128 = 256 * 1024;
 
 /// Chooses the `TCP_NOTSENT_LOWAT` value of one socket from its throughput and round-trip time.
 #[derive(Default)]
 pub(crate) struct NotSentLowat {
     /// Bytes written to the socket since `since`.
-    taken: u32,
+    written: u32,
     since: Instant,
     large: bool,
 }
 
 impl NotSentLowat {
     /// Records a write of `count` bytes. Returns the new limit if it should change.
-    pub(crate) fn took(
+    pub(crate) fn record_write(
         &mut self,
         now: Instant,
         count: usize,
         round_trip: impl FnOnce() -> Option<Duration>,
     ) -> Option<u32> {
-        self.taken = self.taken.saturating_add(u32::try_from(count).unwrap_or(u32::MAX));
-        if self.taken < USUAL {
+        self.written = self.written.saturating_add(u32::try_from(count).unwrap_or(u32::MAX));
+        if self.written < DEFAULT_LIMIT {
             return None;
         }
         let (round_trip, span) = (round_trip().unwrap_or_default(), now - self.since);
         if span <= round_trip {
             return None;
         }
-        let in_flight = u128::from(self.taken) * round_trip.as_nanos() / span.as_nanos();
+        let in_flight = u128::from(self.written) * round_trip.as_nanos() / span.as_nanos();
         let was = self.large;
-        *self = Self { taken: 0, since: now, large: in_flight >= if was { LITTLE } else { MUCH } };
-        (self.large != was).then_some(if was { USUAL } else { LARGE })
+        *self = Self {
+            written: 0,
+            since: now,
+            large: in_flight >= if was { LOWER_THRESHOLD } else { RAISE_THRESHOLD },
+        };
+        (self.large != was).then_some(if was { DEFAULT_LIMIT } else { LARGE_LIMIT })
     }
 }
 
@@ -69,18 +73,18 @@ mod tests {
     fn bounds(round_trip: Option<u64>, rates: &[usize]) -> Vec<u32> {
         let (mut lowat, mut now) = (NotSentLowat::default(), Instant::ZERO);
         let writes = rates.iter().flat_map(|rate| [rate * 1024; 100]);
-        let took = |count| {
+        let record_write = |count| {
             now = now + Duration::from_millis(10);
-            lowat.took(now, count, || round_trip.map(Duration::from_millis))
+            lowat.record_write(now, count, || round_trip.map(Duration::from_millis))
         };
-        writes.filter_map(took).collect()
+        writes.filter_map(record_write).collect()
     }
 
     #[test]
     fn a_socket_holds_more_while_much_is_in_flight() {
-        assert_eq!(bounds(Some(250), &[64, 16, 64]), [LARGE]);
-        assert_eq!(bounds(Some(250), &[64, 4, 4]), [LARGE, USUAL]);
-        assert_eq!(bounds(Some(250), &[64, 0, 0, 0, 0, 0, 0, 16]), [LARGE, USUAL]);
+        assert_eq!(bounds(Some(250), &[64, 16, 64]), [LARGE_LIMIT]);
+        assert_eq!(bounds(Some(250), &[64, 4, 4]), [LARGE_LIMIT, DEFAULT_LIMIT]);
+        assert_eq!(bounds(Some(250), &[64, 0, 0, 0, 0, 0, 0, 16]), [LARGE_LIMIT, DEFAULT_LIMIT]);
     }
 
     #[test]

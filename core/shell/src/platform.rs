@@ -138,7 +138,7 @@ pub trait Signals: Unpin {
 /// SIGHUP ignored, as under `nohup`. The latter is detected only on Linux.
 pub fn ignores_hangup() -> bool {
     #[cfg(unix)]
-    if crate::hangup::is_taken() {
+    if crate::hangup::is_installed() {
         return true;
     }
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

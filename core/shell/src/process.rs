@@ -63,7 +63,8 @@ impl<T: Send + 'static> Threads<T> {
             self.threads.push(thread);
             return Ok(());
         }
-        joined(thread).and_then(|_| Err(io::Error::other("a worker thread exited during startup")))
+        join_thread(thread)
+            .and_then(|_| Err(io::Error::other("a worker thread exited during startup")))
     }
 
     /// Returns a future that completes when all threads spawned so far have exited.
@@ -78,7 +79,7 @@ impl<T: Send + 'static> Threads<T> {
 
     /// Waits for all threads to exit and returns their results, or the first error.
     pub(crate) fn join(self) -> io::Result<Vec<T>> {
-        let ends: Vec<_> = self.threads.into_iter().map(joined).collect();
+        let ends: Vec<_> = self.threads.into_iter().map(join_thread).collect();
         ends.into_iter().collect()
     }
 }
@@ -91,7 +92,7 @@ impl Drop for Running {
     }
 }
 
-fn joined<T>(thread: JoinHandle<io::Result<T>>) -> io::Result<T> {
+fn join_thread<T>(thread: JoinHandle<io::Result<T>>) -> io::Result<T> {
     thread.join().unwrap_or_else(|_| Err(io::Error::other("a worker thread panicked")))
 }
 
@@ -134,7 +135,7 @@ pub(crate) async fn together<P: Platform>(
     tasks: Vec<Task<'_>>,
     mut drain: Option<(P::Signals, impl FnMut())>,
 ) -> io::Result<()> {
-    let mut asked = false;
+    let mut draining = false;
     // Polling for signals can cost a system call, and most wakeups concern a single task. Give each
     // future its own waker, and poll only the futures that were woken.
     let mut tasks: Vec<_> = tasks.into_iter().map(|task| (task, ChildWaker::new())).collect();
@@ -142,12 +143,12 @@ pub(crate) async fn together<P: Platform>(
     poll_fn(move |cx| {
         if let (Some(waker), Some((signals, drain))) = (signal.take(cx.waker()), &mut drain) {
             while signals.poll(&mut Context::from_waker(waker)).is_ready() {
-                if asked {
+                if draining {
                     log::hurried();
                     log::finish();
                     std::process::exit(1);
                 }
-                asked = true;
+                draining = true;
                 drain();
             }
         }

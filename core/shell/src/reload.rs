@@ -28,7 +28,7 @@ type Files = Box<dyn Fn() -> Vec<PathBuf> + Send + Sync>;
 /// Content hashes of the files, used to detect changes.
 struct State {
     /// The hash of the contents from which the current value was loaded.
-    taken: u64,
+    loaded: u64,
     /// The hash of contents that failed to load, and whether that failure has been reported.
     unusable: Option<(u64, bool)>,
 }
@@ -56,7 +56,7 @@ impl<T: Clone> Reloaded<T> {
         files: impl Fn() -> Vec<PathBuf> + Send + Sync + 'static,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
     ) -> Result<Self, Vec<String>> {
-        let state = State { taken: hash(&files()), unusable: None };
+        let state = State { loaded: hash(&files()), unusable: None };
         let value = RwLock::new(make()?);
         let (files, make) = (Box::new(files), Box::new(make));
         Ok(Self { files, make, value, state: Mutex::new(state) })
@@ -68,14 +68,14 @@ impl<T: Clone> Reloaded<T> {
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
     ) -> Self {
-        let state = Mutex::new(State { taken: 0, unusable: None });
+        let state = Mutex::new(State { loaded: 0, unusable: None });
         let (files, make) = (Box::new(move || files.clone()), Box::new(make));
         Self { files, make, value: RwLock::new(value), state }
     }
 
     /// Wraps a value that is not backed by any file.
     pub(crate) fn fixed(value: T) -> Self {
-        let state = State { taken: hash(&[]), unusable: None };
+        let state = State { loaded: hash(&[]), unusable: None };
         let make = Box::new(|| Err(Vec::new()));
         Self {
             files: Box::new(Vec::new),
@@ -99,22 +99,27 @@ impl<T: Clone> Reloaded<T> {
     pub(crate) fn look(&self) -> Option<Change> {
         let mut state = self.state();
         let hash = hash(&(self.files)());
-        if hash == state.taken {
+        if hash == state.loaded {
             // The last valid contents are back. Report the recovery if the failure was reported.
-            return state.unusable.take().is_some_and(|(_, told)| told).then_some(Change::Taken);
+            return state
+                .unusable
+                .take()
+                .is_some_and(|(_, reported)| reported)
+                .then_some(Change::Taken);
         }
         match (self.make)() {
             Ok(value) => {
                 self.set(value);
-                *state = State { taken: hash, unusable: None };
+                *state = State { loaded: hash, unusable: None };
                 Some(Change::Taken)
             }
             // Related files are usually updated one after another, so report a failure only when a
             // second poll finds the same contents.
-            Err(wrong) => {
-                let told = state.unusable.filter(|(seen, _)| *seen == hash).map(|(_, told)| told);
-                state.unusable = Some((hash, told.is_some()));
-                (told == Some(false)).then(|| Change::Unusable(wrong.join("; ")))
+            Err(errors) => {
+                let reported =
+                    state.unusable.filter(|(seen, _)| *seen == hash).map(|(_, reported)| reported);
+                state.unusable = Some((hash, reported.is_some()));
+                (reported == Some(false)).then(|| Change::Unusable(errors.join("; ")))
             }
         }
     }
@@ -134,13 +139,13 @@ impl<T: Clone> Reloaded<T> {
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
     static PIPES: Mutex<BTreeMap<PathBuf, Result<Vec<u8>, String>>> = Mutex::new(BTreeMap::new());
     if !file.metadata().is_ok_and(|is| !is.is_file() && !is.is_dir()) {
-        return read_anew(file);
+        return read_uncached(file);
     }
     let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
-    pipes.entry(file.to_owned()).or_insert_with(|| read_anew(file)).clone()
+    pipes.entry(file.to_owned()).or_insert_with(|| read_uncached(file)).clone()
 }
 
-fn read_anew(file: &Path) -> Result<Vec<u8>, String> {
+fn read_uncached(file: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let opened = File::open(file).map_err(|error| {
         let here = std::env::current_dir().ok().filter(|_| file.is_relative());

@@ -14,7 +14,7 @@ use crate::connection_balancer::BalancerHandle;
 use crate::datagrams::Datagrams;
 use crate::driver::Notes;
 use crate::mail::{Post, place};
-use crate::names::Names;
+use crate::names::Resolver;
 use crate::platform::Platform;
 use crate::read_buffer::ReadBuffer;
 use crate::ready::{Ready, Token};
@@ -43,7 +43,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     letters: vec::IntoIter<L>,
     outgoing: Vec<Vec<L>>,
     /// Whether `outgoing` holds undelivered messages.
-    waiting: bool,
+    has_outgoing: bool,
     acceptors: Vec<Option<Acceptor<P>>>,
     /// The connection balancer, which decides whether this worker accepts on shared ports.
     balancer: Option<BalancerHandle>,
@@ -53,7 +53,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     /// time, or earlier if a connection closes.
     accept_after: Option<Instant>,
     /// Rate limit for logging `accept` failures.
-    crowded: Throttle,
+    accept_errors: Throttle,
     datagrams: Option<Datagrams<P>>,
     /// Set after a UDP receive error. Receiving resumes at this time.
     receive_after: Option<Instant>,
@@ -77,9 +77,9 @@ pub(crate) struct Sockets<P: Platform, L> {
     /// capacity.
     paused: Vec<ConnId>,
     burst: Burst,
-    names: Names<P>,
+    resolver: Resolver<P>,
     /// Inputs queued for the state machine.
-    known: VecDeque<Input<L>>,
+    inputs: VecDeque<Input<L>>,
     buffer: ReadBuffer,
     notes: Notes,
     turn: u64,
@@ -110,13 +110,13 @@ impl<P: Platform, L> Sockets<P, L> {
             done: false,
             letters: Vec::new().into_iter(),
             outgoing: (0..post.len()).map(|_| Vec::new()).collect(),
-            waiting: false,
+            has_outgoing: false,
             balancer: post.balancer(me),
             listens: true,
             post,
             acceptors: acceptors.into_iter().map(Some).collect(),
             accept_after: None,
-            crowded: Throttle::default(),
+            accept_errors: Throttle::default(),
             datagrams,
             receive_after: None,
             ids: ConnIds::new(Side::Accepted),
@@ -130,8 +130,8 @@ impl<P: Platform, L> Sockets<P, L> {
             batch: Vec::new(),
             paused: Vec::new(),
             burst: Burst::default(),
-            names: Names::new(),
-            known: VecDeque::new(),
+            resolver: Resolver::new(),
+            inputs: VecDeque::new(),
             buffer: ReadBuffer::default(),
             notes,
             turn: 0,
@@ -146,10 +146,10 @@ impl<P: Platform, L> Sockets<P, L> {
         self.turn += 1;
         self.now = now;
         if now >= self.wall_due {
-            self.wall_due = now + WALL_FOR;
+            self.wall_due = now + WALL_CLOCK_TTL;
             let wall = Clock::wall();
             if self.wall.replace(wall) != Some(wall) {
-                self.known.push_front(Input::Wall(wall));
+                self.inputs.push_front(Input::Wall(wall));
             }
         }
         self.paused.clear();
@@ -161,11 +161,11 @@ impl<P: Platform, L> Sockets<P, L> {
             self.ids.release(conn);
         }
         while let Some(conn) = self.handshakes.late(now) {
-            self.distrust(conn, Some(Distrust::Late));
-            self.forget(conn);
+            self.report_handshake_failure(conn, Some(Distrust::Late));
+            self.remove_connection(conn);
         }
         if self.accept_after.is_some_and(|until| until <= now) {
-            self.accept_again();
+            self.resume_accepting();
         }
         if let Some(since) = self.balancer.as_mut().and_then(|handle| handle.begin(now, self.turn))
         {
@@ -179,7 +179,7 @@ impl<P: Platform, L> Sockets<P, L> {
 
     /// Returns the earliest time at which a failed accept or receive is retried or a handshake
     /// times out.
-    pub(crate) fn again(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let refused = self.accept_after.into_iter().chain(self.receive_after);
         refused.chain(self.handshakes.deadline()).min()
     }
@@ -196,16 +196,16 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Workers get theirs first, so that they count the tunnels affected by a revocation before the
     /// verifier can have those tunnels closed.
     pub(crate) fn deliver(&mut self) {
-        if mem::take(&mut self.waiting) {
-            for (place, letters) in self.outgoing.iter_mut().enumerate().rev() {
+        if mem::take(&mut self.has_outgoing) {
+            for (index, letters) in self.outgoing.iter_mut().enumerate().rev() {
                 if !letters.is_empty() {
-                    self.post.deliver(place, letters);
+                    self.post.deliver(index, letters);
                 }
             }
         }
     }
 
-    fn forget(&mut self, conn: ConnId) {
+    fn remove_connection(&mut self, conn: ConnId) {
         if let Some(connection) = self.connections.remove(conn) {
             if let Origin::Accepted(..) = connection.channel.origin() {
                 self.freed.push(conn);
@@ -215,10 +215,10 @@ impl<P: Platform, L> Sockets<P, L> {
             }
             drop(connection);
             if let Some(handle) = &self.balancer {
-                handle.holds(self.connections.len());
+                handle.set_connections(self.connections.len());
             }
             if self.accept_after.is_some() {
-                self.accept_again();
+                self.resume_accepting();
             }
         }
     }
@@ -226,7 +226,7 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Polls the event source at the front of `todo`, and removes it once it has no more input.
     fn poll_source(&mut self, token: Token, host: &impl Host<Letter = L>) -> Option<Input<L>> {
         let found = match token {
-            Token::Accept(place) => self.accept(place),
+            Token::Accept(index) => self.accept(index),
             Token::Listen => {
                 self.listen();
                 Err(Stop::Pending)
@@ -236,7 +236,7 @@ impl<P: Platform, L> Sockets<P, L> {
                 return None;
             }
             Token::Ask(ask) => {
-                let found = self.names.poll(ask).ok_or(Stop::Pending);
+                let found = self.resolver.poll(ask).ok_or(Stop::Pending);
                 found.map(|result| Input::Resolved { ask, result })
             }
             Token::Datagram => self.datagram(),
@@ -258,7 +258,7 @@ impl<P: Platform, L> Sockets<P, L> {
         self.todo.pop_front();
         match (stop, token) {
             (Stop::Later, _) => self.later.push(token),
-            (Stop::Broken(_), Token::Datagram) => self.receive_after = Some(self.now + PAUSE),
+            (Stop::Broken(_), Token::Datagram) => self.receive_after = Some(self.now + RETRY_DELAY),
             (Stop::Pending | Stop::Broken(_), _) => {}
         }
         None
@@ -266,11 +266,11 @@ impl<P: Platform, L> Sockets<P, L> {
 
     /// Drops a broken connection. The state machine is notified only if it dialed the connection or
     /// has already been notified of it.
-    fn lose(&mut self, conn: ConnId, fault: Fault) {
-        self.distrust(conn, None);
+    fn fail_connection(&mut self, conn: ConnId, fault: Fault) {
+        self.report_handshake_failure(conn, None);
         let Some(Connection { channel, .. }) = self.connections.get(conn) else { return };
-        self.known.extend(channel.lost(conn, fault));
-        self.forget(conn);
+        self.inputs.extend(channel.lost(conn, fault));
+        self.remove_connection(conn);
     }
 
     /// Registers a new connection. Returns whether the state machine can be notified immediately,
@@ -292,8 +292,8 @@ impl<P: Platform, L> Sockets<P, L> {
     fn letter(&mut self) -> Option<Input<L>> {
         self.todo.pop_front();
         let mut letters = Vec::new();
-        if let Some(letterbox) = self.post.letterbox(self.me)
-            && !letterbox.collect(&mut letters)
+        if let Some(mailbox) = self.post.mailbox(self.me)
+            && !mailbox.take_messages(&mut letters)
         {
             self.done = true;
             return None;
@@ -306,15 +306,15 @@ impl<P: Platform, L> Sockets<P, L> {
 impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
     fn next(&mut self, host: &H) -> Option<Input<H::Letter>> {
         loop {
-            let known = self.known.pop_front();
+            let queued = self.inputs.pop_front();
             let found =
-                if let Some(input) = known.or_else(|| self.letters.next().map(Input::Letter)) {
+                if let Some(input) = queued.or_else(|| self.letters.next().map(Input::Letter)) {
                     Some(input)
                 } else if let Some(token) = self.todo.front() {
                     self.poll_source(*token, host)
                 } else if self.read_deferred() {
                     None
-                } else if self.waiting {
+                } else if self.has_outgoing {
                     self.deliver();
                     None
                 } else if !self.unwritten.is_empty() {
@@ -343,19 +343,19 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
                 self.open(conn, dial, Origin::Dialled(to), wire);
             }
             Action::Resolve { ask, host, port } => {
-                match self.names.ask(ask, host, port, &self.ready) {
-                    Some(result) => self.known.push_back(Input::Resolved { ask, result }),
+                match self.resolver.start(ask, host, port, &self.ready) {
+                    Some(result) => self.inputs.push_back(Input::Resolved { ask, result }),
                     None => self.todo.push_back(Token::Ask(ask)),
                 }
             }
             Action::Write(conn) => self.unwritten.push_back(conn),
-            Action::Read(conn) => self.read_on(conn),
+            Action::Read(conn) => self.resume_reading(conn),
             Action::Finish(conn) => self.finish(conn, host.outbox(conn)),
             Action::Close(conn) => {
                 if let Some(connection) = self.connections.get_mut(conn) {
-                    connection.cut_off();
+                    connection.reset_on_close();
                 }
-                self.forget(conn);
+                self.remove_connection(conn);
             }
             Action::Unlisten(port) => self.unlisten(port),
             Action::Datagram { to, bytes } => {
@@ -366,7 +366,7 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
             Action::Letter { to, letter } => {
                 if let Some(letters) = self.outgoing.get_mut(place(to)) {
                     letters.push(letter);
-                    self.waiting = true;
+                    self.has_outgoing = true;
                 }
             }
             Action::Note(note) => (self.notes)(note),
@@ -377,8 +377,8 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
 
 /// The delay before retrying after a failed `accept` or UDP receive. Accepting resumes earlier if a
 /// file descriptor is freed.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a reading of the wall clock is cached.
-const WALL_FOR: Duration = Duration::from_millis(1);
+const WALL_CLOCK_TTL: Duration = Duration::from_millis(1);
 /// Minimum interval between log lines about `accept` failures.
-const QUIET: Duration = Duration::from_mins(1);
+const ACCEPT_LOG_INTERVAL: Duration = Duration::from_mins(1);

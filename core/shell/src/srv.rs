@@ -43,7 +43,7 @@ pub(crate) fn look_up(
 /// Returns the name servers listed in `/etc/resolv.conf`.
 fn servers() -> Vec<SocketAddr> {
     let text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-    let mut all = listed(&text);
+    let mut all = parse_resolv_conf(&text);
     if all.is_empty() {
         // Like the system resolver, default to localhost if no name server is listed
         // (resolv.conf(5)).
@@ -52,7 +52,7 @@ fn servers() -> Vec<SocketAddr> {
     all
 }
 
-fn listed(text: &str) -> Vec<SocketAddr> {
+fn parse_resolv_conf(text: &str) -> Vec<SocketAddr> {
     let address = |line: &str| {
         let mut words = line.split_ascii_whitespace();
         let named = words.next() == Some("nameserver");
@@ -66,12 +66,12 @@ fn listed(text: &str) -> Vec<SocketAddr> {
 /// caller contacts every address anyway.
 fn find(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<SocketAddr>> {
     let mut all = Vec::new();
-    for (target, port) in places(service, servers)? {
+    for (target, port) in targets(service, servers)? {
         // Skip a target that does not resolve. Try the fully qualified name first, to bypass the
         // search domains. Then try without the trailing dot, which is the only form that
         // `/etc/hosts` matches.
-        let whole = format!("{target}.");
-        let found = [whole.as_str(), target.as_str()].into_iter().find_map(|name| {
+        let fully_qualified = format!("{target}.");
+        let found = [fully_qualified.as_str(), target.as_str()].into_iter().find_map(|name| {
             let found: Vec<_> = (name, port).to_socket_addrs().into_iter().flatten().collect();
             (!found.is_empty()).then_some(found)
         });
@@ -82,12 +82,12 @@ fn find(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Queries the SRV records of `service` and returns their target hosts and ports.
-fn places(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16)>> {
+fn targets(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16)>> {
     let mut failed = io::Error::from(ErrorKind::NotFound);
     for _ in 0..TRIES {
         for server in servers {
             // If this name server fails, try the next one.
-            match ask(service, *server).and_then(|answer| read(&answer)) {
+            match send_query(service, *server).and_then(|answer| parse_response(&answer)) {
                 Ok(found) => return found.ok_or_else(|| ErrorKind::NotFound.into()),
                 Err(error) => failed = error,
             }
@@ -98,27 +98,27 @@ fn places(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16)
 
 /// Sends an SRV query to one name server and returns the raw response. Falls back to TCP if the UDP
 /// response is truncated.
-fn ask(service: &str, server: SocketAddr) -> io::Result<Vec<u8>> {
+fn send_query(service: &str, server: SocketAddr) -> io::Result<Vec<u8>> {
     let id = u16::try_from(getrandom::u32()? & 0xffff).unwrap_or_default();
     let mut query = Packet::new_query(id);
     query.set_flags(PacketFlag::RECURSION_DESIRED);
-    let name = Name::new(service).map_err(|error| strange(&error))?;
+    let name = Name::new(service).map_err(|error| invalid_data(&error))?;
     query.questions.push(Question::new(name, TYPE::SRV.into(), CLASS::IN.into(), false));
-    let query = query.build_bytes_vec().map_err(|error| strange(&error))?;
-    let answer = ask_by_datagram(&query, id, server)?;
-    let cut = Packet::parse(&answer).is_ok_and(|got| got.has_flags(PacketFlag::TRUNCATION));
-    if cut { ask_by_stream(&query, server) } else { Ok(answer) }
+    let query = query.build_bytes_vec().map_err(|error| invalid_data(&error))?;
+    let answer = query_udp(&query, id, server)?;
+    let truncated = Packet::parse(&answer).is_ok_and(|got| got.has_flags(PacketFlag::TRUNCATION));
+    if truncated { query_tcp(&query, server) } else { Ok(answer) }
 }
 
-fn ask_by_datagram(query: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<u8>> {
+fn query_udp(query: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<u8>> {
     let unspecified = if server.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" };
     let socket = UdpSocket::bind(unspecified)?;
     // A connected UDP socket receives datagrams only from this server.
     socket.connect(server)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
     socket.send(query)?;
     let mut buffer = vec![0; DATAGRAM_MAX];
-    for _ in 0..STRAYS {
+    for _ in 0..DATAGRAMS_EXAMINED_MAX {
         let count = socket.recv(&mut buffer)?;
         let got = buffer.get(..count).unwrap_or_default();
         let ours = |got: &Packet<'_>| got.id() == id && got.has_flags(PacketFlag::RESPONSE);
@@ -129,10 +129,10 @@ fn ask_by_datagram(query: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<
     Err(ErrorKind::InvalidData.into())
 }
 
-fn ask_by_stream(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
-    let mut stream = TcpStream::connect_timeout(&server, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+fn query_tcp(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
+    let mut stream = TcpStream::connect_timeout(&server, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     let length = u16::try_from(query.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes(), query].concat())?;
     let mut length = [0; 2];
@@ -144,8 +144,8 @@ fn ask_by_stream(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
 
 /// Parses the targets from an SRV response, or returns `None` for NXDOMAIN. The root target (`.`)
 /// means that the service is not available, and is skipped.
-fn read(answer: &[u8]) -> io::Result<Option<Vec<(String, u16)>>> {
-    let answer = Packet::parse(answer).map_err(|error| strange(&error))?;
+fn parse_response(answer: &[u8]) -> io::Result<Option<Vec<(String, u16)>>> {
+    let answer = Packet::parse(answer).map_err(|error| invalid_data(&error))?;
     let code = answer.rcode();
     if code == RCODE::NameError {
         return Ok(None);
@@ -153,16 +153,16 @@ fn read(answer: &[u8]) -> io::Result<Option<Vec<(String, u16)>>> {
     if code != RCODE::NoError {
         return Err(io::Error::other(format!("the name server returned {code:?}")));
     }
-    let place = |data: &RData<'_>| {
+    let parse_target = |data: &RData<'_>| {
         let RData::SRV(srv) = data else { return None };
-        let there = srv.port > 0 && !srv.target.get_labels().is_empty();
-        there.then(|| (srv.target.to_string(), srv.port))
+        let available = srv.port > 0 && !srv.target.get_labels().is_empty();
+        available.then(|| (srv.target.to_string(), srv.port))
     };
-    let places = answer.answers.iter().filter_map(|record| place(&record.rdata));
-    Ok(Some(places.take(PLACES).collect()))
+    let targets = answer.answers.iter().filter_map(|record| parse_target(&record.rdata));
+    Ok(Some(targets.take(TARGETS_MAX).collect()))
 }
 
-fn strange(error: &simple_dns::SimpleDnsError) -> io::Error {
+fn invalid_data(error: &simple_dns::SimpleDnsError) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, error.to_string())
 }
 
@@ -173,14 +173,14 @@ const SERVERS: usize = 3;
 /// The number of attempts per name server.
 const TRIES: u32 = 2;
 /// The timeout for each network operation of a DNS query.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of datagrams examined while waiting for the response to a query.
-const STRAYS: u32 = 8;
+const DATAGRAMS_EXAMINED_MAX: u32 = 8;
 /// The size of the UDP receive buffer. Name servers truncate responses at 512 bytes, and the query
 /// is then repeated over TCP.
 const DATAGRAM_MAX: usize = 4_096;
 /// Maximum number of SRV targets resolved per name.
-const PLACES: usize = 64;
+const TARGETS_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn a_service_is_where_its_records_say() {
-        let at = server("localhost", &[7001, 7002], WHOLE, RCODE::NoError);
+        let at = server("localhost", &[7001, 7002], NOT_TRUNCATED, RCODE::NoError);
         let found = find(SERVICE, &[at]).expect("the lookup succeeds");
         for port in [7001, 7002] {
             assert!(found.iter().any(|f| f.port() == port && f.ip().is_loopback()), "{found:?}");
@@ -245,18 +245,18 @@ mod tests {
 
     #[test]
     fn a_service_that_there_is_not_is_not_found() {
-        let at = server("localhost", &[], WHOLE, RCODE::NameError);
+        let at = server("localhost", &[], NOT_TRUNCATED, RCODE::NameError);
         assert_eq!(find(SERVICE, &[at]).expect_err("NXDOMAIN").kind(), ErrorKind::NotFound);
         // A root target also means that the service does not exist.
-        let at = server("", &[7001], WHOLE, RCODE::NoError);
+        let at = server("", &[7001], NOT_TRUNCATED, RCODE::NoError);
         assert_eq!(find(SERVICE, &[at]).expect("an empty result"), []);
     }
 
     #[test]
     fn a_name_server_that_cannot_say_hides_no_other() {
         for code in [RCODE::ServerFailure, RCODE::Refused] {
-            let broken = server("localhost", &[], WHOLE, code);
-            let servers = [broken, server("localhost", &[7001], WHOLE, RCODE::NoError)];
+            let broken = server("localhost", &[], NOT_TRUNCATED, code);
+            let servers = [broken, server("localhost", &[7001], NOT_TRUNCATED, RCODE::NoError)];
             let found = find(SERVICE, &servers).expect("the lookup succeeds");
             assert!(found.iter().any(|found| found.port() == 7001), "{found:?}");
             let error = find(SERVICE, &[broken]).expect_err("the only server fails");
@@ -264,8 +264,8 @@ mod tests {
         }
         // NXDOMAIN is a final answer, so the second name server is not queried.
         let servers = [
-            server("localhost", &[], WHOLE, RCODE::NameError),
-            server("localhost", &[7001], WHOLE, RCODE::NoError),
+            server("localhost", &[], NOT_TRUNCATED, RCODE::NameError),
+            server("localhost", &[7001], NOT_TRUNCATED, RCODE::NoError),
         ];
         assert_eq!(find(SERVICE, &servers).expect_err("NXDOMAIN").kind(), ErrorKind::NotFound);
     }
@@ -286,7 +286,7 @@ mod tests {
             let mut query = vec![0; usize::from(u16::from_be_bytes(length))];
             stream.read_exact(&mut query).expect("a query");
             let ports = [7001, 7002, 7003];
-            let reply = answer(&query, "localhost", &ports, WHOLE, RCODE::NoError);
+            let reply = answer(&query, "localhost", &ports, NOT_TRUNCATED, RCODE::NoError);
             let length = u16::try_from(reply.len()).expect("the reply fits in 64 KiB");
             stream
                 .write_all(&[&length.to_be_bytes(), &reply[..]].concat())
@@ -300,10 +300,11 @@ mod tests {
     fn name_servers_are_those_of_the_system() {
         let text = "search example.com\nnameserver 10.0.0.53\n# nameserver 10.0.0.54\n\
                     options ndots:2\nnameserver 2001:db8::53\nnameserver\nnameserver x\n";
-        let listed: Vec<String> = listed(text).iter().map(SocketAddr::to_string).collect();
+        let listed: Vec<String> =
+            parse_resolv_conf(text).iter().map(SocketAddr::to_string).collect();
         assert_eq!(listed, ["10.0.0.53:53", "[2001:db8::53]:53"]);
     }
 
-    const WHOLE: PacketFlag = PacketFlag::empty();
+    const NOT_TRUNCATED: PacketFlag = PacketFlag::empty();
     const SERVICE: &str = "_pico-gossip._tcp.example.com";
 }

@@ -76,21 +76,21 @@ impl Balancer {
     }
 
     /// Starts a readiness probe of a node and schedules the next one.
-    fn ask(&mut self, at: usize) {
+    fn start_probe(&mut self, at: usize) {
         let now = self.io.clock.now();
         // If the previous probe is still unanswered, the node is not ready.
         let old = self.nodes.get(at).and_then(|node| node.probe);
         if let Some(end) = old.and_then(|old| self.drop_conn(old, true)) {
-            self.asked(at, &end);
+            self.probe_ended(at, &end);
         }
         let Some(node) = self.nodes.get_mut(at) else { return };
         let probe = Kind::Probe { node: at, answer: Some(Vec::new()) };
         node.probe = Some(self.io.dial(node.backend.admin, Raw::default(), probe));
-        self.io.timers.set(Key::Ask(at), now + ASK_EVERY);
+        self.io.timers.set(Key::Ask(at), now + PROBE_INTERVAL);
     }
 
     /// Records the result of a readiness probe. An unanswered probe counts as not ready.
-    fn learn(&mut self, at: usize, ready: bool) {
+    fn set_ready(&mut self, at: usize, ready: bool) {
         let late = self.io.clock.now() + self.retires_late;
         let Some(node) = self.nodes.get_mut(at) else { return };
         if node.ready && !ready {
@@ -112,9 +112,9 @@ impl Balancer {
     }
 
     /// Removes a connection, and closes its socket if that is still open.
-    fn drop_conn(&mut self, conn: ConnId, there: bool) -> Option<Held<Self>> {
+    fn drop_conn(&mut self, conn: ConnId, is_open: bool) -> Option<Held<Self>> {
         self.io.timers.clear(Key::Connect(conn));
-        if there { self.close(conn) } else { self.io.forget(conn) }
+        if is_open { self.close(conn) } else { self.io.forget(conn) }
     }
 }
 
@@ -161,7 +161,7 @@ impl App for Balancer {
 
     fn fire(&mut self, key: Key) {
         match key {
-            Key::Ask(node) => self.ask(node),
+            Key::Ask(node) => self.start_probe(node),
             Key::Connect(conn) => self.unreachable(conn, true),
         }
     }
@@ -175,10 +175,10 @@ impl App for Balancer {
 }
 
 /// The interval between readiness probes of a node, which is also the probe timeout.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeout for connecting to a node.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of connect attempts per incoming connection after which only untried nodes are
 /// dialed.

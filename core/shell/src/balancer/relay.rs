@@ -1,6 +1,6 @@
 //! Connection handling of the load balancer: relaying bytes and running readiness probes.
 
-use super::{Backend, Balancer, CONNECT, CONNS_MAX};
+use super::{Backend, Balancer, CONNECT_TIMEOUT, CONNS_MAX};
 use pico_core::Outbox;
 use pico_core::host::{App as _, Held, Port, Raw};
 use pico_core::id::ConnId;
@@ -52,7 +52,7 @@ impl Balancer {
 
     /// Dials a node for the incoming connection `front`, passing on the bytes already received from
     /// it. Resets `front` if no node is available.
-    fn dial(&mut self, front: ConnId, waits: Outbox) {
+    fn dial(&mut self, front: ConnId, buffered: Outbox) {
         let Some(Kind::Front { port, tried, .. }) = self.io.conns.get(front).map(|end| &end.own)
         else {
             return;
@@ -73,18 +73,18 @@ impl Balancer {
             return;
         };
         tried.push(node);
-        let back = self.io.dial(to, Raw::new(waits), Kind::Back { front });
+        let back = self.io.dial(to, Raw::new(buffered), Kind::Back { front });
         if let Some(end) = self.io.conns.get_mut(front) {
             end.own = Kind::Front { back: Some(back), port, tried };
         }
-        self.io.timers.set(Key::Connect(back), self.io.clock.now() + CONNECT);
+        self.io.timers.set(Key::Connect(back), self.io.clock.now() + CONNECT_TIMEOUT);
     }
 
     pub(super) fn connected(&mut self, conn: ConnId) {
         self.io.timers.clear(Key::Connect(conn));
         let Some(end) = self.io.conns.get_mut(conn) else { return };
         match end.own {
-            Kind::Probe { .. } => end.machine.outbox.put(QUESTION),
+            Kind::Probe { .. } => end.machine.outbox.put(PROBE_REQUEST),
             Kind::Back { front } => {
                 if self.io.conns.get(front).is_some_and(|front| front.ended) {
                     self.finish(conn);
@@ -98,7 +98,7 @@ impl Balancer {
     pub(super) fn unreachable(&mut self, conn: ConnId, late: bool) {
         let Some(end) = self.drop_conn(conn, late) else { return };
         match end.own {
-            Kind::Probe { node, .. } => self.asked(node, &end),
+            Kind::Probe { node, .. } => self.probe_ended(node, &end),
             Kind::Back { front } => self.dial(front, end.machine.outbox),
             Kind::Front { .. } => {}
         }
@@ -113,7 +113,7 @@ impl Balancer {
                 if answer.contains(&b'\n') {
                     let (node, ready) = (*node, answer.starts_with(b"HTTP/1.1 200 "));
                     end.own = Kind::Probe { node, answer: None };
-                    self.learn(node, ready);
+                    self.set_ready(node, ready);
                 }
             }
             Kind::Front { back: Some(other), .. } | Kind::Back { front: other } => {
@@ -144,7 +144,7 @@ impl Balancer {
             Kind::Probe { node, .. } => {
                 self.finish(conn);
                 if let Some(end) = self.drop_conn(conn, true) {
-                    self.asked(node, &end);
+                    self.probe_ended(node, &end);
                 }
             }
             Kind::Front { .. } | Kind::Back { .. } => {
@@ -171,7 +171,7 @@ impl Balancer {
     pub(super) fn lost(&mut self, conn: ConnId) {
         let Some(end) = self.drop_conn(conn, false) else { return };
         match end.own {
-            Kind::Probe { node, .. } => self.asked(node, &end),
+            Kind::Probe { node, .. } => self.probe_ended(node, &end),
             Kind::Front { back: Some(other), .. } | Kind::Back { front: other } => {
                 self.drop_conn(other, true);
             }
@@ -180,14 +180,14 @@ impl Balancer {
     }
 
     /// Handles the end of a probe connection. If the probe got no response, the node is not ready.
-    pub(super) fn asked(&mut self, node: usize, kind: &Kind) {
+    pub(super) fn probe_ended(&mut self, node: usize, kind: &Kind) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.probe = None;
         }
         if matches!(kind, Kind::Probe { answer: Some(_), .. }) {
-            self.learn(node, false);
+            self.set_ready(node, false);
         }
     }
 }
 
-const QUESTION: &[u8] = b"GET /ready HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
+const PROBE_REQUEST: &[u8] = b"GET /ready HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";

@@ -1,8 +1,8 @@
 //! Accepting connections on a driver's listeners, and tracking their handshakes.
 
-use super::{PAUSE, QUIET, Sockets};
+use super::{ACCEPT_LOG_INTERVAL, RETRY_DELAY, Sockets};
 use crate::acceptor::Acceptor;
-use crate::connection::{Socket, fault, is_of_one};
+use crate::connection::{Socket, fault, is_connection_error};
 use crate::log;
 use crate::platform::Platform;
 use crate::ready::Token;
@@ -14,10 +14,10 @@ use std::mem;
 use std::task::Poll;
 
 impl<P: Platform, L> Sockets<P, L> {
-    pub(super) fn accept(&mut self, place: usize) -> Result<Input<L>, Stop> {
+    pub(super) fn accept(&mut self, index: usize) -> Result<Input<L>, Stop> {
         while self.accept_after.is_none()
-            && self.is_to_accept(place)
-            && let Some(slot) = self.acceptors.get_mut(place)
+            && self.should_accept(index)
+            && let Some(slot) = self.acceptors.get_mut(index)
             && let Some(acceptor) = slot
         {
             let (port, handshakes) = (acceptor.port, self.handshakes.count(acceptor.port));
@@ -47,10 +47,10 @@ impl<P: Platform, L> Sockets<P, L> {
                         self.handshakes.begin(self.now, conn);
                     }
                 }
-                Poll::Ready(Err(error)) if is_of_one(&error) => {}
+                Poll::Ready(Err(error)) if is_connection_error(&error) => {}
                 Poll::Ready(Err(error)) => {
-                    self.accept_after = Some(self.now + PAUSE);
-                    if self.crowded.tell(self.now, QUIET).is_some() {
+                    self.accept_after = Some(self.now + RETRY_DELAY);
+                    if self.accept_errors.tell(self.now, ACCEPT_LOG_INTERVAL).is_some() {
                         log::crowded(fault(&error));
                     }
                 }
@@ -61,20 +61,20 @@ impl<P: Platform, L> Sockets<P, L> {
 
     /// Returns whether this worker should accept on the given listener: it has capacity, and the
     /// connection balancer has selected it. A worker listens on all of its shared ports or on none.
-    fn is_to_accept(&mut self, place: usize) -> bool {
-        let Some(Some(acceptor)) = self.acceptors.get_mut(place) else { return false };
+    fn should_accept(&mut self, index: usize) -> bool {
+        let Some(Some(acceptor)) = self.acceptors.get_mut(index) else { return false };
         let connections = self.connections.len();
         let full = self.wires.is_full(self.handshakes.count(acceptor.port), connections);
-        acceptor.waiting = full && !acceptor.closing;
-        let has_room = !acceptor.waiting;
+        acceptor.paused = full && !acceptor.closing;
+        let has_room = !acceptor.paused;
         let Some(handle) = self.balancer.as_ref().filter(|_| acceptor.is_shared()) else {
             return has_room;
         };
-        let full = self.acceptors.iter().flatten().any(|one| one.is_shared() && one.waiting);
+        let full = self.acceptors.iter().flatten().any(|one| one.is_shared() && one.paused);
         let accepts = handle.accepts(self.now, connections, full);
         match (mem::replace(&mut self.listens, accepts), accepts) {
             (false, true) => self.listen(),
-            (true, false) => self.acceptors.iter_mut().flatten().for_each(Acceptor::rest),
+            (true, false) => self.acceptors.iter_mut().flatten().for_each(Acceptor::deregister),
             (false, false) | (true, true) => {}
         }
         accepts && has_room
@@ -86,20 +86,20 @@ impl<P: Platform, L> Sockets<P, L> {
         let Origin::Accepted(port, _) = origin else { return };
         if self.handshakes.count(port) == 0 {
             let over = self.closed.extract_if(.., |closed| *closed == port);
-            self.known.extend(over.map(Input::Unlistened));
+            self.inputs.extend(over.map(Input::Unlistened));
         }
-        for (place, acceptor) in self.acceptors.iter_mut().enumerate() {
+        for (index, acceptor) in self.acceptors.iter_mut().enumerate() {
             if let Some(acceptor) = acceptor
                 && acceptor.port == port
-                && mem::take(&mut acceptor.waiting)
+                && mem::take(&mut acceptor.paused)
             {
-                self.todo.push_back(Token::Accept(place));
+                self.todo.push_back(Token::Accept(index));
             }
         }
     }
 
     /// Emits a rate-limited event if the connection has failed its handshake or authentication.
-    pub(super) fn distrust(&mut self, conn: ConnId, why: Option<Distrust>) {
+    pub(super) fn report_handshake_failure(&mut self, conn: ConnId, why: Option<Distrust>) {
         if let Some(connection) = self.connections.get_mut(conn)
             && let Some(note) = self.handshakes.distrust(self.now, &mut connection.channel, why)
         {
@@ -107,7 +107,7 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    pub(super) fn accept_again(&mut self) {
+    pub(super) fn resume_accepting(&mut self) {
         self.accept_after = None;
         self.listen();
     }
@@ -129,23 +129,23 @@ impl<P: Platform, L> Sockets<P, L> {
             }
         }
         if let Some(handle) = &self.balancer {
-            self.known.extend(handle.shed(clients, agents).map(|conn| Input::Expiring { conn }));
+            self.inputs.extend(handle.shed(clients, agents).map(|conn| Input::Expiring { conn }));
         }
     }
 
     pub(super) fn unlisten(&mut self, port: Port) {
         self.balancer.iter().for_each(|handle| handle.drain(self.now));
         let mut any = false;
-        for (place, acceptor) in self.acceptors.iter_mut().enumerate() {
+        for (index, acceptor) in self.acceptors.iter_mut().enumerate() {
             if let Some(acceptor) = acceptor
                 && acceptor.port == port
             {
                 (acceptor.closing, any) = (true, true);
-                self.todo.push_back(Token::Accept(place));
+                self.todo.push_back(Token::Accept(index));
             }
         }
         if !any {
-            self.known.push_back(Input::Unlistened(port));
+            self.inputs.push_back(Input::Unlistened(port));
         }
     }
 }

@@ -42,7 +42,7 @@ impl<P: Platform, L> Sockets<P, L> {
                 continue;
             }
             // Queue this read's input ahead of any inputs that the read queues as a side effect.
-            let place = self.known.len();
+            let index = self.inputs.len();
             match self.read(conn, host.room(conn)) {
                 Ok(input) => {
                     // Any input other than data ends the batch, because it may change how the state
@@ -53,15 +53,15 @@ impl<P: Platform, L> Sockets<P, L> {
                     } else {
                         READ_MAX
                     };
-                    self.known.insert(place, input);
+                    self.inputs.insert(index, input);
                     self.batch.push(conn);
                 }
                 Err(Stop::Later) => self.later.push(Token::Read(conn)),
-                Err(Stop::Broken(fault)) => self.lose(conn, fault),
+                Err(Stop::Broken(fault)) => self.fail_connection(conn, fault),
                 Err(Stop::Pending) if host.awaits_rest(conn) => {
                     self.connections
                         .get(conn)
-                        .inspect(|connection| connection.acknowledge(self.turn));
+                        .inspect(|connection| connection.quick_ack(self.turn));
                 }
                 Err(Stop::Pending) => {}
             }
@@ -81,7 +81,7 @@ impl<P: Platform, L> Sockets<P, L> {
     /// peer whose FIN has already arrived.
     fn defer(&mut self, conn: ConnId) -> bool {
         let Some(connection) = self.connections.get_mut(conn) else { return false };
-        connection.deferred = connection.read_in(self.turn) >= READ_MAX;
+        connection.deferred = connection.bytes_read_in(self.turn) >= READ_MAX;
         self.burst.deferred.extend(connection.deferred.then_some(conn));
         connection.deferred
     }
@@ -109,17 +109,17 @@ impl<P: Platform, L> Sockets<P, L> {
     fn read(&mut self, conn: ConnId, room: usize) -> Result<Input<L>, Stop> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
         let open = connection.channel.is_open();
-        let shakes = !open && connection.channel.is_tls();
+        let is_handshaking = !open && connection.channel.is_tls();
         // TLS handshakes in progress get a larger budget than new ones. Otherwise, every handshake
         // in a large burst would time out.
         let most = if connection.channel.has_read() { 8 } else { 1 } * HANDSHAKE_STEPS;
-        if shakes && self.handshake_steps >= most {
+        if is_handshaking && self.handshake_steps >= most {
             return Err(Stop::Later);
         }
-        let before = connection.read_in(self.turn);
+        let before = connection.bytes_read_in(self.turn);
         let found = connection.read(self.turn, room, &mut self.buffer);
         connection.in_batch = found.is_ok();
-        if shakes && connection.read_in(self.turn) > before {
+        if is_handshaking && connection.bytes_read_in(self.turn) > before {
             self.handshake_steps += 1;
         }
         if connection.channel.is_paused() {
@@ -145,13 +145,13 @@ impl<P: Platform, L> Sockets<P, L> {
     pub(super) fn resume(&mut self, host: &impl Host) -> bool {
         let mut paused = mem::take(&mut self.paused);
         for conn in paused.extract_if(.., |conn| host.room(*conn) > 0) {
-            self.read_on(conn);
+            self.resume_reading(conn);
         }
         self.paused = paused;
         !self.todo.is_empty()
     }
 
-    pub(super) fn read_on(&mut self, conn: ConnId) {
+    pub(super) fn resume_reading(&mut self, conn: ConnId) {
         if let Some(connection) = self.connections.get_mut(conn)
             && connection.channel.resume()
         {
@@ -167,7 +167,7 @@ impl<P: Platform, L> Sockets<P, L> {
         {
             self.prefetch(host, iter::once(conn).chain(self.unwritten.iter().copied()));
             if let Some(count) = self.write(conn, host) {
-                self.known.push_back(Input::Sent { conn, count });
+                self.inputs.push_back(Input::Sent { conn, count });
                 self.batch.push(conn);
             }
         }
@@ -189,7 +189,7 @@ impl<P: Platform, L> Sockets<P, L> {
         let written = connection.write(self.turn, outbox, &mut self.buffer);
         if let Ok(count) = written {
             connection.in_batch = true;
-            connection.took(self.now, count, || host.min_rtt(conn));
+            connection.record_write(self.now, count, || host.min_rtt(conn));
             // Mark the bytes as committed, because the state machine handles other inputs before it
             // is notified of this write.
             outbox.inspect(|outbox| outbox.commit(count));
@@ -210,7 +210,7 @@ impl<P: Platform, L> Sockets<P, L> {
                 None
             }
             Err(Stop::Broken(fault)) => {
-                self.lose(conn, fault);
+                self.fail_connection(conn, fault);
                 None
             }
         }
@@ -226,7 +226,7 @@ impl<P: Platform, L> Sockets<P, L> {
             if let Err(Stop::Broken(fault)) = written
                 && !connection.deferred
             {
-                return self.lose(conn, fault);
+                return self.fail_connection(conn, fault);
             }
         } else {
             connection.cork();

@@ -68,10 +68,10 @@ fn a_port_is_said_to_be_closed_behind_the_last_who_was_in_a_handshake_there() {
     assert_eq!(node.workers[0].host.port_events, []);
 
     let mut session = ClientConnection::new(client, NAME.try_into().unwrap()).unwrap();
-    let shaken = thread::spawn(move || session.complete_io(&mut stream).map(|_| stream));
+    let handshake = thread::spawn(move || session.complete_io(&mut stream).map(|_| stream));
     node.until(|node| node.workers[0].host.port_events.len() == 2);
     assert_eq!(node.workers[0].host.port_events, [PortEvent::Accepted, PortEvent::Unlistened]);
-    shaken.join().unwrap().unwrap();
+    handshake.join().unwrap().unwrap();
 }
 
 #[test]
@@ -149,10 +149,10 @@ impl Node {
         let post = Post::new(workers).balanced(LIMIT);
         let worker = |number| {
             let me = Address::Worker(WorkerId(number));
-            let ready = Arc::clone(&post.letterbox(me).unwrap().ready);
-            let own = ports.iter().enumerate().filter(|(place, _)| number == 0 || *place != ADMIN);
-            let acceptors = own.map(|(place, (port, bound))| {
-                Acceptor::open(place, *port, bound.try_clone().unwrap(), &ready).unwrap()
+            let ready = Arc::clone(&post.mailbox(me).unwrap().ready);
+            let own = ports.iter().enumerate().filter(|(index, _)| number == 0 || *index != ADMIN);
+            let acceptors = own.map(|(index, (port, bound))| {
+                Acceptor::open(index, *port, bound.try_clone().unwrap(), &ready).unwrap()
             });
             let (acceptors, notes) = (acceptors.collect(), Arc::new(drop));
             let sockets =
@@ -165,10 +165,10 @@ impl Node {
     }
 
     /// Connects to the port with this index and waits until a worker has accepted the connection.
-    fn connect(&mut self, place: usize) -> TcpStream {
+    fn connect(&mut self, index: usize) -> TcpStream {
         let all = |node: &Self| node.accepted().iter().sum::<usize>();
         let before = all(self);
-        let stream = TcpStream::connect(self.ports[place].1.local_addr().unwrap()).unwrap();
+        let stream = TcpStream::connect(self.ports[index].1.local_addr().unwrap()).unwrap();
         self.until(|node| all(node) > before);
         stream
     }
@@ -186,16 +186,16 @@ impl Node {
             let to = self.ports[PROXY].1.local_addr().unwrap();
             sockets.open(ids.issue(), dial, Origin::Dialled(to), Wire::Plain);
         }
-        sockets.balancer.as_ref().unwrap().holds(sockets.connections.len());
+        sockets.balancer.as_ref().unwrap().set_connections(sockets.connections.len());
     }
 
     /// Sends a byte on each given connection, makes the first worker shed load, and returns the
     /// shed connections as indexes in accept order.
-    fn shed_after<'a>(&mut self, speakers: impl Iterator<Item = &'a mut TcpStream>) -> Vec<usize> {
+    fn shed_after<'a>(&mut self, senders: impl Iterator<Item = &'a mut TcpStream>) -> Vec<usize> {
         self.workers[0].host.received.clear();
         let (since, mut count) = (self.workers[0].sockets.turn + 1, 0);
-        for speaker in speakers {
-            count += speaker.write(b"?").unwrap();
+        for sender in senders {
+            count += sender.write(b"?").unwrap();
         }
         self.until(|node| node.workers[0].host.received.len() == count);
         let worker = &mut self.workers[0];
@@ -204,10 +204,10 @@ impl Node {
         mem::take(&mut worker.host.expiring)
     }
 
-    fn until(&mut self, is_so: impl Fn(&Self) -> bool) {
+    fn until(&mut self, condition: impl Fn(&Self) -> bool) {
         let clock = Clock::start();
-        while !is_so(self) {
-            assert!(clock.now() < Instant::ZERO + PATIENCE, "timed out waiting for the condition");
+        while !condition(self) {
+            assert!(clock.now() < Instant::ZERO + TIMEOUT, "timed out waiting for the condition");
             self.workers.iter_mut().for_each(Worker::turn);
         }
     }
@@ -325,4 +325,4 @@ const ADMIN: usize = 2;
 /// The connection limit per worker.
 const LIMIT: usize = 256;
 const NAME: &str = "node.example";
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);

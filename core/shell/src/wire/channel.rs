@@ -59,7 +59,7 @@ pub struct Channel {
     /// Whether the state machine has been notified of this connection.
     known: bool,
     /// Whether the transport session has received any bytes.
-    begun: bool,
+    has_read: bool,
     /// Plaintext that was read ahead, either while detecting that the client does not use TLS or
     /// together with a proxy's CONNECT response.
     early: BytesMut,
@@ -71,7 +71,7 @@ pub struct Channel {
     sealed: usize,
     /// The error of a failed write. It is held back until the data that the peer sent earlier has
     /// been read.
-    cut: Option<Fault>,
+    write_error: Option<Fault>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,7 +80,7 @@ enum Reading {
     /// Reading is paused until the state machine reports that it has read capacity again.
     Paused,
     /// The peer has closed its side of the stream.
-    Over,
+    Ended,
     /// The TLS handshake failed, and further input is discarded while the error is sent to the
     /// peer. Closing with unread input would reset the connection, and the peer might never see the
     /// error.
@@ -90,9 +90,9 @@ enum Reading {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Finish {
     No,
-    Asked,
+    Requested,
     /// The transport's closing record is queued, but the socket has not accepted it yet.
-    Said,
+    Queued,
     Done,
 }
 
@@ -109,12 +109,12 @@ impl Channel {
             proxy,
             origin,
             known,
-            begun: false,
+            has_read: false,
             early,
             reading,
             finish,
             sealed: 0,
-            cut: None,
+            write_error: None,
         }
     }
 
@@ -144,8 +144,8 @@ impl Channel {
             if full && self.reading == Reading::On {
                 self.reading = Reading::Paused;
             }
-            if full || self.reading == Reading::Over {
-                return Err(self.cut.map_or(Stop::Pending, Stop::Broken));
+            if full || self.reading == Reading::Ended {
+                return Err(self.write_error.map_or(Stop::Pending, Stop::Broken));
             }
             if self.reading == Reading::Discard {
                 return Err(discard(socket));
@@ -158,10 +158,10 @@ impl Channel {
                 if !bytes.is_empty() {
                     return Ok(Event::Bytes(bytes));
                 }
-                if let Some(fault) = self.cut {
+                if let Some(fault) = self.write_error {
                     return Err(Stop::Broken(fault));
                 }
-                self.reading = Reading::Over;
+                self.reading = Reading::Ended;
                 return Ok(Event::End);
             };
             match session.poll() {
@@ -172,7 +172,7 @@ impl Channel {
                 Ok(Some(event)) => {
                     let known = mem::replace(&mut self.known, true);
                     if event == Event::End {
-                        self.reading = Reading::Over;
+                        self.reading = Reading::Ended;
                     }
                     if !known || event != Event::Open {
                         return Ok(event);
@@ -198,14 +198,14 @@ impl Channel {
                     let bytes = socket.read()?;
                     match self.wire.session() {
                         Some(session) if !bytes.is_empty() => {
-                            self.begun = true;
+                            self.has_read = true;
                             session.received(bytes);
                         }
                         Some(_) | None => return self.truncated(),
                     }
                 }
                 Err(_) if self.is_tls() && !self.known => {
-                    (self.reading, self.finish) = (Reading::Discard, Finish::Asked);
+                    (self.reading, self.finish) = (Reading::Discard, Finish::Requested);
                     let _ = self.flush(socket).and_then(|()| self.end(socket));
                 }
                 Err(why) => {
@@ -243,12 +243,12 @@ impl Channel {
             self.end(socket)?;
             return Err(Stop::Pending);
         };
-        if self.cut.is_some() {
+        if self.write_error.is_some() {
             return Err(Stop::Pending);
         }
         let is_tls = self.is_tls();
         let Some(session) = self.wire.session() else {
-            return socket.write(outbox).inspect_err(|stop| self.cut = stop.fault());
+            return socket.write(outbox).inspect_err(|stop| self.write_error = stop.fault());
         };
         self.sealed = session.seal(outbox);
         let (records, broken) = (session.outbox().len(), is_tls && session.cut().is_some());
@@ -257,7 +257,9 @@ impl Channel {
         // which case none can reach the peer. Records that the outer proxy TLS session has
         // committed count as accepted.
         let left = self.wire.session().map(|session| session.outbox());
-        if self.cut.is_none() || left.map(|left| left.len() - left.committed()) != Some(records) {
+        if self.write_error.is_none()
+            || left.map(|left| left.len() - left.committed()) != Some(records)
+        {
             outbox.commit(self.sealed);
         }
         flushed?;
@@ -274,14 +276,14 @@ impl Channel {
     /// byte.
     pub fn finish(&mut self) {
         if self.finish == Finish::No {
-            self.finish = Finish::Asked;
+            self.finish = Finish::Requested;
         }
     }
 
     /// Sends the transport's closing record and the FIN, if a shutdown was requested. All of the
     /// state machine's output must have been written first.
     pub fn end(&mut self, socket: &mut impl Socket) -> Result<(), Stop> {
-        if !matches!(self.finish, Finish::Asked | Finish::Said) {
+        if !matches!(self.finish, Finish::Requested | Finish::Queued) {
             return Ok(());
         }
         if let Some(session) = self.wire.session()
@@ -291,7 +293,7 @@ impl Channel {
                 return Err(Stop::Pending);
             }
             session.finish();
-            self.finish = Finish::Said;
+            self.finish = Finish::Queued;
             self.flush(socket)?;
         }
         socket.finish();
@@ -319,7 +321,7 @@ impl Channel {
 
     /// Returns whether the transport session has received any bytes.
     pub const fn has_read(&self) -> bool {
-        self.begun
+        self.has_read
     }
 
     /// Returns whether the transport is TLS.
@@ -395,7 +397,7 @@ impl Channel {
     /// Returns whether the FIN has been sent, or is waiting only for the transport's closing record
     /// to be written.
     pub fn is_finished(&self) -> bool {
-        matches!(self.finish, Finish::Said | Finish::Done)
+        matches!(self.finish, Finish::Queued | Finish::Done)
     }
 
     /// Switches to the transport for the server if the proxy has accepted the CONNECT request.
@@ -409,16 +411,16 @@ impl Channel {
 
     /// Handles a FIN that was not preceded by the transport's authenticated closing record.
     fn truncated(&mut self) -> Result<Event, Stop> {
-        if let Some(fault) = self.cut {
+        if let Some(fault) = self.write_error {
             return Err(Stop::Broken(fault));
         }
         // Many HTTP implementations close TLS connections without `close_notify`.
         if self.is_tls() && self.is_open() {
-            self.reading = Reading::Over;
+            self.reading = Reading::Ended;
             return Ok(Event::Truncated);
         }
-        let asks = matches!(self.wire, Wire::Connect(_));
-        Err(Stop::Broken(if asks { Fault::Proxy(ProxyError::Ended) } else { Fault::Reset }))
+        let awaits_proxy = matches!(self.wire, Wire::Connect(_));
+        Err(Stop::Broken(if awaits_proxy { Fault::Proxy(ProxyError::Ended) } else { Fault::Reset }))
     }
 
     /// Writes the transport's buffered output: encrypted records and handshake messages.
@@ -426,11 +428,11 @@ impl Channel {
         while let Some(session) = self.wire.session()
             && !session.outbox().is_empty()
         {
-            if self.cut.is_some() {
+            if self.write_error.is_some() {
                 return Err(Stop::Pending);
             }
             let written = socket.write(session.outbox());
-            session.sent(written.inspect_err(|stop| self.cut = stop.fault())?);
+            session.sent(written.inspect_err(|stop| self.write_error = stop.fault())?);
         }
         Ok(())
     }

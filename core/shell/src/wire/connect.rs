@@ -30,14 +30,14 @@ impl ConnectRequest {
     /// Creates a CONNECT request for `server`, given as `host:port`. `user` is an optional
     /// `user:password` pair for HTTP Basic authentication, and `tls` enables TLS to the server.
     pub fn new(server: &str, user: Option<&[u8]>, tls: Option<Profile>) -> Self {
-        let asks = user.map(|user| {
+        let authorization = user.map(|user| {
             let user = BASE64.encode(user);
             format!("Proxy-Authorization: Basic {user}\r\n")
         });
         let head = format!(
             "CONNECT {server} HTTP/1.1\r\nHost: {server}\r\nUser-Agent: pico/{}\r\n{}\r\n",
             env!("CARGO_PKG_VERSION"),
-            asks.unwrap_or_default(),
+            authorization.unwrap_or_default(),
         );
         Self { head: head.into(), authorized: user.is_some(), tls, proxy_tls: None }
     }
@@ -71,9 +71,9 @@ pub struct Connect {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    Asked,
+    AwaitingResponse,
     Open,
-    Over(ProxyError),
+    Failed(ProxyError),
 }
 
 impl Connect {
@@ -81,7 +81,13 @@ impl Connect {
     pub fn new(to: ConnectRequest) -> Self {
         let mut outbox = Outbox::new();
         outbox.put(to.head.as_bytes());
-        Self { to, stage: Stage::Asked, left: HEADS_MAX, inbox: Inbox::default(), outbox }
+        Self {
+            to,
+            stage: Stage::AwaitingResponse,
+            left: HEADS_MAX,
+            inbox: Inbox::default(),
+            outbox,
+        }
     }
 
     /// Creates the outer TLS session if the proxy is an HTTPS proxy.
@@ -110,8 +116,8 @@ impl Connect {
     /// Parses the next response from the inbox and returns the resulting stage, or `None` if the
     /// headers are incomplete.
     fn read_head(&mut self) -> Result<Option<Stage>, ProxyError> {
-        let came = &self.inbox.bytes;
-        let text = came.get(..self.left).unwrap_or(came);
+        let received = &self.inbox.bytes;
+        let text = received.get(..self.left).unwrap_or(received);
         let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
         let mut head = Response::new(&mut fields);
         // Parse leniently, because only the status code and `Proxy-Authenticate` matter.
@@ -128,13 +134,13 @@ impl Connect {
             // A success response that arrives before the request was fully sent cannot belong to
             // it.
             200..=299 if self.outbox.is_empty() => Stage::Open,
-            200..=299 => Stage::Over(ProxyError::Broken),
-            100 | 102..=199 => Stage::Asked,
-            407 => Stage::Over(ProxyError::Unauthorized {
+            200..=299 => Stage::Failed(ProxyError::Broken),
+            100 | 102..=199 => Stage::AwaitingResponse,
+            407 => Stage::Failed(ProxyError::Unauthorized {
                 offered: offered(head.headers),
                 shown: self.to.authorized,
             }),
-            status => Stage::Over(ProxyError::Status(status)),
+            status => Stage::Failed(ProxyError::Status(status)),
         };
         self.inbox.bytes.advance(length);
         self.left -= length;
@@ -148,17 +154,17 @@ impl Session for Connect {
     }
 
     fn poll(&mut self) -> Result<Option<Event>, Distrust> {
-        while self.stage == Stage::Asked {
+        while self.stage == Stage::AwaitingResponse {
             match self.read_head() {
                 Ok(Some(stage)) => self.stage = stage,
-                Ok(None) if self.inbox.complete(|_| 0) => {}
+                Ok(None) if self.inbox.refill(|_| 0) => {}
                 Ok(None) => break,
-                Err(why) => self.stage = Stage::Over(why),
+                Err(why) => self.stage = Stage::Failed(why),
             }
         }
         match self.stage {
-            Stage::Over(why) => Err(Distrust::Proxy(why)),
-            Stage::Asked | Stage::Open => Ok(None),
+            Stage::Failed(why) => Err(Distrust::Proxy(why)),
+            Stage::AwaitingResponse | Stage::Open => Ok(None),
         }
     }
 

@@ -25,20 +25,20 @@ pub struct PendingHandshakes {
     /// The deadlines of the pending TLS handshakes on each port, oldest first.
     tls: BTreeMap<Port, VecDeque<(Instant, ConnId)>>,
     /// Rate limit for reporting failed Noise handshakes.
-    told: Throttle,
+    throttle: Throttle,
     /// Rate limits for reporting failed TLS handshakes, per port and error.
-    told_of_tls: BTreeMap<(Port, TlsError), Throttle>,
+    tls_throttles: BTreeMap<(Port, TlsError), Throttle>,
 }
 
 impl PendingHandshakes {
     /// Starts the timeout of an inbound Noise (cluster) handshake.
     pub fn begin(&mut self, now: Instant, conn: ConnId) {
-        self.waiting.push_back((now + HANDSHAKE, conn));
+        self.waiting.push_back((now + NOISE_TIMEOUT, conn));
     }
 
     /// Starts the timeout of an inbound TLS handshake on `port`.
     pub fn begin_tls(&mut self, now: Instant, port: Port, conn: ConnId) {
-        self.tls.entry(port).or_default().push_back((now + TLS_HANDSHAKE, conn));
+        self.tls.entry(port).or_default().push_back((now + TLS_TIMEOUT, conn));
     }
 
     /// Removes a connection that has completed its handshake or has closed.
@@ -63,7 +63,7 @@ impl PendingHandshakes {
         if self.is_empty() {
             return None;
         }
-        let full = self.waiting.len() > HANDSHAKES;
+        let full = self.waiting.len() > NOISE_HANDSHAKES_MAX;
         let due = |(due, conn): &(Instant, ConnId)| (*due <= now).then_some(*conn);
         let node = self.waiting.front().filter(|_| full).map(|(_, conn)| *conn);
         node.or_else(|| self.oldest().find_map(due))
@@ -97,24 +97,24 @@ impl PendingHandshakes {
         if let Distrust::Tls(why) = why {
             // On an outbound connection, the state machine receives the TLS error and logs it.
             let Origin::Accepted(port, peer) = channel.origin() else { return None };
-            let told = self.told_of_tls.entry((port, why)).or_default();
-            let suppressed = told.tell(now, QUIET)?;
+            let throttle = self.tls_throttles.entry((port, why)).or_default();
+            let suppressed = throttle.tell(now, REPORT_INTERVAL)?;
             return Some(Note::TlsFailed { port, peer, why, suppressed });
         }
-        let suppressed = self.told.tell(now, QUIET)?;
+        let suppressed = self.throttle.tell(now, REPORT_INTERVAL)?;
         Some(Note::Untrusted { peer: channel.peer(), why, suppressed })
     }
 }
 
 /// The timeout for an inbound Noise handshake.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+const NOISE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for an inbound TLS handshake, which is longer because the client may be on a
 /// high-latency link.
-const TLS_HANDSHAKE: Duration = Duration::from_secs(10);
+const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of pending Noise handshakes. Beyond this, the oldest one is evicted.
-const HANDSHAKES: usize = 256;
+const NOISE_HANDSHAKES_MAX: usize = 256;
 /// Minimum interval between reports of the same kind of handshake failure.
-const QUIET: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
@@ -125,15 +125,18 @@ mod tests {
     fn who_takes_too_long_is_late_and_so_is_the_oldest_of_too_many() {
         let (mut handshakes, mut ids) =
             (PendingHandshakes::default(), ConnIds::new(Side::Accepted));
-        let all: Vec<ConnId> = (0..=HANDSHAKES).map(|_| ids.issue()).collect();
+        let all: Vec<ConnId> = (0..=NOISE_HANDSHAKES_MAX).map(|_| ids.issue()).collect();
         let now = Instant::ZERO;
         handshakes.begin(now, all[0]);
         handshakes.begin(now, all[1]);
-        assert_eq!((handshakes.late(now), handshakes.deadline()), (None, Some(now + HANDSHAKE)));
+        assert_eq!(
+            (handshakes.late(now), handshakes.deadline()),
+            (None, Some(now + NOISE_TIMEOUT))
+        );
         handshakes.forget(all[0]);
-        assert_eq!(handshakes.late(now + HANDSHAKE), Some(all[1]));
+        assert_eq!(handshakes.late(now + NOISE_TIMEOUT), Some(all[1]));
         handshakes.forget(all[1]);
-        assert_eq!((handshakes.late(now + HANDSHAKE), handshakes.deadline()), (None, None));
+        assert_eq!((handshakes.late(now + NOISE_TIMEOUT), handshakes.deadline()), (None, None));
         for conn in &all {
             handshakes.begin(now, *conn);
         }
@@ -146,8 +149,8 @@ mod tests {
     fn by_tls_nobody_is_given_up_for_another() {
         let mut handshakes = PendingHandshakes::default();
         let mut ids = ConnIds::new(Side::Accepted);
-        let all: Vec<ConnId> = (0..2 * HANDSHAKES).map(|_| ids.issue()).collect();
-        let (now, due) = (Instant::ZERO, Instant::ZERO + TLS_HANDSHAKE);
+        let all: Vec<ConnId> = (0..2 * NOISE_HANDSHAKES_MAX).map(|_| ids.issue()).collect();
+        let (now, due) = (Instant::ZERO, Instant::ZERO + TLS_TIMEOUT);
         for conn in &all {
             handshakes.begin_tls(now, Port::Proxy, *conn);
         }

@@ -36,7 +36,7 @@ impl Inbox {
     ///
     /// `length` computes the size of the first record from its prefix. Only the missing part of
     /// that record is appended, or all queued input if the record is already complete.
-    pub(super) fn complete(&mut self, length: impl Fn(&[u8]) -> usize) -> bool {
+    pub(super) fn refill(&mut self, length: impl Fn(&[u8]) -> usize) -> bool {
         if self.next.is_empty() {
             if !mem::replace(&mut self.copied, true) {
                 self.bytes = BytesMut::from(&self.bytes[..]);

@@ -26,14 +26,14 @@ enum Stage {
     /// The responder is waiting for the first handshake message.
     Accepting(Cluster, Seed),
     /// The initiator is waiting for the handshake response.
-    Asking(Box<HandshakeState>),
+    Initiating(Box<HandshakeState>),
     /// The handshake is complete, and both sides have the transport keys.
-    Talking(Box<Talk>),
+    Established(Box<Transport>),
     /// The session failed with this error.
-    Over(Distrust),
+    Failed(Distrust),
 }
 
-struct Talk {
+struct Transport {
     keys: TransportState,
     /// The number of records encrypted since the last rekey.
     sealed: u64,
@@ -43,7 +43,7 @@ struct Talk {
     /// replay, so the responder waits for the first valid record.
     proven: bool,
     /// A decrypted record that has not been returned yet.
-    kept: Option<BytesMut>,
+    decrypted: Option<BytesMut>,
     /// Whether the peer has sent its end-of-stream record.
     ended: bool,
     /// Whether we have queued our end-of-stream record.
@@ -54,10 +54,10 @@ impl Noise {
     /// Creates the initiator, with the first handshake message in its outbox.
     pub(super) fn dial(cluster: &Cluster, seed: Seed) -> Self {
         let key = cluster.keys.first().expect("the cluster key ring is not empty");
-        let mut state = builder(cluster, key, seed).build_initiator().expect(PARTS);
-        let mut first = [0; HELLO];
+        let mut state = builder(cluster, key, seed).build_initiator().expect(VALID_PARAMS);
+        let mut first = [0; HANDSHAKE_LEN];
         let length = state.write_message(&[], &mut first).expect("the handshake message fits");
-        let mut noise = Self::new(Stage::Asking(Box::new(state)));
+        let mut noise = Self::new(Stage::Initiating(Box::new(state)));
         noise.put(&first[..length]);
         noise
     }
@@ -122,23 +122,23 @@ impl Session for Noise {
 
     fn poll(&mut self) -> Result<Option<Event>, Distrust> {
         loop {
-            if let Stage::Talking(talk) = &mut self.stage {
-                if talk.ended {
+            if let Stage::Established(transport) = &mut self.stage {
+                if transport.ended {
                     self.inbox = Inbox::default();
                     return Ok(None);
                 }
-                if let Some(bytes) = talk.kept.take() {
-                    return Ok(Some(talk.heard(bytes)));
+                if let Some(bytes) = transport.decrypted.take() {
+                    return Ok(Some(transport.event_for(bytes)));
                 }
             }
             let Some(body) = self.record()? else {
-                if self.inbox.complete(record_length) {
+                if self.inbox.refill(record_length) {
                     continue;
                 }
                 return Ok(None);
             };
             let before = self.is_open();
-            self.take(&body)?;
+            self.process_record(&body)?;
             if self.is_open() && !before {
                 return Ok(Some(Event::Open));
             }
@@ -150,9 +150,9 @@ impl Session for Noise {
             return None;
         }
         match self.stage {
-            Stage::Over(why) => Some(why),
-            Stage::Accepting(..) | Stage::Asking(_) | Stage::Talking(_) => {
-                self.stage = Stage::Over(Distrust::Cut);
+            Stage::Failed(why) => Some(why),
+            Stage::Accepting(..) | Stage::Initiating(_) | Stage::Established(_) => {
+                self.stage = Stage::Failed(Distrust::Cut);
                 Some(Distrust::Cut)
             }
         }
@@ -162,33 +162,33 @@ impl Session for Noise {
         if !self.outbox.is_empty() || !self.is_open() {
             return 0;
         }
-        let Stage::Talking(talk) = &mut self.stage else { return 0 };
+        let Stage::Established(transport) = &mut self.stage else { return 0 };
         let mut record = BytesMut::new();
         let mut taken = 0;
         for mut piece in outbox.pieces() {
-            while !piece.is_empty() && taken < AHEAD {
-                let room = RECORD - record.len();
+            while !piece.is_empty() && taken < ENCRYPT_AHEAD {
+                let room = RECORD_MAX - record.len();
                 let (front, rest) = piece.split_at(piece.len().min(room));
                 record.extend_from_slice(front);
                 taken += front.len();
                 piece = rest;
-                if record.len() == RECORD {
-                    self.outbox.push(talk.seal(&record));
+                if record.len() == RECORD_MAX {
+                    self.outbox.push(transport.seal(&record));
                     record.clear();
                 }
             }
         }
         if !record.is_empty() {
-            self.outbox.push(talk.seal(&record));
+            self.outbox.push(transport.seal(&record));
         }
         taken
     }
 
     fn finish(&mut self) {
-        if let Stage::Talking(talk) = &mut self.stage
-            && !std::mem::replace(&mut talk.finished, true)
+        if let Stage::Established(transport) = &mut self.stage
+            && !std::mem::replace(&mut transport.finished, true)
         {
-            let end = talk.seal(&[]);
+            let end = transport.seal(&[]);
             self.outbox.push(end);
         }
     }
@@ -202,7 +202,7 @@ impl Session for Noise {
     }
 
     fn is_open(&self) -> bool {
-        matches!(&self.stage, Stage::Talking(talk) if talk.proven)
+        matches!(&self.stage, Stage::Established(transport) if transport.proven)
     }
 }
 
@@ -210,15 +210,17 @@ impl Noise {
     /// Removes the next record from the inbox and returns its body, or `None` if it is incomplete.
     fn record(&mut self) -> Result<Option<BytesMut>, Distrust> {
         let wrong = match &self.stage {
-            Stage::Over(why) => return Err(*why),
-            Stage::Accepting(..) | Stage::Asking(_) => Distrust::Clear,
-            Stage::Talking(_) => Distrust::Forged,
+            Stage::Failed(why) => return Err(*why),
+            Stage::Accepting(..) | Stage::Initiating(_) => Distrust::Clear,
+            Stage::Established(_) => Distrust::Forged,
         };
         let Some(head) = self.inbox.bytes.first_chunk() else { return Ok(None) };
         let length = usize::from(u16::from_be_bytes(*head));
         let fits = match &self.stage {
-            Stage::Talking(_) => (TAG..=RECORD + TAG).contains(&length),
-            Stage::Accepting(..) | Stage::Asking(_) | Stage::Over(_) => length == HELLO,
+            Stage::Established(_) => (TAG_LEN..=RECORD_MAX + TAG_LEN).contains(&length),
+            Stage::Accepting(..) | Stage::Initiating(_) | Stage::Failed(_) => {
+                length == HANDSHAKE_LEN
+            }
         };
         if !fits {
             return self.fail(wrong);
@@ -230,31 +232,31 @@ impl Noise {
         Ok(Some(self.inbox.bytes.split_to(length)))
     }
 
-    fn take(&mut self, body: &[u8]) -> Result<(), Distrust> {
+    fn process_record(&mut self, body: &[u8]) -> Result<(), Distrust> {
         match &mut self.stage {
             Stage::Accepting(cluster, seed) => {
-                let Some((talk, answer)) = greet(cluster, seed, body) else {
+                let Some((transport, answer)) = respond(cluster, seed, body) else {
                     return self.fail(Distrust::Key);
                 };
-                self.stage = Stage::Talking(Box::new(Talk::new(talk, false)));
+                self.stage = Stage::Established(Box::new(Transport::new(transport, false)));
                 self.put(&answer);
             }
-            Stage::Asking(state) => {
-                let read = state.read_message(body, &mut [0; HELLO]).is_ok();
-                let old = std::mem::replace(&mut self.stage, Stage::Over(Distrust::Key));
-                let Stage::Asking(state) = old else { return Err(Distrust::Key) };
+            Stage::Initiating(state) => {
+                let read = state.read_message(body, &mut [0; HANDSHAKE_LEN]).is_ok();
+                let old = std::mem::replace(&mut self.stage, Stage::Failed(Distrust::Key));
+                let Stage::Initiating(state) = old else { return Err(Distrust::Key) };
                 let keys = state.into_transport_mode().ok().filter(|_| read);
                 let Some(keys) = keys else { return self.fail(Distrust::Key) };
-                self.stage = Stage::Talking(Box::new(Talk::new(keys, true)));
+                self.stage = Stage::Established(Box::new(Transport::new(keys, true)));
             }
-            Stage::Talking(talk) => match talk.open(body) {
+            Stage::Established(transport) => match transport.open(body) {
                 Some(bytes) => {
-                    talk.proven = true;
-                    talk.kept = Some(bytes);
+                    transport.proven = true;
+                    transport.decrypted = Some(bytes);
                 }
                 None => return self.fail(Distrust::Forged),
             },
-            Stage::Over(why) => return Err(*why),
+            Stage::Failed(why) => return Err(*why),
         }
         Ok(())
     }
@@ -266,7 +268,7 @@ impl Noise {
     }
 
     fn fail<T>(&mut self, why: Distrust) -> Result<T, Distrust> {
-        self.stage = Stage::Over(why);
+        self.stage = Stage::Failed(why);
         self.inbox = Inbox::default();
         self.outbox.clear();
         Err(why)
@@ -278,21 +280,21 @@ impl fmt::Debug for Noise {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let stage = match &self.stage {
             Stage::Accepting(..) => "accepting",
-            Stage::Asking(_) => "asking",
-            Stage::Talking(_) => "talking",
-            Stage::Over(_) => "over",
+            Stage::Initiating(_) => "initiating",
+            Stage::Established(_) => "established",
+            Stage::Failed(_) => "failed",
         };
         f.debug_tuple("Noise").field(&stage).finish()
     }
 }
 
-impl Talk {
+impl Transport {
     const fn new(keys: TransportState, proven: bool) -> Self {
-        let (sealed, opened, kept) = (0, 0, None);
-        Self { keys, sealed, opened, proven, kept, ended: false, finished: false }
+        let (sealed, opened, decrypted) = (0, 0, None);
+        Self { keys, sealed, opened, proven, decrypted, ended: false, finished: false }
     }
 
-    fn heard(&mut self, bytes: BytesMut) -> Event {
+    fn event_for(&mut self, bytes: BytesMut) -> Event {
         if bytes.is_empty() {
             self.ended = true;
             return Event::End;
@@ -302,14 +304,14 @@ impl Talk {
 
     /// Encrypts `plain` into a complete record, including the length prefix.
     fn seal(&mut self, plain: &[u8]) -> BytesMut {
-        let length = u16::try_from(plain.len() + TAG).expect("a record length fits in u16");
+        let length = u16::try_from(plain.len() + TAG_LEN).expect("a record length fits in u16");
         let mut record = BytesMut::zeroed(2 + usize::from(length));
         let (head, body) = record.split_at_mut(2);
         head.copy_from_slice(&length.to_be_bytes());
         let sealed = self.keys.write_message(plain, body);
         assert_eq!(sealed, Ok(usize::from(length)), "failed to encrypt a record");
         self.sealed += 1;
-        if self.sealed == REKEY {
+        if self.sealed == REKEY_AFTER {
             self.sealed = 0;
             self.keys.rekey_outgoing();
         }
@@ -317,10 +319,10 @@ impl Talk {
     }
 
     fn open(&mut self, body: &[u8]) -> Option<BytesMut> {
-        let mut plain = BytesMut::zeroed(body.len().saturating_sub(TAG));
+        let mut plain = BytesMut::zeroed(body.len().saturating_sub(TAG_LEN));
         self.keys.read_message(body, &mut plain).ok()?;
         self.opened += 1;
-        if self.opened == REKEY {
+        if self.opened == REKEY_AFTER {
             self.opened = 0;
             self.keys.rekey_incoming();
         }
@@ -336,13 +338,13 @@ fn record_length(record: &[u8]) -> usize {
 
 /// Tries each cluster key on the initiator's handshake message. Returns the transport keys and the
 /// handshake response if a key matches.
-fn greet(cluster: &Cluster, seed: &Seed, first: &[u8]) -> Option<(TransportState, Vec<u8>)> {
+fn respond(cluster: &Cluster, seed: &Seed, first: &[u8]) -> Option<(TransportState, Vec<u8>)> {
     let fits = |key| {
-        let mut state = builder(cluster, key, seed.clone()).build_responder().expect(PARTS);
-        state.read_message(first, &mut [0; HELLO]).ok().map(|_| state)
+        let mut state = builder(cluster, key, seed.clone()).build_responder().expect(VALID_PARAMS);
+        state.read_message(first, &mut [0; HANDSHAKE_LEN]).ok().map(|_| state)
     };
     let mut state = cluster.keys.iter().find_map(fits)?;
-    let mut answer = vec![0; HELLO];
+    let mut answer = vec![0; HANDSHAKE_LEN];
     let length = state.write_message(&[], &mut answer).ok()?;
     answer.truncate(length);
     Some((state.into_transport_mode().ok()?, answer))
@@ -351,18 +353,18 @@ fn greet(cluster: &Cluster, seed: &Seed, first: &[u8]) -> Option<(TransportState
 fn builder<'a>(cluster: &'a Cluster, key: &'a Key, seed: Seed) -> Builder<'a> {
     let params = PROTOCOL.parse().expect("the Noise protocol name is valid");
     let builder = Builder::with_resolver(params, Box::new(Resolver(seed)));
-    builder.prologue(&cluster.prologue).and_then(|one| one.psk(0, key.bytes())).expect(PARTS)
+    builder.prologue(&cluster.prologue).and_then(|one| one.psk(0, key.bytes())).expect(VALID_PARAMS)
 }
 
 /// The panic message for building a Noise handshake, which cannot fail because of any input.
-const PARTS: &str = "the Noise handshake parameters are valid";
+const VALID_PARAMS: &str = "the Noise handshake parameters are valid";
 
 /// Provides snow's default cryptographic primitives with an RNG derived from a seed.
 struct Resolver(Seed);
 
 impl CryptoResolver for Resolver {
     fn resolve_rng(&self) -> Option<Box<dyn Random>> {
-        Some(Box::new(Rolled(self.0.fork("noise").roll())))
+        Some(Box::new(SeededRng(self.0.fork("noise").roll())))
     }
 
     fn resolve_dh(&self, choice: &DHChoice) -> Option<Box<dyn Dh>> {
@@ -378,9 +380,9 @@ impl CryptoResolver for Resolver {
     }
 }
 
-struct Rolled(Dice);
+struct SeededRng(Dice);
 
-impl Random for Rolled {
+impl Random for SeededRng {
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
         for chunk in bytes.chunks_mut(8) {
             let word = self.0.long().to_le_bytes();
@@ -394,12 +396,12 @@ impl Random for Rolled {
 
 const PROTOCOL: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 /// The size of each of the two handshake messages: a public key and an authentication tag.
-const HELLO: usize = 48;
+const HANDSHAKE_LEN: usize = 48;
 /// The size of the authentication tag that encryption adds to a record.
-const TAG: usize = 16;
+const TAG_LEN: usize = 16;
 /// Maximum plaintext bytes per record.
-const RECORD: usize = 16 * 1024;
+const RECORD_MAX: usize = 16 * 1024;
 /// The number of plaintext bytes to encrypt ahead of writing to the socket.
-const AHEAD: usize = 4 * RECORD;
+const ENCRYPT_AHEAD: usize = 4 * RECORD_MAX;
 /// The number of records in one direction after which that direction is rekeyed.
-const REKEY: u64 = 1 << 16;
+const REKEY_AFTER: u64 = 1 << 16;

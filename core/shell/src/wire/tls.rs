@@ -35,7 +35,7 @@ pub struct Tls {
     /// TLS records waiting for the socket.
     outbox: Outbox,
     /// Events that `poll` has not returned yet.
-    heard: VecDeque<Event>,
+    events: VecDeque<Event>,
 }
 
 enum Side {
@@ -49,12 +49,12 @@ enum Stage {
     Fresh,
     Handshake,
     Open,
-    Over(Distrust),
+    Failed(Distrust),
 }
 
 /// The output to encrypt as soon as rustls is ready to write.
 #[derive(Clone, Copy)]
-enum Say<'a> {
+enum Output<'a> {
     Nothing,
     Bytes(&'a Outbox),
     End,
@@ -65,7 +65,7 @@ enum Step {
     /// rustls has more work to do.
     Again,
     /// rustls encrypted this much output and is now waiting for more input.
-    Rest(Sealed),
+    Idle(Sealed),
     /// The peer has sent `close_notify`.
     End,
 }
@@ -88,7 +88,7 @@ impl Tls {
     pub fn dial(config: Arc<ClientConfig>, name: ServerName<'static>) -> Result<Self, Error> {
         let client = UnbufferedClientConnection::new(config, name)?;
         let mut tls = Self::new(Side::Client(client));
-        tls.run(Say::Nothing);
+        tls.run(Output::Nothing);
         Ok(tls)
     }
 
@@ -108,7 +108,7 @@ impl Tls {
             records_left: u64::MAX,
             inbox: Inbox::default(),
             outbox: Outbox::new(),
-            heard: VecDeque::new(),
+            events: VecDeque::new(),
         }
     }
 }
@@ -120,26 +120,26 @@ impl Session for Tls {
 
     fn poll(&mut self) -> Result<Option<Event>, Distrust> {
         loop {
-            if let Some(event) = self.heard.pop_front() {
+            if let Some(event) = self.events.pop_front() {
                 return Ok(Some(event));
             }
             // Free the drained event queue, so that an idle connection holds no memory for it.
-            self.heard = VecDeque::new();
-            if let Stage::Over(why) = self.stage {
+            self.events = VecDeque::new();
+            if let Stage::Failed(why) = self.stage {
                 return Err(why);
             }
             if self.ended {
                 self.inbox = Inbox::default();
                 return Ok(None);
             }
-            self.run(Say::Nothing);
-            if self.heard.is_empty() && !matches!(self.stage, Stage::Over(_)) {
+            self.run(Output::Nothing);
+            if self.events.is_empty() && !matches!(self.stage, Stage::Failed(_)) {
                 // rustls waits for a complete message, however many records it spans, so limit the
                 // buffered input.
-                if self.inbox.bytes.len() > WHOLE_MAX {
-                    return Err(self.end(TlsError::Broken));
+                if self.inbox.bytes.len() > MESSAGE_BUFFER_MAX {
+                    return Err(self.fail(TlsError::Broken));
                 }
-                if !self.inbox.complete(record_length) {
+                if !self.inbox.refill(record_length) {
                     return Ok(None);
                 }
             }
@@ -151,12 +151,12 @@ impl Session for Tls {
         if !self.outbox.is_empty() || !self.is_open() || self.finished {
             return 0;
         }
-        self.run(Say::Bytes(outbox))
+        self.run(Output::Bytes(outbox))
     }
 
     fn finish(&mut self) {
         if self.is_open() && !self.finished {
-            self.run(Say::End);
+            self.run(Output::End);
             self.finished = true;
         }
     }
@@ -177,7 +177,7 @@ impl Session for Tls {
     /// checks of load balancers.
     fn cut(&mut self) -> Option<Distrust> {
         match self.stage {
-            Stage::Over(why) => Some(why),
+            Stage::Failed(why) => Some(why),
             Stage::Fresh | Stage::Handshake | Stage::Open => None,
         }
     }
@@ -187,73 +187,73 @@ impl Tls {
     /// Processes the received records and then encrypts the given output. Input comes first because
     /// it may require a reply, such as a key update, ahead of the output. Returns the number of
     /// plaintext bytes consumed.
-    fn run(&mut self, say: Say<'_>) -> usize {
+    fn run(&mut self, output: Output<'_>) -> usize {
         // Merge the plaintext of all records into one event, as a read without TLS would.
         let (mut bytes, mut end) = (BytesMut::new(), false);
         let sealed = loop {
-            if self.speaks_clear() {
-                self.answer_clear();
+            if self.is_plain_http() {
+                self.handle_plain_http();
                 break Sealed::default();
             }
             // Only the first byte of the connection is used to detect plain HTTP.
             if self.stage == Stage::Fresh && !self.inbox.bytes.is_empty() {
                 self.stage = Stage::Handshake;
             }
-            let step = self.step(say, &mut bytes);
+            let step = self.step(output, &mut bytes);
             if self.stage == Stage::Handshake && !self.is_handshaking() {
                 self.stage = Stage::Open;
                 self.records_left = self.records_max() / 2;
                 let certificate = self.certificate();
-                self.heard.extend([Event::Open, Event::Negotiated(certificate)]);
+                self.events.extend([Event::Open, Event::Negotiated(certificate)]);
             }
             match step {
                 Ok(Step::Again) => {}
-                Ok(Step::Rest(sealed)) => break sealed,
+                Ok(Step::Idle(sealed)) => break sealed,
                 Ok(Step::End) => end = true,
                 Err(error) => {
                     // Collect the alert for the peer, but take no further step: rustls would fail
                     // on the same bytes again. Send nothing if the keys are exhausted, because
                     // rustls would send `close_notify` and make the truncated stream look complete.
-                    let mut speaks = !self.finished && error != Error::EncryptError;
-                    while speaks && self.has_words() {
-                        speaks = self.step(Say::Nothing, &mut BytesMut::new()).is_ok();
+                    let mut send_alert = !self.finished && error != Error::EncryptError;
+                    while send_alert && self.wants_write() {
+                        send_alert = self.step(Output::Nothing, &mut BytesMut::new()).is_ok();
                     }
-                    self.end(reason(&error));
+                    self.fail(reason(&error));
                     break Sealed::default();
                 }
             }
         };
         if !bytes.is_empty() {
-            self.heard.push_back(Event::Bytes(bytes));
+            self.events.push_back(Event::Bytes(bytes));
         }
         if end {
             self.ended = true;
-            self.heard.push_back(Event::End);
+            self.events.push_back(Event::End);
         }
         let before = self.records_left;
         self.records_left = before.saturating_sub(sealed.records);
         if self.records_left == 0 && before > 0 {
-            self.heard.push_back(Event::Expiring);
+            self.events.push_back(Event::Expiring);
         }
         sealed.bytes
     }
 
     /// Returns whether the peer's first byte looks like plain HTTP rather than a TLS record.
-    fn speaks_clear(&self) -> bool {
+    fn is_plain_http(&self) -> bool {
         // Some HTTP clients send an empty line before the request.
-        let speaks =
+        let is_http =
             |byte: &u8| byte.is_ascii_alphabetic() || self.or_plain && b"\r\n".contains(byte);
-        self.stage == Stage::Fresh && self.inbox.bytes.first().is_some_and(speaks)
+        self.stage == Stage::Fresh && self.inbox.bytes.first().is_some_and(is_http)
     }
 
-    fn answer_clear(&mut self) {
+    fn handle_plain_http(&mut self) {
         if self.or_plain {
-            return self.heard.push_back(Event::Plain(self.inbox.take()));
+            return self.events.push_back(Event::Plain(self.inbox.take()));
         }
         if matches!(self.side, Side::Server(_)) {
             self.outbox.put(USE_HTTPS.as_bytes());
         }
-        self.end(TlsError::Clear);
+        self.fail(TlsError::Clear);
     }
 
     fn is_handshaking(&self) -> bool {
@@ -279,11 +279,11 @@ impl Tls {
     /// Returns the client's leaf certificate, if the client presented one.
     fn certificate(&self) -> Option<Bytes> {
         let Side::Server(server) = &self.side else { return None };
-        server.peer_certificates()?.first().map(|shown| Bytes::copy_from_slice(shown))
+        server.peer_certificates()?.first().map(|leaf| Bytes::copy_from_slice(leaf))
     }
 
     /// Returns whether rustls has pending output that is not in the outbox yet.
-    fn has_words(&self) -> bool {
+    fn wants_write(&self) -> bool {
         match &self.side {
             Side::Server(server) => server.wants_write(),
             Side::Client(client) => client.wants_write(),
@@ -291,14 +291,14 @@ impl Tls {
     }
 
     /// Fails the session and stores the error, because rustls reports an error only once.
-    fn end(&mut self, why: TlsError) -> Distrust {
-        self.stage = Stage::Over(Distrust::Tls(why));
+    fn fail(&mut self, why: TlsError) -> Distrust {
+        self.stage = Stage::Failed(Distrust::Tls(why));
         self.inbox = Inbox::default();
         Distrust::Tls(why)
     }
 
     /// Runs one step of the rustls state machine, appending any decrypted data to `bytes`.
-    fn step(&mut self, say: Say<'_>, bytes: &mut BytesMut) -> Result<Step, Error> {
+    fn step(&mut self, output: Output<'_>, bytes: &mut BytesMut) -> Result<Step, Error> {
         let (records, outbox) = (&mut self.inbox.bytes, &mut self.outbox);
         let most = records.len();
         let read = |record: &[u8]| {
@@ -307,8 +307,12 @@ impl Tls {
             bytes.extend_from_slice(record);
         };
         let (discard, step) = match &mut self.side {
-            Side::Server(server) => take(server.process_tls_records(records), say, read, outbox),
-            Side::Client(client) => take(client.process_tls_records(records), say, read, outbox),
+            Side::Server(server) => {
+                handle_state(server.process_tls_records(records), output, read, outbox)
+            }
+            Side::Client(client) => {
+                handle_state(client.process_tls_records(records), output, read, outbox)
+            }
         };
         records.advance(discard);
         step
@@ -324,9 +328,9 @@ impl fmt::Debug for Tls {
 
 /// Handles one rustls connection state. Returns the number of input bytes to discard and the
 /// outcome of the step.
-fn take<D>(
+fn handle_state<D>(
     status: UnbufferedStatus<'_, '_, D>,
-    say: Say<'_>,
+    output: Output<'_>,
     mut read: impl FnMut(&[u8]),
     outbox: &mut Outbox,
 ) -> (usize, Result<Step, Error>) {
@@ -345,17 +349,17 @@ fn take<D>(
             message.done();
             Ok(Step::Again)
         }
-        ConnectionState::WriteTraffic(mut traffic) => match say {
-            Say::Nothing => Ok(Step::Rest(Sealed::default())),
-            Say::Bytes(bytes) => seal(&mut traffic, bytes, outbox).map(Step::Rest),
-            Say::End => {
+        ConnectionState::WriteTraffic(mut traffic) => match output {
+            Output::Nothing => Ok(Step::Idle(Sealed::default())),
+            Output::Bytes(bytes) => seal(&mut traffic, bytes, outbox).map(Step::Idle),
+            Output::End => {
                 put(outbox, ALERT, |room| traffic.queue_close_notify(room))?;
-                Ok(Step::Rest(Sealed::default()))
+                Ok(Step::Idle(Sealed::default()))
             }
         },
         ConnectionState::PeerClosed => Ok(Step::End),
         ConnectionState::BlockedHandshake | ConnectionState::Closed => {
-            Ok(Step::Rest(Sealed::default()))
+            Ok(Step::Idle(Sealed::default()))
         }
         // Early data (0-RTT) is not supported.
         ConnectionState::ReadEarlyData(_) | _ => Err(Error::General("unexpected TLS state".into())),
@@ -367,8 +371,8 @@ fn take<D>(
 /// incomplete.
 fn record_length(records: &[u8]) -> usize {
     match records {
-        [_, _, _, high, low, ..] => HEAD + usize::from(u16::from_be_bytes([*high, *low])),
-        _ => HEAD,
+        [_, _, _, high, low, ..] => HEADER_LEN + usize::from(u16::from_be_bytes([*high, *low])),
+        _ => HEADER_LEN,
     }
 }
 
@@ -383,8 +387,8 @@ fn encode<D>(mut message: EncodeTlsData<'_, D>, outbox: &mut Outbox) -> Result<(
     Ok(())
 }
 
-/// Encrypts up to [`AHEAD`] bytes of `from` into `to`. Long segments are encrypted directly from
-/// the outbox, and short ones are copied together to share a record.
+/// Encrypts up to [`ENCRYPT_AHEAD`] bytes of `from` into `to`. Long segments are encrypted directly
+/// from the outbox, and short ones are copied together to share a record.
 fn seal<D>(
     traffic: &mut WriteTraffic<'_, D>,
     from: &Outbox,
@@ -397,15 +401,17 @@ fn seal<D>(
         put(to, plain.len(), |room| traffic.encrypt(plain, room))
     };
     let mut short = Vec::new();
-    let mut left = AHEAD;
+    let mut left = ENCRYPT_AHEAD;
     for piece in from.pieces() {
-        for part in piece[..piece.len().min(left)].chunks(RECORD) {
+        for part in piece[..piece.len().min(left)].chunks(RECORD_MAX) {
             left -= part.len();
-            if !short.is_empty() && (part.len() > SHORT || short.len() + part.len() > RECORD) {
+            if !short.is_empty()
+                && (part.len() > COALESCE_MAX || short.len() + part.len() > RECORD_MAX)
+            {
                 encrypt(&short)?;
                 short.clear();
             }
-            if part.len() > SHORT {
+            if part.len() > COALESCE_MAX {
                 encrypt(part)?;
             } else {
                 short.extend_from_slice(part);
@@ -465,17 +471,17 @@ fn reason(error: &Error) -> TlsError {
 
 /// Maximum bytes buffered for an incomplete TLS message: enough for the largest message and the
 /// framing of its records.
-const WHOLE_MAX: usize = 128 * 1024;
+const MESSAGE_BUFFER_MAX: usize = 128 * 1024;
 /// The size of a TLS record header.
-const HEAD: usize = 5;
+const HEADER_LEN: usize = 5;
 /// Maximum plaintext bytes per TLS record.
-const RECORD: usize = 16 * 1024;
+const RECORD_MAX: usize = 16 * 1024;
 /// Maximum plaintext bytes encrypted ahead of writing to the socket.
-const AHEAD: usize = 4 * RECORD;
+const ENCRYPT_AHEAD: usize = 4 * RECORD_MAX;
 /// An upper bound on the bytes that a record adds to its plaintext, in any TLS version.
 const OVERHEAD: usize = 64;
 /// Segments up to this size are copied into a shared record instead of getting their own.
-const SHORT: usize = 4 * 1024;
+const COALESCE_MAX: usize = 4 * 1024;
 /// The payload size of a TLS alert.
 const ALERT: usize = 2;
 /// The response to a client that sends plain HTTP to a TLS port, in the format of `spec/errors.md`.

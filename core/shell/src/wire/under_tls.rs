@@ -25,7 +25,7 @@ pub(super) struct ProxyTls {
 enum Finish {
     No,
     /// The FIN is sent once all encrypted records have been written.
-    Asked,
+    Requested,
     Done,
 }
 
@@ -60,7 +60,7 @@ impl<S: Socket> UnderTls<'_, S> {
             let written = self.socket.write(self.proxy.tls.outbox())?;
             self.proxy.tls.sent(written);
         }
-        if self.proxy.finish == Finish::Asked {
+        if self.proxy.finish == Finish::Requested {
             self.socket.finish();
             self.proxy.finish = Finish::Done;
         }
@@ -116,7 +116,7 @@ impl<S: Socket> Socket for UnderTls<'_, S> {
     fn finish(&mut self) {
         if self.proxy.finish == Finish::No {
             self.proxy.tls.finish();
-            self.proxy.finish = Finish::Asked;
+            self.proxy.finish = Finish::Requested;
             let _ = self.flush();
         }
     }

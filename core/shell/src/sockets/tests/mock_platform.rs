@@ -64,8 +64,8 @@ pub(super) fn wake_ready() {
     WAITING.with_borrow_mut(|waiting| {
         waiting.retain(|(socket, waker)| {
             let Some(socket) = socket.upgrade() else { return false };
-            let asked = PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN);
-            let is_ready = poll(&mut [asked], Some(&Timespec::default())) == Ok(1);
+            let poll_fd = PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN);
+            let is_ready = poll(&mut [poll_fd], Some(&Timespec::default())) == Ok(1);
             if is_ready {
                 waker.wake_by_ref();
             }
@@ -78,10 +78,10 @@ pub(super) fn wake_ready() {
 fn or_wait<T>(
     socket: &Rc<impl AsFd + 'static>,
     cx: &Context<'_>,
-    said: io::Result<T>,
+    result: io::Result<T>,
 ) -> Poll<io::Result<T>> {
-    if !said.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
-        return Poll::Ready(said);
+    if !result.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+        return Poll::Ready(result);
     }
     let socket = Rc::downgrade(socket);
     WAITING.with_borrow_mut(|waiting| waiting.push((socket, cx.waker().clone())));
