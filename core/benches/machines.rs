@@ -1,6 +1,7 @@
-//! What one request costs in each machine: time and allocations.
+//! Measures the time and allocations of one request in each protocol state machine.
 //!
-//! A benchmark reports; it asserts no time. Run `cargo bench -p pico-core`.
+//! The benchmark only reports results and enforces no limits. Run it with `cargo bench -p
+//! pico-core`.
 
 use bytes::BytesMut;
 use divan::{AllocProfiler, Bencher, black_box};
@@ -42,7 +43,7 @@ fn request() -> RequestHead {
     RequestHead::new(http::Method::GET, b"/small", fields)
 }
 
-/// A small request and its response on a kept connection, server side.
+/// Measures a small request and response in the HTTP/1 server, on a keep-alive connection.
 #[divan::bench]
 fn http1_server(bencher: Bencher) {
     let mut machine = server::Machine::new(NOW, Arc::new(Limits::default()));
@@ -65,7 +66,7 @@ fn http1_server(bencher: Bencher) {
         });
 }
 
-/// A small request and its response on a pooled connection, client side.
+/// Measures a small request and response in the HTTP/1 client, on a pooled connection.
 #[divan::bench]
 fn http1_client(bencher: Bencher) {
     let mut machine = client::Machine::new(NOW, Arc::new(Limits::default()));
@@ -83,14 +84,14 @@ fn http1_client(bencher: Bencher) {
     );
 }
 
-/// What waits in an outbox, as one read.
+/// Copies the contents of an outbox into one buffer, as a socket read would return them.
 fn read(outbox: &Outbox) -> BytesMut {
     let mut bytes = BytesMut::with_capacity(outbox.len());
     outbox.pieces().for_each(|piece| bytes.extend_from_slice(piece));
     bytes
 }
 
-/// A small request and its response on a kept HTTP/2 connection, both sides together.
+/// Measures a small request and response on an open HTTP/2 connection, client and server together.
 #[divan::bench]
 fn http2_exchange(bencher: Bencher) {
     use http2::{client, server};
@@ -101,7 +102,7 @@ fn http2_exchange(bencher: Bencher) {
     bencher
         .with_inputs(|| (ask.clone(), reply.clone(), BytesMut::from(&b"hello, tunnel\n"[..])))
         .bench_local_values(|(head, reply, bytes)| {
-            let stream = asks.next_stream().expect("a stream");
+            let stream = asks.next_stream().expect("a stream is available");
             asks.handle(NOW, client::Input::Request { stream, head, end: true });
             asks.handle(NOW, client::Input::Credit(stream, 65_536));
             let wire = read(asks.outbox());
@@ -121,7 +122,7 @@ fn http2_exchange(bencher: Bencher) {
         });
 }
 
-/// One masked message of 200 bytes, written and read.
+/// Measures writing and reading one masked WebSocket message of `size` bytes.
 #[divan::bench(args = [200, 16_384])]
 fn ws_message(bencher: Bencher, size: usize) {
     let limits = Arc::new(Limits::default());
@@ -148,7 +149,7 @@ fn ws_message(bencher: Bencher, size: usize) {
         });
 }
 
-/// Moves the frames of one side to the other and drops what it makes of them, but for `keep`.
+/// Transfers all pending frames from `from` to `to`, and passes the resulting actions to `keep`.
 fn pass(
     from: &mut rpc::Machine<u32>,
     to: &mut rpc::Machine<u32>,
@@ -167,7 +168,7 @@ fn pass(
     }
 }
 
-/// A call without a body and its small answer, both sides of the tunnel.
+/// Measures a call without a body and its small response, on both sides of a tunnel.
 #[divan::bench]
 fn rpc_call(bencher: Bencher) {
     let limits = Arc::new(Limits::default());

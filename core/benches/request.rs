@@ -1,7 +1,8 @@
-//! What one request costs in a worker: from a client's bytes to those of a tunnel and back, on kept
-//! connections, the agent's end of the tunnel included.
+//! Measures the cost of one request in a worker, from the client's bytes to the tunnel and back.
+//! The connections stay open, and the agent's end of the tunnel is included.
 //!
-//! A benchmark reports; it asserts no time. Run `cargo bench -p pico-core --bench request`.
+//! The benchmark only reports results and enforces no limits. Run it with `cargo bench -p pico-core
+//! --bench request`.
 
 use bytes::BytesMut;
 use divan::{AllocProfiler, Bencher};
@@ -30,7 +31,7 @@ const UPLOAD: &[u8] = b"POST /small HTTP/1.1\r\nHost: bench.example.com\r\nUser-
     Accept: */*\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n\
     e\r\nhello, tunnel\n\r\n0\r\n\r\n";
 
-/// A node of one worker, a client and an agent.
+/// A single-worker node with one client and one agent.
 struct Stage {
     node: Node,
     worker: Worker,
@@ -65,9 +66,10 @@ impl Stage {
             stage.tell(Input::Accepted { conn, port, peer });
         }
         stage.tell(Input::Received { conn: up, bytes: BytesMut::from(&asked[..]) });
-        let answer = stage.written.pop().expect("an answer").1;
+        let answer = stage.written.pop().expect("handshake response").1;
         assert!(answer.starts_with(b"HTTP/1.1 101 "), "{answer:?}");
-        let end = answer.windows(4).position(|four| four == b"\r\n\r\n").expect("its end") + 4;
+        let end =
+            answer.windows(4).position(|four| four == b"\r\n\r\n").expect("complete head") + 4;
         stage.agent.handle(NOW, tunnel::Input::Received(BytesMut::from(&answer[end..])));
         stage.pass();
         stage
@@ -106,7 +108,7 @@ impl Stage {
                 Some((Address::Worker(_), letter)) => {
                     self.worker.handle(NOW, Input::Letter(letter));
                 }
-                // Nobody is asked for a token.
+                // This benchmark uses no tokens, so nothing needs verification.
                 Some((Address::Verifier, _)) => {}
                 None => return,
             }
@@ -114,14 +116,15 @@ impl Stage {
     }
 
     fn write(&mut self, conn: ConnId) {
-        let outbox = self.worker.outbox(conn).expect("it is there");
+        let outbox = self.worker.outbox(conn).expect("connection is open");
         let mut bytes = BytesMut::with_capacity(outbox.len());
         outbox.pieces().for_each(|piece| bytes.extend_from_slice(piece));
         self.worker.handle(NOW, Input::Sent { conn, count: bytes.len() });
         self.written.push((conn, bytes));
     }
 
-    /// Carries the tunnel's bytes until none are left. Returns the call that came, if one did.
+    /// Transfers tunnel data in both directions until none is left. Returns the call that the agent
+    /// received, if any.
     fn pass(&mut self) -> Option<StreamId> {
         let mut called = None;
         loop {
@@ -152,7 +155,7 @@ impl Stage {
 
     fn serve(&mut self, request: BytesMut, head: ResponseHead, body: BytesMut) {
         self.tell(Input::Received { conn: self.client, bytes: request });
-        let stream = self.pass().expect("a call");
+        let stream = self.pass().expect("agent receives a call");
         for word in [Word::Response { head, end: false }, Word::Data { bytes: body, end: true }] {
             self.agent.handle(NOW, tunnel::Input::Rpc(rpc::Input::Say { stream, word }));
         }
@@ -178,13 +181,13 @@ fn serve(bencher: Bencher, request: &'static [u8]) {
         .bench_local_values(|(request, head, body)| stage.serve(request, head, body));
 }
 
-/// A small request without a body.
+/// Measures a small request without a body.
 #[divan::bench]
 fn get(bencher: Bencher) {
     serve(bencher, REQUEST);
 }
 
-/// A small request with a chunked body, whose endpoint the host names.
+/// Measures a small request with a chunked body, routed by its `Host` header.
 #[divan::bench]
 fn post(bencher: Bencher) {
     serve(bencher, UPLOAD);

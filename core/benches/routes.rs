@@ -1,6 +1,7 @@
-//! What it takes to find who serves an endpoint, and to hear of a change, among so many.
+//! Measures route lookups and updates in routing tables of different sizes.
 //!
-//! A benchmark reports; it asserts no time. Run `cargo bench -p pico-core --bench routes`.
+//! The benchmark only reports results and enforces no limits. Run it with `cargo bench -p pico-core
+//! --bench routes`.
 
 use divan::{Bencher, black_box};
 use pico_core::id::Boot;
@@ -12,7 +13,7 @@ fn main() {
 
 const MANY: [u32; 3] = [10, 100_000, 1_000_000];
 
-/// The same endpoint again and again, as a client asks for it.
+/// Looks up the same endpoint repeatedly, as one client's requests would.
 #[divan::bench(args = MANY)]
 fn one_is_looked_up(bencher: Bencher, endpoints: u32) {
     let routes = routes(endpoints);
@@ -20,7 +21,7 @@ fn one_is_looked_up(bencher: Bencher, endpoints: u32) {
     bencher.bench_local(|| routes.get(black_box(&one)).len());
 }
 
-/// Another one each time.
+/// Looks up a different endpoint each time.
 #[divan::bench(args = MANY)]
 fn any_is_looked_up(bencher: Bencher, endpoints: u32) {
     let routes = routes(endpoints);
@@ -32,7 +33,7 @@ fn any_is_looked_up(bencher: Bencher, endpoints: u32) {
     bencher.with_inputs(next).bench_local_refs(|one| routes.get(one).len());
 }
 
-/// A change, while workers have the routes as they were before.
+/// Changes one route while workers still hold the previous snapshot of the table.
 #[divan::bench(args = MANY)]
 fn one_changes(bencher: Bencher, endpoints: u32) {
     let mut routes = routes(endpoints);
@@ -59,5 +60,5 @@ fn put(at: u32, weight: u32) -> Change {
 }
 
 fn endpoint(at: u32) -> EndpointId {
-    format!("endpoint-{at:06}").parse().expect("a name")
+    format!("endpoint-{at:06}").parse().expect("valid endpoint name")
 }

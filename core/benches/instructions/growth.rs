@@ -1,20 +1,21 @@
-//! What a request costs as more grows around it: a table, and a picture for the manual.
+//! Measures how the cost of a request scales with load, and produces a table and a chart for the
+//! docs.
 
 use crate::play::{Kind, Scale};
 use crate::{Result, measure};
 use std::fmt::Write as _;
 use std::fs;
 
-/// One thing that there may be more of.
+/// One dimension of background load, such as the number of endpoints.
 pub(crate) struct Dimension {
-    /// What people call it.
+    /// The dimension's name on the command line and in the output.
     name: &'static str,
-    /// How many there are in each measurement.
+    /// The sizes at which the dimension is measured.
     counts: &'static [usize],
     set: fn(&mut Scale) -> &mut usize,
 }
 
-/// All of them.
+/// All measured dimensions.
 pub(crate) const DIMENSIONS: [Dimension; 6] = [
     Dimension { name: "endpoints", counts: &[1, 100, 10_000, 100_000], set: |s| &mut s.endpoints },
     Dimension { name: "tunnels", counts: &[1, 100, 1_000, 20_000], set: |s| &mut s.tunnels },
@@ -24,7 +25,7 @@ pub(crate) const DIMENSIONS: [Dimension; 6] = [
     Dimension { name: "fields", counts: &[1, 10, 50, 100], set: |s| &mut s.fields },
 ];
 
-/// A request with so many others of this dimension around it, written as `endpoints=100`.
+/// Parses an argument such as `endpoints=100` into a small request with that background load.
 pub(crate) fn kind(text: &str) -> Option<Kind> {
     let (name, count) = text.split_once('=')?;
     let dimension = DIMENSIONS.iter().find(|dimension| dimension.name == name)?;
@@ -33,7 +34,7 @@ pub(crate) fn kind(text: &str) -> Option<Kind> {
     Some(Kind::among(scale))
 }
 
-/// Measures all, prints a table and draws it.
+/// Measures every dimension, prints a table and writes the chart.
 pub(crate) fn show() -> Result<()> {
     let mut lines = Vec::new();
     for Dimension { name, counts, .. } in &DIMENSIONS {
@@ -47,9 +48,9 @@ pub(crate) fn show() -> Result<()> {
     Ok(fs::write(file, draw(&lines)?)?)
 }
 
-/// A picture with a line for each dimension: from left to right there is ten times as much of it, and
-/// what a request costs stands above.
-#[expect(clippy::cast_precision_loss, reason = "a picture is not that fine")]
+/// Renders an SVG chart with one line per dimension. The x axis is the size, on a logarithmic
+/// scale, and the y axis is instructions per request.
+#[expect(clippy::cast_precision_loss, reason = "chart coordinates need little precision")]
 fn draw(lines: &[(&str, Vec<(usize, u64)>)]) -> Result<String> {
     let most = lines.iter().flat_map(|(_, points)| points).map(|(_, cost)| *cost).max();
     let top = most.unwrap_or(1).next_multiple_of(STEP);
@@ -75,7 +76,7 @@ fn draw(lines: &[(&str, Vec<(usize, u64)>)]) -> Result<String> {
     Ok(out + "</svg>\n")
 }
 
-/// Instructions between two lines of the picture.
+/// The number of instructions between two grid lines of the chart.
 const STEP: u64 = 50_000;
 const COLOURS: [&str; 6] = ["#2a78d6", "#1baf7a", "#eda100", "#008300", "#4a3aa7", "#e34948"];
 const HEAD: &str = r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 650 310" fill="none" font-family="sans-serif" font-size="12">

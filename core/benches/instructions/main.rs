@@ -1,10 +1,12 @@
-//! How many instructions one request takes in a node's worker, its tunnel and the agent, beside
-//! what it took when `baseline.txt` was written.
+//! Counts the CPU instructions that one request takes in a node's worker, the tunnel and the agent,
+//! and compares them with `baseline.txt`.
 //!
-//! `cargo bench -p pico-core --bench instructions` prints the table; with `-- renew` behind it, it
-//! writes the baseline anew. `-- growth` measures a request while there is more and more around it, and
-//! draws `docs/growth.svg`. Wants Valgrind, whose counts are the same each time for one program:
-//! a busy machine changes nothing, another compiler or C library does.
+//! `cargo bench -p pico-core --bench instructions` prints the comparison. Append `-- renew` to
+//! rewrite the baseline, or `-- growth` to measure a request under increasing load and draw
+//! `docs/growth.svg`.
+//!
+//! Requires Valgrind, whose counts are deterministic for a given binary. Machine load does not
+//! affect them, but a different compiler or C library does.
 
 mod growth;
 mod play;
@@ -27,12 +29,12 @@ fn main() -> Result<()> {
         ["growth"] => growth::show(),
         ["play", kind, count] => {
             let known = KINDS.into_iter().find(|known| known.name == *kind);
-            let kind = known.or_else(|| growth::kind(kind)).ok_or("no such kind")?;
+            let kind = known.or_else(|| growth::kind(kind)).ok_or("unknown scenario")?;
             let mut play = Play::new(&kind);
             (0..count.parse()?).for_each(|_| play.ask());
             Ok(())
         }
-        _ => Err("expected nothing, renew or growth".into()),
+        _ => Err("invalid arguments: expected `renew`, `growth` or none".into()),
     }
 }
 
@@ -42,7 +44,7 @@ fn print() -> Result<()> {
         let line =
             baseline.lines().find_map(|line| line.strip_prefix(kind.name)?.strip_prefix(": "));
         line.and_then(|count| count.parse::<u64>().ok())
-            .ok_or(format!("no baseline: {}", kind.name))
+            .ok_or(format!("no baseline for `{}`: run with `-- renew`", kind.name))
     };
     println!("{:<32} {:>9} {:>9} {:>6}", "instructions per request", "baseline", "now", "ratio");
     for kind in &KINDS {
@@ -52,7 +54,7 @@ fn print() -> Result<()> {
         println!("{:<32} {was:>9} {now:>9} {ratio:>6}", kind.name);
     }
     let by = baseline.lines().next().unwrap_or_default().trim_start_matches("# ");
-    println!("the baseline is of {by}, this of {}", compiler()?);
+    println!("baseline compiler: {by}; current compiler: {}", compiler()?);
     Ok(())
 }
 
@@ -65,21 +67,23 @@ fn renew() -> Result<()> {
     Ok(fs::write(file(), text)?)
 }
 
-/// What so many more requests take, so that the start does not count.
+/// Returns the instructions per request. Subtracts two runs of different lengths to exclude the
+/// startup cost.
 fn measure(kind: &str) -> Result<u64> {
     Ok((count(kind, 2 * REQUESTS)? - count(kind, REQUESTS)?) / REQUESTS)
 }
 
-/// Instructions of a whole process.
+/// Returns the instruction count of a whole process that serves `requests` requests.
 fn count(kind: &str, requests: u64) -> Result<u64> {
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
-        // Else glibc copies much by one instruction, which counts once for each byte.
+        // Stop glibc from copying with `rep movsb`, which Valgrind counts as one instruction per
+        // byte.
         .env("GLIBC_TUNABLES", "glibc.cpu.x86_rep_movsb_threshold=1000000000")
         .arg(std::env::current_exe()?)
         .args(["play", kind, &requests.to_string()])
         .output()
-        .map_err(|error| format!("valgrind, which this needs, does not run: {error}"))?;
+        .map_err(|error| format!("cannot run valgrind, which this benchmark requires: {error}"))?;
     let text = String::from_utf8_lossy(&output.stderr);
     let collected = text.lines().find_map(|line| line.split_once("Collected : "));
     match collected.filter(|_| output.status.success()) {

@@ -1,9 +1,9 @@
-//! A client, one or two nodes of one worker each, an agent and its service, in memory.
+//! An in-memory setup with a client, one or two single-worker nodes, an agent and its service.
 //!
-//! Client and service do as little as they can, because it counts too. What a node's control plane
-//! would tell its worker is said here.
+//! The client and the service do as little as possible, because their instructions are counted too.
+//! This module also stands in for the nodes' control plane.
 
-#![expect(clippy::disallowed_types, reason = "nothing is done in the order of a hash")]
+#![expect(clippy::disallowed_types, reason = "the map is never iterated")]
 
 use crate::seat::Seat;
 use bytes::BytesMut;
@@ -25,50 +25,50 @@ use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// A kind of request.
+/// A benchmark scenario.
 pub(crate) struct Kind {
-    /// Its name in the table.
+    /// The scenario's name in the results table.
     pub name: &'static str,
-    /// Bytes of its body.
+    /// The size of the request body in bytes.
     up: usize,
-    /// Bytes of the answer's body.
+    /// The size of the response body in bytes.
     down: usize,
-    /// How many nodes there are: the client asks the first, the agent is at the last.
+    /// The number of nodes. The client connects to the first, and the agent to the last.
     nodes: usize,
-    /// Whether the client shows a token.
+    /// Whether the client presents a token.
     token: bool,
-    /// What decides whether it is let in.
+    /// The access check that the node applies to the request.
     asked: Asked,
-    /// What else there is.
+    /// The background load.
     scale: Scale,
 }
 
-/// How much there is that a request has nothing to do with.
+/// Background load that is unrelated to the measured request.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Scale {
-    /// Endpoints that other nodes serve.
+    /// The number of endpoints that other nodes serve.
     pub endpoints: usize,
-    /// Tunnels of the same agent, for other endpoints.
+    /// The number of tunnels that the same agent has for other endpoints.
     pub tunnels: usize,
-    /// Calls on the same tunnel that are not answered.
+    /// The number of unanswered calls on the same tunnel.
     pub calls: usize,
-    /// Connections of clients that ask for nothing.
+    /// The number of idle client connections.
     pub connections: usize,
-    /// Other fields in the request's head.
+    /// The number of extra headers in the request.
     pub fields: usize,
-    /// Other nodes.
+    /// The number of other nodes in the cluster.
     pub nodes: usize,
 }
 
-/// What a node asks before it lets a client in.
+/// The access check that a node applies before it forwards a request.
 #[derive(Clone, Copy)]
 enum Asked {
     Nothing,
-    /// For a token, which it has seen before.
+    /// The node requires a token, which is already in its cache.
     Token,
-    /// Whether the endpoint's rule allows it.
+    /// The node checks the endpoint's access rule.
     Rule,
-    /// Whether quotas are left.
+    /// The node checks rate limits.
     Quotas,
 }
 
@@ -94,7 +94,7 @@ const GET: Kind = Kind {
 };
 
 impl Kind {
-    /// A small request, with so much around it.
+    /// Creates the scenario of a small GET request with the given background load.
     pub(crate) const fn among(scale: Scale) -> Self {
         Self { scale, ..GET }
     }
@@ -106,11 +106,11 @@ impl Kind {
             Asked::Token => settings.tokens.push(Port::Proxy),
             Asked::Rule => {
                 let rule = |endpoint: &str| EndpointRule {
-                    endpoint: EndpointPattern::parse(endpoint).expect("a pattern"),
+                    endpoint: EndpointPattern::parse(endpoint).expect("valid endpoint pattern"),
                     access: Access::Public,
                     methods: vec![Method::GET],
-                    paths: vec![PathPattern::parse("/small").expect("a path")],
-                    networks: vec!["192.0.2.0/24".parse().expect("a network")],
+                    paths: vec![PathPattern::parse("/small").expect("valid path pattern")],
+                    networks: vec!["192.0.2.0/24".parse().expect("valid network")],
                 };
                 let rules = ["other-*", "bench"].map(rule).into();
                 settings.endpoints = Arc::new(EndpointRules::new(rules, Hosts::default()));
@@ -124,17 +124,18 @@ impl Kind {
     }
 }
 
-/// All that take part in requests of one kind.
+/// All participants of one running scenario.
 pub(crate) struct Play {
     now: Instant,
     nodes: Vec<Seat<Worker>>,
     agent: Seat<Agent>,
-    /// Connections that nodes accepted.
+    /// The ID generator of each node for accepted connections.
     accepted: Vec<ConnIds>,
-    /// The other end of each end of a connection.
+    /// Maps each end of a connection to the opposite end.
     wires: HashMap<End, End, Hashing>,
-    /// What the worker of each node knows of who serves what, and all of the other nodes.
+    /// The routing table of each node's worker.
     routes: Vec<Routes>,
+    /// The entry node's list of other nodes.
     peers: Arc<Peers>,
     client: ConnId,
     request: Vec<u8>,
@@ -142,23 +143,24 @@ pub(crate) struct Play {
     answered: bool,
 }
 
-/// Looks up in the same time however many there are, and each time in the same.
+/// A hasher with fixed keys, so that lookups take constant time and the same instructions in every
+/// run.
 type Hashing = BuildHasherDefault<DefaultHasher>;
 
-/// Who has an end of a connection, and what it calls it.
+/// One end of a connection: its owner, and the owner's ID for the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum End {
     Client,
-    /// One who gets no answer, by a number.
+    /// A numbered background client that never receives a response.
     Idle(usize),
     Node(usize, ConnId),
     Agent(ConnId),
-    /// What the agent calls it.
+    /// The service's end, identified by the agent's ID for the connection.
     Service(ConnId),
 }
 
 impl Play {
-    /// Everybody is there and connected, and one request has been served.
+    /// Creates and connects all participants, and serves one warm-up request.
     pub(crate) fn new(kind: &Kind) -> Self {
         let now = Instant::ZERO;
         let worker = |at: usize| {
@@ -205,14 +207,14 @@ impl Play {
         self.wires.extend([(one, other), (other, one)]);
     }
 
-    /// One request, a millisecond after the one before.
+    /// Advances the clock by one millisecond and serves one request.
     pub(crate) fn ask(&mut self) {
         self.now = self.now + Duration::from_millis(1);
         self.answered = false;
         let received = &mut self.nodes[0].hands.received;
         received.extend(pieces(&self.request).map(|piece| (self.client, piece)));
         self.settle();
-        assert!(self.answered, "a request without an answer");
+        assert!(self.answered, "the request received no response");
     }
 
     fn settle(&mut self) {
@@ -242,7 +244,7 @@ impl Play {
             if let Letter::Changed(change) = letter {
                 self.spread(&change);
             } else if let Letter::Verify { port, token, .. } = letter {
-                let endpoints = vec![EndpointPattern::parse("*").expect("a pattern")];
+                let endpoints = vec![EndpointPattern::parse("*").expect("valid endpoint pattern")];
                 let lasts = Duration::from_hours(1);
                 let found = Ok(Arc::new(Grant { endpoints, lasts, ..Grant::default() }));
                 let verified = Letter::Verified { port, token, found };
@@ -252,7 +254,8 @@ impl Play {
     }
 
     fn carry_from_agent(&mut self) {
-        // A service may read what followed a body as a request: that connection is not used again.
+        // The agent closes a connection after a request with a body, because the service could
+        // parse unread body bytes as a request.
         for conn in self.agent.hands.closed.drain(..) {
             let other = self.wires.remove(&End::Agent(conn));
             other.and_then(|other| self.wires.remove(&other));
@@ -272,20 +275,20 @@ impl Play {
         }
     }
 
-    /// Somebody reaches a node, and is told so.
+    /// Opens a connection to node `at` and returns the node's end.
     fn accept(&mut self, at: usize, port: Port) -> End {
         let conn = self.accepted[at].issue();
         self.nodes[at].hands.events.push_back(Input::Accepted { conn, port, peer: CLIENT });
         End::Node(at, conn)
     }
 
-    /// What one end wrote comes to the other.
+    /// Delivers the bytes written at one end of a connection to the opposite end.
     fn deliver(&mut self, from: End, bytes: BytesMut) {
         match self.wires[&from] {
             End::Node(at, conn) => self.nodes[at].hands.received.push_back((conn, bytes)),
             End::Agent(conn) => self.agent.hands.received.push_back((conn, bytes)),
             End::Client => self.answered |= bytes.ends_with(LAST),
-            End::Idle(_) => panic!("nobody is answered who waits"),
+            End::Idle(_) => panic!("a background client received a response"),
             End::Service(_) if bytes.starts_with(b"GET /never") => {}
             End::Service(conn) => {
                 if bytes.ends_with(&self.request[self.request.len() - LAST.len()..]) {
@@ -296,9 +299,9 @@ impl Play {
         }
     }
 
-    /// Tells the workers who serves what, once the last of them has the tunnel.
+    /// Distributes a new route to all workers after the last node has accepted the tunnel.
     fn spread(&mut self, change: &Change) {
-        let Change::Put(endpoint, upstream) = change else { panic!("nobody leaves") };
+        let Change::Put(endpoint, upstream) = change else { panic!("unexpected route removal") };
         let last = self.nodes.len() - 1;
         for (at, (node, routes)) in self.nodes.iter_mut().zip(&mut self.routes).enumerate() {
             let place = if at == last { upstream.place } else { Place::Node(boot(last)) };
@@ -310,18 +313,21 @@ impl Play {
     }
 }
 
-/// Endpoints that other nodes serve.
+/// Builds the routes for the endpoints that other nodes serve.
 fn routes(scale: &Scale) -> Routes {
     let mut routes = Routes::new();
     for at in 0..scale.endpoints {
         let upstream =
             Upstream { place: Place::Node(boot(9 + at % scale.nodes.max(1))), weight: 1 };
-        routes.apply(&Change::Put(format!("other-{at}").parse().expect("a name"), upstream));
+        routes.apply(&Change::Put(
+            format!("other-{at}").parse().expect("valid endpoint name"),
+            upstream,
+        ));
     }
     routes
 }
 
-/// The node that the agent is at, and others.
+/// Builds the peer list: the owning node and the background nodes.
 fn peers(last: usize, scale: &Scale) -> Peers {
     let peer =
         |at: usize| Peer { id: format!("node-{at}"), addr: NODE, standing: PeerHealth::Alive };
@@ -330,7 +336,7 @@ fn peers(last: usize, scale: &Scale) -> Peers {
 
 fn agent(now: Instant, others: usize) -> Agent {
     let listener = |name: String| agent::Listener {
-        endpoint: name.parse().expect("a name"),
+        endpoint: name.parse().expect("valid endpoint name"),
         service: agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() },
         host_header: HostHeader::Keep,
     };
@@ -339,7 +345,7 @@ fn agent(now: Instant, others: usize) -> Agent {
     let server = agent::Server { host: NODE.ip().to_string(), port: 8002, prefix: String::new() };
     let mut settings = agent::Settings::new(server, Identity::default(), listeners);
     settings.log_requests = true;
-    Agent::new(now, settings, Seed::from_u64(2), Arc::default()).expect("settings that work")
+    Agent::new(now, settings, Seed::from_u64(2), Arc::default()).expect("valid agent settings")
 }
 
 fn boot(at: usize) -> Boot {
@@ -355,7 +361,7 @@ fn request(body: usize, with_token: bool, fields: usize) -> Vec<u8> {
         head.push_str(&"abcdefghijklmnop".repeat(20));
     }
     for at in 0..fields {
-        write!(head, "\r\nX-Field-{at}: some value").expect("a string takes any text");
+        write!(head, "\r\nX-Field-{at}: some value").expect("writing to a String cannot fail");
     }
     match body {
         0 => format!("GET /small HTTP/1.1\r\n{head}\r\n\r\n").into_bytes(),
@@ -376,14 +382,14 @@ fn with_body(head: &str, length: usize) -> Vec<u8> {
     text
 }
 
-/// What a socket gives at once.
+/// Splits bytes into pieces of the size of one socket read.
 fn pieces(bytes: &[u8]) -> impl Iterator<Item = BytesMut> {
     bytes.chunks(64 * 1024).map(BytesMut::from)
 }
 
-/// A request to which the service says nothing.
+/// A request that the service never answers.
 const UNANSWERED: &[u8] = b"GET /never HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: bench\r\n\r\n";
-/// How every body ends, and nothing else does.
+/// The marker that ends every body and no other data.
 const LAST: &[u8] = b"last";
 const CLIENT: SocketAddr = address(1, 5_000);
 const NODE: SocketAddr = address(2, 8_004);

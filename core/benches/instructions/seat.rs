@@ -1,4 +1,4 @@
-//! A host, and what is under way to it and from it.
+//! A minimal in-memory driver for a [`Host`] state machine.
 
 use bytes::BytesMut;
 use pico_core::host::{Action, Host, Input};
@@ -7,25 +7,25 @@ use pico_core::{Instant, Turn, settle};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-/// A host that is driven as a driver does it, on sockets that take everything at once.
+/// A host and its driver, with simulated sockets that accept all data immediately.
 pub(crate) struct Seat<H: Host> {
     host: H,
     pub hands: Hands<H::Letter>,
 }
 
-/// What a driver has in its hands.
+/// The driver's input and output queues.
 pub(crate) struct Hands<L> {
-    /// What happened, bytes that came aside.
+    /// Pending inputs other than received bytes.
     pub events: VecDeque<Input<L>>,
-    /// Bytes that came.
+    /// Received bytes that the host has not processed yet.
     pub received: VecDeque<(ConnId, BytesMut)>,
-    /// Bytes that were written.
+    /// Bytes that the host has written.
     pub written: VecDeque<(ConnId, BytesMut)>,
     pub dialled: VecDeque<(ConnId, SocketAddr)>,
     pub letters: VecDeque<L>,
     /// Connections that the host has closed.
     pub closed: Vec<ConnId>,
-    /// Connections whose outboxes are to be written.
+    /// Connections whose outbox has to be written.
     writing: Vec<ConnId>,
 }
 
@@ -43,7 +43,7 @@ impl<H: Host> Seat<H> {
         Self { host, hands }
     }
 
-    /// Takes a turn if anything waits for it. Says whether it did.
+    /// Runs the host if it has pending input. Returns whether it ran.
     pub(crate) fn turn(&mut self, now: Instant) -> bool {
         let waits = !self.hands.events.is_empty() || !self.hands.received.is_empty();
         if waits {
@@ -80,14 +80,15 @@ impl<H: Host> Turn<H> for Hands<H::Letter> {
             Action::Dial { conn, to, .. } => self.dialled.push_back((conn, to)),
             Action::Letter { letter, .. } => self.letters.push_back(letter),
             Action::Resolve { ask, host, port } => {
-                let result = Ok(vec![SocketAddr::new(host.parse().expect("an address"), port)]);
+                let result =
+                    Ok(vec![SocketAddr::new(host.parse().expect("host is an IP address"), port)]);
                 self.events.push_back(Input::Resolved { ask, result });
             }
-            // Whoever has room is asked again in each turn.
+            // `Read` needs no handling, because every turn checks the read capacity again.
             Action::Read(_) | Action::Note(_) | Action::Finish(_) => {}
             Action::Close(conn) => self.closed.push(conn),
             Action::Unlisten(_) | Action::Datagram { .. } | Action::Done => {
-                panic!("nothing ends here")
+                panic!("unexpected shutdown or datagram action")
             }
         }
     }

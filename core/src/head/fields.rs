@@ -1,4 +1,4 @@
-//! The fields of a head or a trailer section.
+//! A list of HTTP header or trailer fields.
 
 use super::{KnownName, elements};
 use crate::prefetch::{self, Prefetch};
@@ -8,15 +8,15 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::slice::Iter;
 
-/// The fields of one head or trailer section, in the order in which they came.
+/// The header fields or trailer fields of one message, in their original order.
 ///
-/// They are cheap to move, and clones share them until one is changed: a request passes many queues,
-/// and is kept for a second try that seldom comes.
+/// The list is cheap to move, and clones are copy-on-write. This matters because a request passes
+/// through many queues, and a copy is kept for a retry that is rarely needed.
 #[derive(Clone, Default)]
 pub struct Fields {
     shared: Arc<Shared>,
-    /// The [`Line::bit`] of each. Most fields that are looked for are not there, and this tells so at
-    /// once.
+    /// A Bloom filter of the field names: the union of every field's [`Line::bit`]. Most lookups
+    /// are for absent fields, which the filter detects without a scan.
     filter: u64,
 }
 
@@ -24,58 +24,63 @@ pub struct Fields {
 struct Shared {
     text: Vec<u8>,
     lines: Vec<Line>,
-    /// From where on the text has the lines as a header block does, while they are as they came in one.
+    /// The offset in `text` of the RPC header block that the fields were decoded from. `None` if
+    /// they have another origin or were modified.
     block: Option<u32>,
 }
 
-/// Where in the text one field's name and value lie.
+/// The location of one field's name and value in the buffer of a [`Fields`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Line {
     known: KnownName,
-    /// Nowhere, if the table has the name.
+    /// The location of the name. Unused if the name has a code in the static table.
     name: Span,
     pub(crate) value: Span,
 }
 
-/// A range of a text. Heads are far below 4 GiB; [`Fields`] asserts it.
+/// A byte range in a buffer. The offsets have 32 bits because heads are far smaller than 4 GiB,
+/// which [`Fields`] asserts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Span {
     start: u32,
     end: u32,
 }
 
-#[expect(clippy::inline_always, reason = "so the compiler looks up the names in the code")]
+#[expect(clippy::inline_always, reason = "lets the compiler resolve constant names")]
 impl Fields {
-    /// No fields.
+    /// Creates an empty field list.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// No fields, with room for `count` fields of `bytes` bytes in all.
+    /// Creates an empty field list with capacity for `count` fields and `bytes` bytes in total.
     pub fn with_capacity(count: usize, bytes: usize) -> Self {
         Self::from_text(Vec::with_capacity(bytes), Vec::with_capacity(count))
     }
 
-    /// The fields that lie at `lines` of `text`.
+    /// Creates a field list from a buffer and the locations of the fields in it.
     pub(crate) fn from_text(text: Vec<u8>, lines: Vec<Line>) -> Self {
         Self::from_block(text, lines, None)
     }
 
-    /// The same of a text that is a header block, in which they stand from `start` on.
+    /// Like [`from_text`](Self::from_text), for a buffer that is an RPC header block whose fields
+    /// begin at offset `start`.
     #[inline]
     pub(crate) fn from_block(text: Vec<u8>, lines: Vec<Line>, start: Option<usize>) -> Self {
         let filter = lines.iter().fold(0, |all, line| all | line.bit());
         Self { shared: Arc::new(Shared { text, lines, block: start.map(offset) }), filter }
     }
 
-    /// Appends a field. The caller vouches that `name` is a token and `value` holds no line end
-    /// or NUL; [`valid_name`](super::valid_name) and [`valid_value`](super::valid_value) tell.
+    /// Appends a field.
+    ///
+    /// The caller must ensure that `name` is a token and that `value` contains no CR, LF or NUL.
+    /// Use [`valid_name`](super::valid_name) and [`valid_value`](super::valid_value) to check.
     #[inline(always)]
     pub fn push(&mut self, name: &[u8], value: &[u8]) {
         self.push_parts(name, &[value]);
     }
 
-    /// The same, of a value that is put together.
+    /// Like [`push`](Self::push), but concatenates the value from several parts.
     #[inline(always)]
     pub(crate) fn push_parts(&mut self, name: &[u8], value: &[&[u8]]) {
         self.push_known(KnownName::of(name), name, value);
@@ -94,7 +99,7 @@ impl Fields {
         lines.push(line);
     }
 
-    /// Appends a field whose value lies in the text already.
+    /// Appends a field whose value is already in the buffer.
     #[inline(always)]
     pub(crate) fn push_at(&mut self, name: &[u8], value: Span) {
         let known = KnownName::of(name);
@@ -102,18 +107,19 @@ impl Fields {
         self.add(Line { known, name, value });
     }
 
-    /// Puts a field in front of all others. The caller vouches as for [`push`](Self::push).
+    /// Inserts a field at the front. Has the same requirements as [`push`](Self::push).
     pub(crate) fn push_front(&mut self, name: &[u8], value: &[u8]) {
         self.push(name, value);
         self.last_to_front();
     }
 
-    /// Puts the last field in front of all others.
+    /// Moves the last field to the front.
     pub(crate) fn last_to_front(&mut self) {
         self.own().lines.rotate_right(1);
     }
 
-    /// Puts what `change` makes of a name and its value in the value's place.
+    /// Calls `change` with each field's name and value, and replaces the value if it returns
+    /// `Some`.
     pub(crate) fn rewrite(&mut self, change: impl Fn(&[u8], &[u8]) -> Option<Vec<u8>>) {
         let Shared { text, lines, .. } = self.own();
         for line in lines {
@@ -123,67 +129,70 @@ impl Fields {
         }
     }
 
-    /// Appends a field that lies in the text already.
+    /// Appends a field whose name and value are already in the buffer.
     pub(crate) fn add(&mut self, line: Line) {
         self.filter |= line.bit();
         self.own().lines.push(line);
     }
 
-    /// How many fields there are.
+    /// Returns the number of fields.
     pub fn len(&self) -> usize {
         self.shared.lines.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether the list has no fields.
     pub fn is_empty(&self) -> bool {
         self.shared.lines.is_empty()
     }
 
-    /// Bytes of all names and values.
+    /// Returns the total length of all names and values, in bytes.
     pub fn size(&self) -> usize {
         self.iter().map(|(name, value)| name.len() + value.len()).sum()
     }
 
-    /// About as many, with those of the first line, and known without counting.
+    /// Estimates [`size`](Self::size) plus the length of the start line, in constant time.
     pub(crate) fn text_len(&self) -> usize {
         self.shared.text.len() + self.len() * NAME_BYTES
     }
 
-    /// What they are in a header block, if they came in one and none has changed or moved.
+    /// Returns the fields in their RPC header block encoding, if they were decoded from a block and
+    /// none has been changed or moved.
     pub(crate) fn as_block(&self) -> Option<&[u8]> {
         let Shared { lines, block, .. } = &*self.shared;
         Some(self.at(Span { start: (*block)?, end: lines.last()?.value.end }))
     }
 
-    /// Every field, as name and value.
+    /// Iterates over all fields as pairs of name and value.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.lines().map(|(name, line)| (name, self.at(line.value)))
     }
 
-    /// The names that are not known to be [end-to-end](KnownName::is_end_to_end).
+    /// Iterates over the field names that are not known to be
+    /// [end-to-end](KnownName::is_end_to_end).
     pub(crate) fn names_of_hop(&self) -> impl Iterator<Item = &[u8]> {
         let lines = self.shared.lines.iter().filter(|line| !line.is_end_to_end());
         lines.map(|line| line.name(&self.shared.text))
     }
 
-    /// The value of the first field called `name`, which is given in lower case.
+    /// Returns the value of the first field called `name`, which must be given in lowercase.
     #[inline(always)]
     pub fn get(&self, name: &str) -> Option<&[u8]> {
         self.all(name).next()
     }
 
-    /// The values of all fields called `name`.
+    /// Iterates over the values of all fields called `name`.
     #[inline(always)]
     pub fn all(&self, name: &str) -> impl Iterator<Item = &[u8]> {
         self.lines_of(name).map(|line| self.at(line.value))
     }
 
-    /// Every name, and where its field lies.
+    /// Iterates over all fields as pairs of name and location.
     pub(crate) fn lines(&self) -> impl Iterator<Item = (&[u8], Line)> {
         self.shared.lines.iter().map(|line| (line.name(&self.shared.text), *line))
     }
 
-    /// Where the first field called `name` lies. Its text stays if it is removed.
+    /// Returns the location of the first field called `name`. The location remains valid after the
+    /// field is removed.
     #[inline(always)]
     pub(crate) fn line(&self, name: &str) -> Option<Line> {
         self.lines_of(name).next().copied()
@@ -197,32 +206,36 @@ impl Fields {
         core::iter::from_fn(move || self.find(rest.as_mut()?, index, name))
     }
 
-    /// One copy of this for all who ask stays in the processor's cache.
+    /// Advances `lines` to the next field with the given name. Never inlined, so that all callers
+    /// share one copy in the CPU's instruction cache.
     #[inline(never)]
     fn find<'a>(&self, lines: &mut Iter<'a, Line>, index: u8, name: &[u8]) -> Option<&'a Line> {
         let is = |line: &Line| index != 0 || same_name(self.at(line.name), name);
         lines.find(|line| line.known.index() == index && is(line))
     }
 
-    /// Whether the comma-separated lists in the fields called `name` hold `token`, in any case.
+    /// Returns whether any field called `name` has `token` in its comma-separated list, ignoring
+    /// case.
     #[inline(always)]
     pub fn has_token(&self, name: &str, token: &str) -> bool {
         self.all(name).any(|list| elements(list).any(|e| same_name(e, token.as_bytes())))
     }
 
-    /// Keeps the fields for whose name and value `keep` is true.
+    /// Keeps only the fields for which `keep(name, value)` returns `true`.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) {
         let Shared { text, lines, .. } = self.own();
         lines.retain(|line| keep(line.name(text), slice(text, line.value)));
     }
 
-    /// The same by names alone, of which those stay unasked that are known to be end-to-end.
+    /// Like [`retain`](Self::retain), but filters by name only, and keeps known end-to-end fields
+    /// without calling `keep`.
     pub(crate) fn retain_of_hop(&mut self, keep: impl Fn(&[u8]) -> bool) {
         let keep = |line: &Line, text: &[u8]| line.is_end_to_end() || keep(line.name(text));
         let Shared { text, lines, .. } = &*self.shared;
         let Some(first) = lines.iter().position(|line| !keep(line, text)) else { return };
         if first + 1 == lines.len() {
-            // The others stay where they are in a block.
+            // Removing only the last field leaves the encoded header block valid for the other
+            // fields.
             Arc::make_mut(&mut self.shared).lines.pop();
         } else {
             let Shared { text, lines, .. } = self.own();
@@ -232,8 +245,8 @@ impl Fields {
         }
     }
 
-    /// Puts `value` in the place of the first field called `name`, or behind all if there is none,
-    /// and removes the others of that name. The caller vouches as for [`push`](Self::push).
+    /// Sets the value of the first field called `name` and removes all others with that name.
+    /// Appends a field if there is none. Has the same requirements as [`push`](Self::push).
     pub fn set(&mut self, name: &[u8], value: &[u8]) {
         let mut found = false;
         let value = self.append(value);
@@ -250,7 +263,7 @@ impl Fields {
         }
     }
 
-    /// Appends something to the text that is no field yet.
+    /// Appends bytes to the buffer without adding a field, and returns their location.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Span {
         Span::append(&mut self.own().text, bytes)
     }
@@ -262,7 +275,7 @@ impl Fields {
         shared
     }
 
-    /// What lies there in the text.
+    /// Returns the bytes at `span` in the buffer.
     pub(crate) fn at(&self, span: Span) -> &[u8] {
         slice(&self.shared.text, span)
     }
@@ -277,7 +290,7 @@ impl Prefetch for Fields {
     }
 }
 
-/// Two sections are equal if they hold the same fields in the same order.
+/// Two field lists are equal if they contain the same fields in the same order.
 impl PartialEq for Fields {
     fn eq(&self, other: &Self) -> bool {
         self.len() == other.len() && self.iter().eq(other.iter())
@@ -292,7 +305,7 @@ impl core::fmt::Debug for Fields {
     }
 }
 
-/// Text as it is, and anything else escaped.
+/// Formats bytes for `Debug`, escaping quotes, backslashes and non-printable bytes.
 fn shown(bytes: &[u8]) -> Cow<'_, str> {
     let plain = |b: &u8| matches!(b, b' '..=b'~') && !matches!(b, b'"' | b'\'' | b'\\');
     match core::str::from_utf8(bytes) {
@@ -302,7 +315,7 @@ fn shown(bytes: &[u8]) -> Cow<'_, str> {
 }
 
 impl Line {
-    /// A field of which both parts are slices of `text`.
+    /// Locates a field whose name and value are both subslices of `text`.
     #[inline]
     pub(crate) fn of(text: &[u8], name: &[u8], value: &[u8]) -> Self {
         Self {
@@ -312,12 +325,13 @@ impl Line {
         }
     }
 
-    /// One of a header block, where a name that has come as its code lies nowhere.
+    /// Creates the location of a field in an RPC header block. `name` is empty if the name was sent
+    /// as a static table code.
     pub(crate) const fn new(known: KnownName, name: Span, value: Span) -> Self {
         Self { known, name, value }
     }
 
-    /// What header blocks call its name, if they have a word for it.
+    /// Returns the static table code of the field's name, if it has one.
     pub(crate) fn code(&self) -> Option<u8> {
         self.known.code()
     }
@@ -331,14 +345,15 @@ impl Line {
         self.known.spelling().unwrap_or_else(|| slice(text, self.name))
     }
 
-    /// One of 64 bits, the same for all spellings of its name.
+    /// Returns the field's bit in the 64-bit name filter. The bit does not depend on the name's
+    /// case.
     fn bit(&self) -> u64 {
         bit(self.known.index(), self.name.len())
     }
 }
 
 impl Span {
-    /// Where `part`, a slice of `text`, lies in it.
+    /// Returns the location of `part` in `text`. `part` must be a subslice of `text`, or empty.
     pub(crate) fn of(text: &[u8], part: &[u8]) -> Self {
         if part.is_empty() {
             return Self::default();
@@ -346,14 +361,14 @@ impl Span {
         Self::within(text, part)
     }
 
-    /// The same of a part that lies there even if it is empty.
+    /// Like [`of`](Self::of), but `part` must point into `text` even if it is empty.
     #[inline]
     pub(crate) fn within(text: &[u8], part: &[u8]) -> Self {
         let start = part.as_ptr().addr() - text.as_ptr().addr();
         Self { start: offset(start), end: offset(start + part.len()) }
     }
 
-    /// Puts `part` behind `text`, and says where that is.
+    /// Appends `part` to `text` and returns its location.
     pub(crate) fn append(text: &mut Vec<u8>, part: &[u8]) -> Self {
         let start = offset(text.len());
         text.extend_short(part);
@@ -366,22 +381,23 @@ impl Span {
     }
 
     fn range(self) -> core::ops::Range<usize> {
-        let at = |at| usize::try_from(at).expect("a pointer is at least 32 bits wide");
+        let at = |at| usize::try_from(at).expect("usize has at least 32 bits");
         at(self.start)..at(self.end)
     }
 }
 
 fn slice(text: &[u8], span: Span) -> &[u8] {
-    text.get(span.range()).expect("a span lies within the text that it was cut from")
+    text.get(span.range()).expect("span is within the bounds of its buffer")
 }
 
-/// Whether two names differ by case at most.
+/// Returns whether two names are equal, ignoring ASCII case.
 #[inline]
 pub(crate) fn same_name(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && same_letters(one, other)
 }
 
-/// Compares eight bytes at once, which the standard library does not for names as short as most.
+/// Compares equal-length names case-insensitively, eight bytes at a time. The standard library does
+/// not do that for strings as short as typical field names.
 #[inline(never)]
 fn same_letters(one: &[u8], other: &[u8]) -> bool {
     let same = |(a, b): (&[u8; 8], &[u8; 8])| same_word(*a, *b);
@@ -398,29 +414,29 @@ fn same_letters(one: &[u8], other: &[u8]) -> bool {
     }
 }
 
-/// Whether two words differ in nothing but the bit that says the case of a letter.
+/// Compares eight bytes, ignoring the case of ASCII letters (SWAR: SIMD within a register).
 fn same_word(one: [u8; 8], other: [u8; 8]) -> bool {
     let each = |byte| u64::from_ne_bytes([byte; 8]);
     let (one, other) = (u64::from_ne_bytes(one), u64::from_ne_bytes(other));
     let lower = one & each(0x7f) | each(0x20);
-    // The highest bit of each byte says whether it is so high, and nothing is carried into the next.
+    // Sets the top bit of each byte that is at least `byte`. No carry crosses a byte boundary.
     let from = |byte: u8| lower + each(0x80 - byte);
     let letters = from(b'a') & !from(b'z' + 1) & !one & each(0x80);
     (one ^ other) & !(letters >> 2) == 0
 }
 
-/// The bit of a name with this index in the table. Most of those that are not there share their length
-/// with none that is looked for.
+/// Returns the filter bit for a name, given its static table index and length. Names outside the
+/// table use their length, which rarely equals the length of a name that is looked up.
 #[inline]
 fn bit(index: u8, len: usize) -> u64 {
     1 << (if index == 0 { len.wrapping_add(32) } else { usize::from(index) } % 64)
 }
 
-/// Bytes of a usual name.
+/// The assumed length of a typical field name, in bytes.
 const NAME_BYTES: usize = 12;
 
 fn offset(at: usize) -> u32 {
-    u32::try_from(at).expect("a head is shorter than 4 GiB")
+    u32::try_from(at).expect("message head is smaller than 4 GiB")
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! Message heads: one buffer and ranges, so that names keep their case and order and values
-//! their bytes (RFC 9110, section 5).
+//! HTTP message heads: the start line and the header fields.
+//!
+//! A head is stored as one buffer plus byte ranges, which preserves the case and order of field
+//! names and the exact bytes of field values (RFC 9110, section 5).
 
 mod fields;
 mod static_table;
@@ -12,40 +14,41 @@ use crate::reason::Reason;
 use core::net::Ipv6Addr;
 use http::{Method, StatusCode};
 
-/// The head of a request: method, target and fields.
+/// The head of an HTTP request: its method, request target and header fields.
 #[derive(Clone)]
 pub struct RequestHead {
-    /// The method, case-sensitive.
+    /// The request method, which is case-sensitive.
     pub method: Method,
-    /// The fields.
+    /// The header fields.
     pub fields: Fields,
     target: Span,
 }
 
 impl RequestHead {
-    /// A head of these parts. The caller vouches that `target` holds visible ASCII only.
+    /// Creates a request head. The caller must ensure that `target` contains only visible ASCII.
     pub fn new(method: Method, target: &[u8], mut fields: Fields) -> Self {
         let target = fields.append(target);
         Self { method, fields, target }
     }
 
-    /// A head whose target lies at `target` of the text of `fields`.
+    /// Creates a request head whose target is already stored in the buffer of `fields`.
     pub(crate) fn from_text(method: Method, target: Span, fields: Fields) -> Self {
         Self { method, fields, target }
     }
 
-    /// The request target, as it was sent.
+    /// Returns the request target as it was sent.
     pub fn target(&self) -> &[u8] {
         self.fields.at(self.target)
     }
 
-    /// The parts of a target in absolute form, `None` for one in another form. Whoever asks where
-    /// a request goes must ask here, so that all find the same host.
+    /// Splits an absolute-form target into its parts, or returns `None` for any other form.
+    ///
+    /// All routing code must use this method, so that every component finds the same host.
     ///
     /// # Errors
     ///
-    /// [`Reason::BadRequest`] if the authority is no host with or without a port: it is empty, has
-    /// user information, or a byte that no host has.
+    /// Returns [`Reason::BadRequest`] if the authority is not a host with an optional port: it is
+    /// empty, contains user information, or contains a byte that is invalid in a host.
     pub fn absolute(&self) -> Result<Option<Absolute<'_>>, Reason> {
         let target = self.target();
         let after = |scheme: &[u8]| {
@@ -61,18 +64,18 @@ impl RequestHead {
         Ok(Some(Absolute { authority, origin }))
     }
 
-    /// Puts another target in the place of the present one.
+    /// Replaces the request target.
     pub fn set_target(&mut self, target: &[u8]) {
         self.target = self.fields.append(target);
     }
 }
 
-/// A target in absolute form (RFC 9112, section 3.2.2), without its scheme.
+/// An absolute-form request target (RFC 9112, section 3.2.2), without its scheme.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Absolute<'a> {
-    /// The host, and the port if there is one.
+    /// The host and optional port.
     pub authority: &'a [u8],
-    /// Path and query as they were sent, either of which may be missing.
+    /// The path and query as they were sent. Either may be missing.
     pub origin: &'a [u8],
 }
 
@@ -92,29 +95,29 @@ impl core::fmt::Debug for RequestHead {
     }
 }
 
-/// The head of a response: status, reason phrase and fields.
+/// The head of an HTTP response: its status code, reason phrase and header fields.
 #[derive(Clone)]
 pub struct ResponseHead {
-    /// The status code, 100 to 999.
+    /// The status code, from 100 to 999.
     pub status: StatusCode,
-    /// The fields.
+    /// The header fields.
     pub fields: Fields,
     phrase: Span,
 }
 
 impl ResponseHead {
-    /// A head of these parts. The caller vouches that `phrase` holds no line end or NUL.
+    /// Creates a response head. The caller must ensure that `phrase` contains no CR, LF or NUL.
     pub fn new(status: StatusCode, phrase: &[u8], mut fields: Fields) -> Self {
         let phrase = fields.append(phrase);
         Self { status, fields, phrase }
     }
 
-    /// A head whose phrase lies at `phrase` of the text of `fields`.
+    /// Creates a response head whose reason phrase is already stored in the buffer of `fields`.
     pub(crate) fn from_text(status: StatusCode, phrase: Span, fields: Fields) -> Self {
         Self { status, fields, phrase }
     }
 
-    /// The reason phrase, which may be empty.
+    /// Returns the reason phrase, which may be empty.
     pub fn phrase(&self) -> &[u8] {
         self.fields.at(self.phrase)
     }
@@ -136,8 +139,10 @@ impl core::fmt::Debug for ResponseHead {
     }
 }
 
-/// The elements of a comma-separated list (RFC 9110, section 5.6.1), blanks around them removed
-/// and empty ones left out. Commas within quoted strings do not separate.
+/// Iterates over the elements of a comma-separated list (RFC 9110, section 5.6.1).
+///
+/// Trims whitespace around each element and skips empty elements. A comma inside a quoted string is
+/// not a separator.
 pub fn elements(list: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(list);
     let parts = core::iter::from_fn(move || {
@@ -152,9 +157,9 @@ pub fn elements(list: &[u8]) -> impl Iterator<Item = &[u8]> {
     parts.map(<[u8]>::trim_ascii).filter(|part| !part.is_empty())
 }
 
-/// Where the first comma is that separates.
+/// Returns the position of the first comma that is outside a quoted string.
 fn separator(list: &[u8]) -> Option<usize> {
-    // Most lists have one element.
+    // Fast path: most lists have a single element.
     list.iter().find(|byte| **byte == b',')?;
     let mut quoted = false;
     let mut escaped = false;
@@ -171,20 +176,21 @@ fn separator(list: &[u8]) -> Option<usize> {
     })
 }
 
-/// Whether `name` is a token (RFC 9110, section 5.6.2), as field names and methods are.
+/// Returns whether `name` is a token (RFC 9110, section 5.6.2), as field names and methods must be.
 pub fn valid_name(name: &[u8]) -> bool {
     let tchar = |b: &u8| TCHAR.get(usize::from(*b)).is_some_and(|is| *is);
     !name.is_empty() && name.iter().all(tchar)
 }
 
-/// Whether `value` may stand as a field value (RFC 9110, section 5.5): no control bytes but tab,
-/// and no blank at either end.
+/// Returns whether `value` is a valid field value (RFC 9110, section 5.5): it has no control bytes
+/// except tab, and no leading or trailing whitespace.
 pub fn valid_value(value: &[u8]) -> bool {
     let blank = |byte: &u8| *byte <= b' ';
     !value.first().is_some_and(blank) && !value.last().is_some_and(blank) && valid_phrase(value)
 }
 
-/// Whether `phrase` may stand as a reason phrase (RFC 9112, section 4): no control bytes but tab.
+/// Returns whether `phrase` is a valid reason phrase (RFC 9112, section 4): it has no control bytes
+/// except tab.
 pub(crate) fn valid_phrase(phrase: &[u8]) -> bool {
     let is_clear = if phrase.len() >= 16 {
         has_no_controls::<16>(phrase)
@@ -196,7 +202,8 @@ pub(crate) fn valid_phrase(phrase: &[u8]) -> bool {
     is_clear || phrase.iter().all(|byte| matches!(byte, b'\t' | b' '..=b'~' | 0x80..))
 }
 
-/// Whether `text` has `N` bytes or more, and no control byte. The compiler asks that of `N` at once.
+/// Returns whether `text` has at least `N` bytes and no control byte. Checks `N` bytes at a time,
+/// so that the compiler can vectorize the loop.
 #[inline]
 fn has_no_controls<const N: usize>(text: &[u8]) -> bool {
     let control = |byte: &u8| u8::from(byte.is_ascii_control());
@@ -204,18 +211,18 @@ fn has_no_controls<const N: usize>(text: &[u8]) -> bool {
     text.last_chunk().is_some_and(clear) && text.as_chunks().0.iter().all(clear)
 }
 
-/// Whether `target` may stand as a request target: visible ASCII, and some of it.
+/// Returns whether `target` is non-empty and consists of visible ASCII, as a request target must.
 pub fn valid_target(target: &[u8]) -> bool {
     !target.is_empty() && target.iter().all(u8::is_ascii_graphic)
 }
 
-/// Whether `byte` may stand in a host's name (RFC 3986, section 3.2.2), the comma aside: that
-/// could be two hosts.
+/// Returns whether `byte` is valid in a host name (RFC 3986, section 3.2.2). The comma is excluded
+/// because it could be read as separating two hosts.
 fn is_host_byte(byte: u8) -> bool {
     HOST_BYTES.get(usize::from(byte)).is_some_and(|is| *is)
 }
 
-/// Whether `authority` is a host, with a port or without (RFC 3986, section 3.2).
+/// Returns whether `authority` is a host with an optional port (RFC 3986, section 3.2).
 pub(crate) fn valid_authority(authority: &[u8]) -> bool {
     let literal = authority.starts_with(b"[");
     let end = authority.iter().position(|b| *b == if literal { b']' } else { b':' });
@@ -236,13 +243,13 @@ pub(crate) fn valid_authority(authority: &[u8]) -> bool {
     named && numbered
 }
 
-/// Whether each `%` begins an escape (RFC 3986, section 2.1).
+/// Returns whether every `%` starts a valid percent-encoded byte (RFC 3986, section 2.1).
 fn valid_escapes(text: &[u8]) -> bool {
     let mut parts = text.split(|b| *b == b'%').skip(1);
     parts.all(|part| part.get(..2).is_some_and(|code| code.iter().all(u8::is_ascii_hexdigit)))
 }
 
-/// The bytes of which tokens are made.
+/// Lookup table of the bytes that are valid in a token (`tchar` in RFC 9110).
 static TCHAR: [bool; 256] = letters_and(b"!#$%&'*+-.^_`|~");
 
 static HOST_BYTES: [bool; 256] = letters_and(b"-._~%!$&'()*+;=");
@@ -250,7 +257,7 @@ static HOST_BYTES: [bool; 256] = letters_and(b"-._~%!$&'()*+;=");
 #[expect(
     clippy::indexing_slicing,
     clippy::as_conversions,
-    reason = "evaluated by the compiler, which would refuse"
+    reason = "errors here occur at compile time"
 )]
 const fn letters_and(marks: &[u8]) -> [bool; 256] {
     let mut table = [false; 256];

@@ -1,27 +1,28 @@
-//! The static table of field names, each in its lower-case and its usual spelling (`spec/rpc.md`).
+//! The static table of common field names in the RPC protocol (`spec/rpc.md`). Each name has a
+//! lowercase and a conventionally capitalized spelling.
 //!
-//! A field's name is looked up once, when it comes. From then on it is a number to all who look for
-//! it, pass it on or write it into a header block.
+//! A field's name is looked up once, on arrival. Searching, forwarding and encoding the field then
+//! use its number instead of its text.
 
 use super::same_name;
 use crate::short_bytes::equal;
 
-/// What the table knows of a name: by default, nothing.
+/// The result of looking up a field name in the static table. The default means "not found".
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct KnownName {
-    /// Its place, counted from 1, however it is spelt.
+    /// The name's position in the table, starting at 1, regardless of case.
     index: u8,
-    /// What the wire calls it, if the table has it in this very spelling.
+    /// The name's code on the wire, or 0 if the table does not have this exact spelling.
     code: u8,
 }
 
-/// Set in the code of a name in its usual spelling rather than in lower case.
+/// The bit of a code that selects the capitalized spelling instead of the lowercase one.
 const USUAL: u8 = 0x80;
 
 impl KnownName {
-    /// Looks a name up.
+    /// Looks up a field name in the static table.
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "so the compiler does it for a name in the code")]
+    #[expect(clippy::inline_always, reason = "lets the compiler resolve constant names")]
     pub(crate) fn of(name: &[u8]) -> Self {
         let index = TABLES.slots.get(slot(name)).copied().unwrap_or(0);
         let code =
@@ -33,29 +34,29 @@ impl KnownName {
         }
     }
 
-    /// The name of this code, if it is one.
+    /// Returns the name for a wire code, or `None` if the code is not assigned.
     pub(crate) fn from_code(code: u8) -> Option<Self> {
         let index = code & !USUAL;
         (1..=NAMES.len()).contains(&usize::from(index)).then_some(Self { index, code })
     }
 
-    /// What the wire calls it, if it has a word for it.
+    /// Returns the name's code on the wire, if it has one.
     pub(crate) fn code(self) -> Option<u8> {
         Some(self.code).filter(|code| *code != 0)
     }
 
-    /// The name, if it has a code.
+    /// Returns the name's text, if the name has a code.
     pub(super) fn spelling(self) -> Option<&'static [u8]> {
         spelling(self.code)
     }
 
-    /// The same for all spellings of a name, and 0 for all that are not in the table.
+    /// Returns the table index, which ignores case, or 0 for a name that is not in the table.
     pub(super) const fn index(self) -> u8 {
         self.index
     }
 
-    /// Whether no hop has a say in it: it is known, and is neither of one hop, nor Pico's, nor tells of
-    /// a client or where a body ends.
+    /// Returns whether the field is known to need no processing by a proxy. Such a field is in the
+    /// table and is not a hop-by-hop, `X-Pico-*`, forwarding or framing header.
     pub(super) fn is_end_to_end(self) -> bool {
         TABLES.end_to_end.get(usize::from(self.index)).is_some_and(|is| *is)
     }
@@ -66,9 +67,9 @@ fn spelling(code: u8) -> Option<&'static [u8]> {
     TABLES.spellings.get(usize::from(code)).copied().flatten()
 }
 
-/// A perfect hash of the names, whatever their case. The compiler says if one more name needs another
-/// factor.
-#[expect(clippy::indexing_slicing, reason = "a name of two bytes has an eighth last, or a first")]
+/// A case-insensitive perfect hash of the names in the table. If a new name collides, compilation
+/// fails and the multiplier has to be changed.
+#[expect(clippy::indexing_slicing, reason = "the pattern guarantees at least two bytes")]
 #[expect(clippy::as_conversions, clippy::cast_possible_truncation, reason = "`From` is not const")]
 #[inline]
 const fn slot(name: &[u8]) -> usize {
@@ -78,17 +79,17 @@ const fn slot(name: &[u8]) -> usize {
     (key.wrapping_mul(0x9a9e_994d) >> 22) as usize
 }
 
-/// What is looked up.
+/// Lookup tables that are computed from [`NAMES`] at compile time.
 struct NameTables {
-    /// The index of each name, at its hash.
+    /// Maps a name's hash to its index.
     slots: [u8; 1024],
-    /// Its spellings, at their codes.
+    /// Maps a code to its spelling.
     spellings: [Option<&'static [u8]>; 256],
-    /// Whether it is [end-to-end](KnownName::is_end_to_end), at its index.
+    /// Maps an index to whether the field is [end-to-end](KnownName::is_end_to_end).
     end_to_end: [bool; 256],
 }
 
-#[expect(clippy::indexing_slicing, reason = "evaluated by the compiler, which would refuse")]
+#[expect(clippy::indexing_slicing, reason = "errors here occur at compile time")]
 #[expect(clippy::as_conversions, reason = "`From` is not const")]
 static TABLES: NameTables = {
     let (mut slots, mut spellings, mut end_to_end) = ([0; 1024], [None; 256], [false; 256]);
@@ -97,7 +98,7 @@ static TABLES: NameTables = {
         let (lower, usual) = NAMES[index as usize];
         let (lower, usual) = (lower.as_bytes(), usual.as_bytes());
         index += 1;
-        assert!(slots[slot(lower)] == 0, "two names have one hash");
+        assert!(slots[slot(lower)] == 0, "hash collision: change the multiplier in `slot`");
         slots[slot(lower)] = index;
         spellings[index as usize] = Some(lower);
         spellings[(index | USUAL) as usize] = Some(usual);
@@ -122,7 +123,7 @@ static TABLES: NameTables = {
     NameTables { slots, spellings, end_to_end }
 };
 
-/// Index 1 is the first. The order is part of the protocol.
+/// The field names, starting at index 1. Their order is part of the wire protocol.
 const NAMES: [(&str, &str); 119] = [
     ("host", "Host"),
     ("user-agent", "User-Agent"),

@@ -1,4 +1,4 @@
-//! Bodies on the wire: decoding and encoding their framing (RFC 9112, sections 6 and 7).
+//! Decoding and encoding of HTTP/1 body framing (RFC 9112, sections 6 and 7).
 
 use super::framing::Body;
 use super::head::{self, Flaw, Search, Syntax};
@@ -9,58 +9,58 @@ use crate::outbox::{COPY_MAX, Outbox, cut_off};
 use alloc::boxed::Box;
 use bytes::{Buf as _, BytesMut};
 
-/// Takes a body apart as it arrives.
+/// An incremental decoder for a message body.
 #[derive(Debug)]
 pub(crate) enum Decoder {
-    /// So many bytes are to come.
+    /// A fixed-length body, with the number of bytes remaining.
     Length(u64),
-    /// Chunks are to come.
+    /// A chunked body.
     Chunked(Box<Chunks>),
-    /// Everything until FIN.
+    /// A body that ends when the peer sends FIN.
     UntilClose,
 }
 
-/// Where in a chunked body we are.
+/// The state of the decoder for a chunked body.
 #[derive(Debug)]
 pub(crate) struct Chunks {
     stage: Stage,
-    /// What has come of a line or of the trailer section that is not complete.
+    /// The received part of an incomplete line or trailer section.
     partial: BytesMut,
     search: Search,
-    /// What the message's `Connection` names.
+    /// The fields that the message's `Connection` header lists, to be removed from the trailers.
     named: Named,
     syntax: Syntax,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// In a chunk-size line.
+    /// Reading a chunk-size line.
     Size,
-    /// So many bytes of a chunk are to come.
+    /// Reading chunk data, with the number of bytes remaining.
     Payload(u64),
-    /// In the line end behind a chunk.
+    /// Reading the CRLF after the chunk data.
     PayloadEnd,
-    /// Behind the last chunk.
+    /// Reading the trailer section after the last chunk.
     Trailers,
 }
 
-/// What a [`Decoder`] found next.
+/// The result of one step of a [`Decoder`].
 #[derive(Debug)]
 pub(crate) enum Found {
-    /// Nothing without more input or more credit.
+    /// The decoder needs more input or more credit.
     Nothing,
-    /// Some of the body.
+    /// A piece of the body.
     Data(BytesMut),
-    /// The end, without trailers.
+    /// The body ended without trailers.
     End,
-    /// The end, with trailers.
+    /// The body ended with trailers.
     Trailers(Fields),
-    /// It cannot be read.
+    /// The body cannot be parsed.
     Bad(Flaw),
 }
 
 impl Decoder {
-    /// A decoder for `body`, which follows a head with these fields.
+    /// Creates a decoder for a body with the given framing. `fields` are the message's headers.
     pub(crate) fn new(body: Body, fields: &Fields, syntax: Syntax) -> Self {
         match body {
             Body::None => Self::Length(0),
@@ -70,8 +70,8 @@ impl Decoder {
         }
     }
 
-    /// Takes what comes next off `input`. At most `credit` bytes of body are taken; framing needs
-    /// no credit.
+    /// Decodes the next item from `input`. Consumes at most `credit` bytes of body data. Framing
+    /// bytes need no credit.
     pub(crate) fn next(&mut self, input: &mut BytesMut, credit: usize, limits: &Limits) -> Found {
         match self {
             Self::Length(0) => Found::End,
@@ -81,7 +81,7 @@ impl Decoder {
         }
     }
 
-    /// Whether a FIN behind all input is the regular end.
+    /// Returns whether a FIN is the normal end of this body.
     pub(crate) fn ends_at_close(&self) -> bool {
         matches!(self, Self::UntilClose)
     }
@@ -120,8 +120,9 @@ impl Chunks {
         }
     }
 
-    /// Gives back what has come of the line or section with the flaw: what is left of the input
-    /// then begins at the same byte, however it was cut.
+    /// Reports a parse error and puts the buffered part of the invalid line or trailer section back
+    /// into `input`. The remaining input then starts at the same byte, however it was split across
+    /// reads.
     fn bad(&mut self, input: &mut BytesMut, flaw: Flaw) -> Found {
         let mut rest = core::mem::take(&mut self.partial);
         if !rest.is_empty() {
@@ -212,18 +213,18 @@ impl Chunks {
     }
 }
 
-/// Takes at most `credit` of the `left` bytes off `input`.
+/// Takes up to `credit` bytes of body data from `input`, and subtracts them from `left`.
 fn payload(input: &mut BytesMut, left: &mut u64, credit: usize) -> Found {
     let count = usize::try_from(*left).unwrap_or(usize::MAX).min(credit).min(input.len());
     if count == 0 {
         return Found::Nothing;
     }
-    *left -= u64::try_from(count).expect("a count of at most `left` fits 64 bits");
+    *left -= u64::try_from(count).expect("`count` is at most `left`, which is a u64");
     Found::Data(cut_off(input, count))
 }
 
-/// The size in a chunk-size line that has lost its LF (RFC 9112, section 7.1). Extensions may be
-/// anything that a line may hold.
+/// Parses the size from a chunk-size line whose LF was removed (RFC 9112, section 7.1). Chunk
+/// extensions may contain any byte that is valid in a field value.
 fn parse_size(line: &[u8], syntax: Syntax) -> Option<u64> {
     let mut line = line.strip_suffix(b"\r")?;
     if syntax == Syntax::Lenient {
@@ -246,40 +247,42 @@ fn parse_size(line: &[u8], syntax: Syntax) -> Option<u64> {
     u64::from_str_radix(core::str::from_utf8(digits).ok()?, 16).ok()
 }
 
-/// Digits of a chunk's size, zeros in front among them: what they say fits 64 bits with room to
-/// spare.
+/// Maximum number of digits in a chunk size, including leading zeros. Such a size cannot overflow
+/// 64 bits.
 const SIZE_DIGITS_MAX: usize = 15;
 
-/// Frames a body as it goes out, so that only one that was ended as announced looks complete.
+/// Adds framing to an outgoing body. The body appears complete to the peer only if it ends as
+/// declared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Encoder {
-    /// Nothing goes out, whatever is said: the message has no body.
+    /// The message has no body, so all data is discarded.
     Nothing,
-    /// So many bytes are to come. The last of them is held until the end has been said: a body
-    /// that goes on beyond its announced length must not look complete either.
+    /// A fixed-length body. The last byte is withheld until the end is signaled, so that a body
+    /// that exceeds its declared length does not appear complete either.
     Length {
-        /// Bytes to come, the held one aside.
+        /// The number of bytes remaining, excluding the withheld byte.
         left: u64,
-        /// The last byte.
+        /// The withheld last byte.
         held: Option<u8>,
     },
-    /// None are, and the last byte of the head is held in the same way.
+    /// A body of length zero. The last byte of the head is withheld until the end is signaled.
     Empty,
-    /// In chunks.
+    /// A chunked body.
     Chunked {
-        /// Bytes in the last chunk, to which a few more may be joined while it waits.
+        /// The size of the most recent chunk. Small writes may be merged into that chunk while it
+        /// is still queued.
         last: usize,
     },
-    /// Until FIN.
+    /// A body that ends with FIN.
     UntilClose,
 }
 
-/// A body that is not as long as was announced.
+/// The error for a body whose length differs from the declared length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Mismatch;
 
 impl Encoder {
-    /// An encoder for `body`.
+    /// Creates an encoder for a body with the given framing.
     pub(crate) fn new(body: Body) -> Self {
         match body {
             Body::None => Self::Nothing,
@@ -289,14 +292,16 @@ impl Encoder {
         }
     }
 
-    /// The same, for a head that was just put into `out`, and that need not arrive before the body.
+    /// Like [`new`](Self::new), but withholds the last byte of the head if the declared length is
+    /// zero. The head must have just been written to `out`, and the peer must not need it before
+    /// the body ends.
     pub(crate) fn behind_head(body: Body, out: &mut Outbox) -> Self {
         let held = body == Body::Length(0) && out.amend(1, BytesMut::truncate);
         if held { Self::Empty } else { Self::new(body) }
     }
 
-    /// Frames some of the body, which is all of the rest if that is its `end`:
-    /// [`end`](Self::end) must follow then.
+    /// Encodes a piece of the body. If `end` is set, this is the last piece, and the caller must
+    /// call [`end`](Self::end) next.
     pub(crate) fn data(
         &mut self,
         out: &mut Outbox,
@@ -329,7 +334,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Ends the body.
+    /// Ends the body, or fails if it is shorter than declared.
     pub(crate) fn end(&mut self, out: &mut Outbox) -> Result<(), Mismatch> {
         match self {
             Self::Nothing | Self::UntilClose => {}
@@ -341,7 +346,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Ends the body with trailers, which only chunks can carry; elsewhere they are left out.
+    /// Ends the body with trailers. The trailers are dropped unless the body is chunked.
     pub(crate) fn trailers(&mut self, out: &mut Outbox, fields: &Fields) -> Result<(), Mismatch> {
         if !matches!(self, Self::Chunked { .. }) {
             return self.end(out);
@@ -350,7 +355,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Payload bytes that were taken in but not put out.
+    /// Returns the number of body bytes that the encoder is withholding.
     pub(crate) fn held(&self) -> usize {
         match self {
             Self::Length { held: Some(_), .. } => 1,
@@ -363,8 +368,9 @@ impl Encoder {
     }
 }
 
-/// Joins `bytes` to the last chunk, of `last` bytes, if the two are small and all of it still
-/// waits. So a body that is said byte by byte does not wait as five bytes of framing for each.
+/// Merges `bytes` into the previous chunk, of size `last`, if both are small and that chunk is
+/// still completely queued. Otherwise a body written byte by byte would queue five bytes of framing
+/// per byte.
 fn join(out: &mut Outbox, last: usize, bytes: &[u8]) -> bool {
     let joined = last.saturating_add(bytes.len());
     if last == 0 || joined > COPY_MAX {
@@ -375,7 +381,8 @@ fn join(out: &mut Outbox, last: usize, bytes: &[u8]) -> bool {
     out.amend(before.len() + last + 2, |tail, start| {
         tail.truncate(tail.len() - 2);
         if after.len() > before.len() {
-            // Up to `COPY_MAX` a size has three digits, so the line grows twice at most.
+            // Sizes up to `COPY_MAX` have at most three digits, so the size line grows at most
+            // twice.
             tail.extend_from_slice(after.get(before.len()..).unwrap_or_default());
             let chunk = tail.get_mut(start..).unwrap_or_default();
             chunk.copy_within(before.len()..before.len() + last, after.len());
@@ -388,7 +395,7 @@ fn join(out: &mut Outbox, last: usize, bytes: &[u8]) -> bool {
     })
 }
 
-/// A chunk-size line.
+/// A formatted chunk-size line, including its CRLF.
 struct SizeLine {
     text: [u8; 18],
     start: usize,

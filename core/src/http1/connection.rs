@@ -1,8 +1,8 @@
-//! What both sides of a connection do alike: bodies in and out, raw bytes after a 101, credit,
-//! time-outs, and the end.
+//! Connection logic that the HTTP/1 client and server share: body transfer, raw bytes after a 101,
+//! flow-control credit, timeouts and closing.
 //!
-//! [`client`](super::client) and [`server`](super::server) keep a [`Connection`] and decide what
-//! depends on heads.
+//! [`client`](super::client) and [`server`](super::server) each own a [`Connection`] and add the
+//! logic that depends on message heads. The *parent* is the component that owns the state machine.
 
 use super::body::{Decoder, Encoder, Found, Mismatch};
 use super::framing::Body;
@@ -20,108 +20,110 @@ use alloc::sync::Arc;
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 
-/// One end of a connection, whose machine asks for `A`.
+/// One end of an HTTP/1 connection. `A` is the action type of its state machine.
 #[derive(Debug)]
 pub(super) struct Connection<A> {
     pub(super) limits: Arc<Limits>,
     pub(super) clock: Monotonic,
     pub(super) timers: Timers<Timer>,
-    /// What has come and is not yet taken.
+    /// Received bytes that have not been parsed yet.
     pub(super) input: BytesMut,
     pub(super) outbox: Outbox,
     pub(super) actions: VecDeque<A>,
     pub(super) reading: Reading,
     pub(super) writing: Writing,
-    /// Whether the peer has sent its FIN.
+    /// Whether the peer has sent FIN.
     pub(super) eof: bool,
-    /// Body bytes that the parent still welcomes.
+    /// The number of body bytes that the parent is still willing to receive.
     pub(super) credit: usize,
-    /// Payload bytes that the parent gave and has not heard of again.
+    /// The number of body bytes that the parent has submitted and that are not yet reported as
+    /// `Taken`.
     pub(super) untaken: usize,
-    /// Bytes that still waited when it was closed.
+    /// The number of unsent bytes that were discarded when the connection closed.
     lost: usize,
 }
 
-/// What comes from the peer.
+/// The state of the connection's read side.
 #[derive(Debug)]
 pub(super) enum Reading {
-    /// Nothing is due: a client without an exchange.
+    /// No data is expected, because the client has no exchange in progress.
     Idle,
-    /// A message's head.
+    /// Reading a message head.
     Head(Start),
-    /// Nothing before a server's parent has said whether the upgrade is granted.
+    /// The server has paused reading until its parent accepts or declines an upgrade.
     Offer,
-    /// A message's body.
+    /// Reading a message body.
     Body(Decoder),
-    /// The message is complete.
+    /// The incoming message is complete.
     Done,
-    /// Raw bytes after a 101.
+    /// Reading raw bytes after a 101 response.
     Raw,
-    /// FIN after raw bytes.
+    /// The peer has ended the upgraded stream with FIN.
     RawDone,
-    /// Nothing of interest: what is read is thrown away.
+    /// All input is discarded.
     Discard,
-    /// The connection is over.
+    /// The connection is closed.
     Closed,
 }
 
-/// What goes to the peer.
+/// The state of the connection's write side.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Writing {
-    /// There is no exchange.
+    /// No exchange is in progress.
     Idle,
-    /// Nothing yet: a server's final response has not begun, or a client does not know whether
-    /// the upgrade is granted.
+    /// The server has not started its final response, or the client is waiting for the response to
+    /// its upgrade request.
     Awaiting,
-    /// A message's body.
+    /// Writing a message body.
     Body(Encoder),
-    /// The message is complete; some of it may wait in the outbox.
+    /// The outgoing message is complete, although part of it may still be in the outbox.
     Done,
-    /// Raw bytes after a 101.
+    /// Writing raw bytes after a 101 response.
     Raw,
-    /// FIN after raw bytes.
+    /// This side has ended the upgraded stream with FIN.
     RawDone,
 }
 
-/// What is waited for, each for a bounded time.
+/// The timers of an HTTP/1 connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Timer {
-    /// The peer's next head, or its first byte.
+    /// Limits the wait for the peer's next head, or for its first byte.
     Head,
-    /// More of the peer's body.
+    /// Limits the wait for more of the peer's body.
     Body,
-    /// The peer, to take some of what waits.
+    /// Limits the wait for the peer to read queued data.
     Write,
-    /// Anything to move, after the peer's FIN.
+    /// Limits the time without progress after the peer's FIN.
     HalfClose,
-    /// The end of a request that is answered; a server waits for the FIN too.
+    /// Limits the wait for the end of a request whose response is complete. On a server, also
+    /// limits the wait for the client's FIN.
     Linger,
 }
 
-/// Which way something moved in this step.
+/// The kind of progress that the current input made, which decides which timers restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Moved {
-    /// The peer sent something.
+    /// The peer sent data or FIN.
     In,
-    /// The peer's socket took something.
+    /// The socket accepted data.
     Out,
-    /// The parent said something of the message that goes out.
+    /// The parent submitted part of the outgoing message.
     Said,
     Neither,
 }
 
-/// Why a body cannot be read to its end.
+/// The reason why a body cannot be read to its end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Broken {
-    /// Its framing is wrong.
+    /// The body's framing or trailer section is invalid.
     Flawed(Flaw),
-    /// FIN came in the middle.
+    /// The peer sent FIN before the end of the body.
     Short,
 }
 
-/// The actions that both machines have.
+/// Constructors and accessors for the actions that the client and the server share.
 pub(super) trait Common: PartialEq {
-    /// Send FIN when the outbox is empty.
+    /// The action that sends FIN once the outbox is empty.
     const FINISH: Self;
 
     fn data(bytes: BytesMut, end: bool) -> Self;
@@ -129,7 +131,7 @@ pub(super) trait Common: PartialEq {
     fn taken(count: usize) -> Self;
     fn closed(reason: Reason) -> Self;
 
-    /// The bytes of a piece of a body, and whether it is the last.
+    /// If this is a `Data` action, returns its bytes and its `end` flag.
     fn as_data(&mut self) -> Option<(&mut BytesMut, &mut bool)>;
 }
 
@@ -195,7 +197,8 @@ macro_rules! common {
     };
 }
 
-// Of a response that only FIN ends, nobody knows whether it is whole.
+// The client treats an unauthenticated FIN as a lost connection, because it cannot verify that a
+// close-delimited response is complete.
 common!(client, Lost);
 common!(server, Truncated);
 
@@ -219,7 +222,7 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// Takes some of the body that is due, and says whether there may be more.
+    /// Decodes the next part of the incoming body. Returns whether more may be available.
     pub(super) fn read_body(&mut self) -> Result<bool, Broken> {
         let Reading::Body(decoder) = &mut self.reading else { return Ok(false) };
         match decoder.next(&mut self.input, self.credit, &self.limits) {
@@ -243,7 +246,8 @@ impl<A: Common> Connection<A> {
         Ok(false)
     }
 
-    /// Takes some of the raw bytes, and says whether there may be more.
+    /// Delivers raw bytes of an upgraded connection, within credit. Returns whether more may be
+    /// available.
     pub(super) fn read_raw(&mut self) -> bool {
         let count = self.input.len().min(self.credit);
         if count > 0 {
@@ -259,14 +263,15 @@ impl<A: Common> Connection<A> {
         false
     }
 
-    /// The socket took so many bytes.
+    /// Removes `count` bytes that the socket has accepted from the outbox.
     pub(super) fn sent(&mut self, count: usize) -> Moved {
         let count = count.min(self.outbox.len());
         self.outbox.advance(count);
         if count == 0 { Moved::Neither } else { Moved::Out }
     }
 
-    /// Takes some of the body that goes out, or raw bytes. Says whether that completes a message.
+    /// Queues a piece of the outgoing body, or raw bytes after an upgrade. Returns whether this
+    /// completes a message.
     pub(super) fn write(&mut self, bytes: BytesMut, end: bool) -> Result<bool, Mismatch> {
         match &mut self.writing {
             Writing::Body(encoder) => {
@@ -287,7 +292,7 @@ impl<A: Common> Connection<A> {
         Ok(false)
     }
 
-    /// Ends the body that goes out, if there is one, and says whether there was.
+    /// Ends the outgoing body. Returns `false` if no body was being written.
     pub(super) fn write_end(&mut self, trailers: Option<&Fields>) -> Result<bool, Mismatch> {
         let Writing::Body(encoder) = &mut self.writing else { return Ok(false) };
         match trailers {
@@ -298,8 +303,8 @@ impl<A: Common> Connection<A> {
         Ok(true)
     }
 
-    /// Says how much of what the parent gave has gone to the socket: all but what can still be in
-    /// the outbox.
+    /// Emits `Taken` for the submitted body bytes that have reached the socket, which are all
+    /// except those that could still be in the outbox.
     pub(super) fn report_taken(&mut self) {
         if self.is_closed() {
             return;
@@ -313,15 +318,15 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// Ends the connection at once. What waits is lost, and the peer sees a reset unless our FIN
-    /// went out before.
+    /// Closes the connection immediately and discards queued data. The peer sees a TCP reset unless
+    /// FIN was sent earlier.
     pub(super) fn close(&mut self, reason: Reason) {
         if self.is_closed() {
             return;
         }
         self.lost = self.outbox.len();
         if self.lost > 0 {
-            // What is cut must not look complete.
+            // Withdraw the FIN, so that a truncated message does not appear complete.
             self.actions.retain(|action| *action != A::FINISH);
         }
         self.reading = Reading::Closed;
@@ -332,14 +337,15 @@ impl<A: Common> Connection<A> {
         self.actions.push_back(A::closed(reason));
     }
 
-    /// Ends a connection on which nothing waits and nobody will ask any more (RFC 9112, section
-    /// 9.5). Without a FIN it would be reset, which destroys what the peer has not read yet.
+    /// Gracefully closes a connection that has no queued data and will carry no more requests (RFC
+    /// 9112, section 9.5). Closing without FIN would cause a TCP reset, which destroys data that
+    /// the peer has not read yet.
     pub(super) fn close_by_fin(&mut self, reason: Reason) {
         self.actions.push_back(A::FINISH);
         self.close(reason);
     }
 
-    /// Lets `timer` run while `waiting`, from the last time that something `moved`.
+    /// Keeps `timer` running while `waiting` is true, and restarts it if `moved` is true.
     pub(super) fn time(&mut self, timer: Timer, waiting: bool, moved: bool, span: Duration) {
         if !waiting {
             self.timers.clear(timer);
@@ -353,7 +359,7 @@ impl<A: Common> Connection<A> {
         next_action(&mut self.actions, grown)
     }
 
-    /// How many bytes would be taken now.
+    /// Returns the read capacity: the number of bytes that the connection can accept now.
     pub(super) fn room(&self) -> usize {
         let bound = self.limits.head_bytes.max(1);
         match self.reading {
@@ -368,7 +374,7 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// Whether it is the peer's turn to send some of its body.
+    /// Returns whether the connection is waiting for body data from the peer and has credit for it.
     pub(super) fn wants_body(&self) -> bool {
         matches!(self.reading, Reading::Body(_)) && self.credit > 0 && !self.eof
     }
@@ -377,12 +383,12 @@ impl<A: Common> Connection<A> {
         matches!(self.reading, Reading::Closed)
     }
 
-    /// Whether it was closed before all was written that had been said.
+    /// Returns whether the connection was closed with unsent data in the outbox.
     pub(super) fn was_cut(&self) -> bool {
         self.lost > 0
     }
 
-    /// Queues a piece of the body, joined to the one before it if that saves an action.
+    /// Queues a `Data` action. Small pieces are merged into the previous action.
     fn deliver(&mut self, more: BytesMut, last: bool) {
         if let Some((bytes, end)) = self.actions.back_mut().and_then(A::as_data)
             && !*end
@@ -397,15 +403,15 @@ impl<A: Common> Connection<A> {
 }
 
 impl Reading {
-    /// What follows a head whose message has this body.
+    /// Returns the read state that follows a head, given the framing of its body.
     pub(super) fn behind_head(body: Body, fields: &Fields, syntax: Syntax) -> Self {
         if body.is_empty() { Self::Done } else { Self::Body(Decoder::new(body, fields, syntax)) }
     }
 }
 
-/// Up to this size pieces of a body are joined: one copy of a few pages costs less than one more
-/// action that each layer above handles.
+/// Maximum size of a merged `Data` action. Copying a few pages is cheaper than passing another
+/// action through every layer above.
 const JOINED_MAX: usize = 4 * COPY_MAX;
 
-/// A queue of actions that grew beyond this is let go when it is empty.
+/// An empty action queue is deallocated if its capacity exceeds this number.
 const ACTIONS_KEPT: usize = 8;

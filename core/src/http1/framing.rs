@@ -1,5 +1,5 @@
-//! How long a body is and whether the connection lasts, decided from heads (RFC 9112, sections 6
-//! and 9.3). Whatever two parsers could read in two ways is refused.
+//! Determines body length and connection persistence from a message head (RFC 9112, sections 6 and
+//! 9.3). Rejects any message that two parsers could interpret differently.
 
 use super::rules;
 use crate::head::{Fields, RequestHead, ResponseHead, elements, valid_authority, valid_name};
@@ -7,27 +7,27 @@ use crate::reason::Reason;
 use alloc::vec::Vec;
 use http::{Method, StatusCode, Version};
 
-/// How the end of a body is found.
+/// The framing of a body, which determines where the body ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Body {
-    /// There is none, and no field says so.
+    /// The message has no body.
     None,
-    /// After so many bytes.
+    /// The body has a fixed length in bytes.
     Length(u64),
-    /// By the last chunk.
+    /// The body ends with the last chunk.
     Chunked,
-    /// By FIN; responses only.
+    /// The body ends with FIN. Only valid for responses.
     UntilClose,
 }
 
 impl Body {
-    /// Whether nothing follows the head.
+    /// Returns whether the body is known to be empty.
     pub(crate) fn is_empty(self) -> bool {
         matches!(self, Self::None | Self::Length(0))
     }
 }
 
-/// Checks what a request's head says about itself and finds the framing of its body.
+/// Validates a request head and returns the framing of its body.
 pub(crate) fn request(head: &RequestHead, version: Version) -> Result<Body, Reason> {
     let body = body(&head.fields, version)?;
     if head.fields.names_of_hop().any(rules::seems_to_frame) {
@@ -42,17 +42,19 @@ pub(crate) fn request(head: &RequestHead, version: Version) -> Result<Body, Reas
     }
     check_target(head)?;
     let body = body.unwrap_or(Body::None);
-    // Its answer is the request itself (RFC 9110, section 9.3.8).
+    // TRACE must not have a body, because the response echoes the request (RFC 9110, section
+    // 9.3.8).
     if head.method == Method::TRACE && !body.is_empty() {
         return Err(Reason::BadRequest);
     }
     Ok(body)
 }
 
-/// Finds the framing of the body of a final response to a request with `method`, and takes out of
-/// the head what says another one. Here the message is framed anew, so one reading is left where a
-/// server says too much: chunks win over a length (RFC 9112, section 6.3), and what is said several
-/// times is said once.
+/// Returns the body framing of a final response to a `method` request, and removes conflicting
+/// framing headers.
+///
+/// Pico generates new framing for the response, so it can resolve redundant headers safely: chunked
+/// encoding overrides `Content-Length` (RFC 9112, section 6.3), and identical values are merged.
 pub(crate) fn response(
     head: &mut ResponseHead,
     version: Version,
@@ -67,16 +69,16 @@ pub(crate) fn response(
     }
 }
 
-/// The same of a response whose fields do not say one thing once.
+/// Resolves the framing of a response with redundant or conflicting framing headers.
 #[cold]
 fn overstated(fields: &mut Fields, version: Version) -> Result<Body, Reason> {
-    // What RFC 2616 called no coding at all.
+    // `identity` meant "no transfer coding" in RFC 2616.
     if fields.all("transfer-encoding").map(|coding| rules::is(coding, b"identity")).eq([true]) {
         fields.retain(|name, _| !rules::is(name, b"transfer-encoding"));
     }
     if fields.get("transfer-encoding").is_some() && version != Version::HTTP_10 {
         fields.retain(|name, _| !name.eq_ignore_ascii_case(b"content-length"));
-        // A gateway has passed on the field of its service beside its own.
+        // A gateway has forwarded its backend's `Transfer-Encoding` in addition to its own.
         if fields.all("transfer-encoding").map(|coding| rules::is(coding, b"chunked")).eq([true; 2])
         {
             fields.set(b"Transfer-Encoding", b"chunked");
@@ -90,7 +92,7 @@ fn overstated(fields: &mut Fields, version: Version) -> Result<Body, Reason> {
     }
 }
 
-/// The length that is said more than once, if it is always the same.
+/// Returns the `Content-Length` value if it is repeated and all values are identical.
 fn repeated(fields: &Fields) -> Option<Vec<u8>> {
     let mut lengths = fields.all("content-length").flat_map(elements);
     let first = lengths.next()?;
@@ -99,50 +101,52 @@ fn repeated(fields: &Fields) -> Option<Vec<u8>> {
     others.all(|other| other == first).then(|| first.to_vec())
 }
 
-/// Whether a response never has a body, whatever its fields say (RFC 9112, section 6.3).
+/// Returns whether a response has no body, regardless of its headers (RFC 9112, section 6.3).
 pub(crate) fn is_bodiless(status: StatusCode, method: &Method) -> bool {
     let bare = [StatusCode::NO_CONTENT, StatusCode::NOT_MODIFIED].contains(&status);
     bare || status.is_informational() || *method == Method::HEAD
 }
 
-/// Whether the sender of `fields` keeps the connection open afterwards.
+/// Returns whether the sender of these headers keeps the connection alive after the message.
 pub(crate) fn persists(fields: &Fields, version: Version) -> bool {
     let closes = fields.has_token("connection", "close");
     let keeps = version != Version::HTTP_10 || fields.has_token("connection", "keep-alive");
     keeps && !closes
 }
 
-/// Whether `fields` ask for an upgrade (RFC 9110, section 7.8).
+/// Returns whether the headers request an upgrade (RFC 9110, section 7.8).
 fn upgrades(fields: &Fields, version: Version) -> bool {
     version == Version::HTTP_11
         && fields.get("upgrade").is_some_and(|protocols| !protocols.is_empty())
         && fields.has_token("connection", "upgrade")
 }
 
-/// Whether a 101 names the protocols to which it switches, and each is one of those that were offered
-/// (RFC 9110, section 7.8). Versions are between the two.
+/// Returns whether a 101 response lists at least one protocol in `Upgrade`, and only protocols that
+/// were offered (RFC 9110, section 7.8). Protocol versions are ignored.
 pub(crate) fn grants(fields: &Fields, offered: &[Vec<u8>]) -> bool {
     let offers = |name: &[u8]| offered.iter().any(|other| other.eq_ignore_ascii_case(name));
     fields.get("upgrade").is_some_and(|protocols| !protocols.is_empty())
         && fields.all("upgrade").flat_map(elements).map(protocol_name).all(offers)
 }
 
-/// The name of a protocol, without its version.
+/// Returns the name of an upgrade protocol without its version.
 pub(crate) fn protocol_name(protocol: &[u8]) -> &[u8] {
     protocol.split(|byte| *byte == b'/').next().unwrap_or_default().trim_ascii()
 }
 
-/// Whether a request has a body of which its client may wait to be asked for it (RFC 9110, section
-/// 10.1.1).
+/// Returns whether the client may wait for `100 Continue` before sending the request body (RFC
+/// 9110, section 10.1.1).
 pub(crate) fn expects(head: &RequestHead, version: Version, body: Body) -> bool {
     version == Version::HTTP_11
         && !body.is_empty()
         && head.fields.has_token("expect", "100-continue")
 }
 
-/// Whether a request offers an upgrade that may be granted: with no body or one of a known length
-/// that is short enough to be held, behind which the new protocol begins; and not to HTTP/2, which
-/// would carry requests that nobody here has read (RFC 9113, appendix B, has dropped that upgrade).
+/// Returns whether a request offers an upgrade that Pico supports.
+///
+/// The new protocol starts after the body, so the body must be absent or have a known length of at
+/// most `held` bytes. `h2c` is excluded because the connection would carry requests that Pico has
+/// not inspected (RFC 9113, appendix B, has dropped that upgrade).
 pub(crate) fn offers(head: &RequestHead, version: Version, body: Body, held: usize) -> bool {
     let h2c = |protocol: &[u8]| protocol_name(protocol).eq_ignore_ascii_case(b"h2c");
     let bounded = match body {
@@ -155,7 +159,7 @@ pub(crate) fn offers(head: &RequestHead, version: Version, body: Body, held: usi
         && !head.fields.all("upgrade").flat_map(elements).any(h2c)
 }
 
-/// The one `Content-Length`, if there is one.
+/// Parses `Content-Length`, if present. Fails if it is repeated or invalid.
 pub(crate) fn content_length(fields: &Fields) -> Result<Option<u64>, Reason> {
     let mut lengths = fields.all("content-length");
     let Some(length) = lengths.next() else { return Ok(None) };
@@ -165,7 +169,7 @@ pub(crate) fn content_length(fields: &Fields) -> Result<Option<u64>, Reason> {
     number(length).map(Some).ok_or(Reason::BadFraming)
 }
 
-/// How long the body is, where only a length may say so: of a request that offers an upgrade.
+/// Returns the body length of an upgrade request, which only `Content-Length` can declare.
 pub(crate) fn offered_body(fields: &Fields) -> u64 {
     content_length(fields).ok().flatten().unwrap_or_default()
 }
@@ -182,8 +186,8 @@ fn body(fields: &Fields, version: Version) -> Result<Option<Body>, Reason> {
     Ok(Some(Body::Chunked))
 }
 
-/// Checks that the transfer coding is chunked, said once and in the plain form; tells one that is
-/// framed well, but by a coding that we do not know, from any other.
+/// Checks that the transfer coding is a single plain `chunked`. Returns `NotImplemented` for an
+/// unknown coding followed by `chunked`, and `BadFraming` for anything else.
 fn coding(fields: &Fields) -> Result<(), Reason> {
     let mut codings = fields.all("transfer-encoding");
     let plain = codings.next().is_some_and(|coding| coding.eq_ignore_ascii_case(b"chunked"));
@@ -200,11 +204,12 @@ fn coding(fields: &Fields) -> Result<(), Reason> {
         chunked = name.eq_ignore_ascii_case(b"chunked");
         unknown |= !chunked;
     }
-    // Without chunked at the end, nobody can tell where the body ends (RFC 9112, section 6.3).
+    // Without a final `chunked`, the end of the body cannot be determined (RFC 9112, section 6.3).
     Err(if unknown && chunked { Reason::NotImplemented } else { Reason::BadFraming })
 }
 
-/// One `Host`, which HTTP/1.0 may leave out (RFC 9112, section 3.2).
+/// Checks that a request has exactly one valid `Host`, which is optional in HTTP/1.0 (RFC 9112,
+/// section 3.2).
 fn check_host(fields: &Fields, version: Version) -> Result<(), Reason> {
     let mut hosts = fields.all("host");
     let good = match hosts.next() {
@@ -214,8 +219,8 @@ fn check_host(fields: &Fields, version: Version) -> Result<(), Reason> {
     if good && hosts.next().is_none() { Ok(()) } else { Err(Reason::BadRequest) }
 }
 
-/// The forms that a target may have without CONNECT (RFC 9112, section 3.2). None has a fragment,
-/// which one parser would cut off and another take for a part of the path.
+/// Checks that the target is in origin, absolute or asterisk form (RFC 9112, section 3.2). Rejects
+/// a fragment, which one parser would remove and another would treat as part of the path.
 fn check_target(head: &RequestHead) -> Result<(), Reason> {
     let target = head.target();
     let absolute = head.absolute()?.is_some();
@@ -224,8 +229,9 @@ fn check_target(head: &RequestHead) -> Result<(), Reason> {
     if formed && !target.contains(&b'#') { Ok(()) } else { Err(Reason::BadRequest) }
 }
 
-/// A number of digits only. It is below 2^63, because some hold a length in a signed number of 64
-/// bits; those have 19 digits at most, and longer ones are only zeros in front.
+/// Parses a length of 1 to 19 decimal digits. The value must be less than 2^63, because some
+/// recipients store lengths as signed 64-bit integers. A longer number in that range could only
+/// have leading zeros.
 fn number(digits: &[u8]) -> Option<u64> {
     if digits.is_empty() || digits.len() > 19 || !digits.iter().all(u8::is_ascii_digit) {
         return None;

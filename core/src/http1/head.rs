@@ -1,4 +1,4 @@
-//! Heads as bytes: finding their end, parsing them, writing them (RFC 9112, sections 2 to 5).
+//! Parsing and serialization of HTTP/1 message heads (RFC 9112, sections 2 to 5).
 
 use super::framing::Body;
 use crate::head::{Fields, Line, RequestHead, ResponseHead, Span};
@@ -14,33 +14,34 @@ use data_encoding::HEXUPPER;
 use http::{Method, StatusCode, Version};
 use httparse::Header;
 
-/// A search for the empty line that ends a section of lines. It remembers how far it has come,
-/// so that no byte is looked at twice however the section arrives.
+/// An incremental search for the empty line that ends a head or trailer section. The search resumes
+/// where it stopped, so each byte is scanned once, however the input is split.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Search {
-    /// Where the line under way begins.
+    /// The offset at which the current line starts.
     line: usize,
-    /// How far its end has been looked for.
+    /// The offset up to which the input has been scanned.
     seen: usize,
-    /// Whether a line goes on with the next.
+    /// Whether the section uses obsolete line folding.
     folded: bool,
 }
 
-/// How closely a message has to keep to its grammar.
+/// How strictly a message must follow the grammar.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Syntax {
-    /// A request, which others may read before and behind us.
+    /// Strict parsing, for requests, which other parsers may read before and after Pico.
     Strict,
-    /// A response, which nobody reads behind us as it came. Lines of its head may end at LF alone
-    /// (RFC 9112, section 2.2), and zeros and blanks may pad a chunk's size.
+    /// Lenient parsing, for responses, which Pico never forwards in their original form. Lines in
+    /// the head may end with a bare LF (RFC 9112, section 2.2), and chunk sizes may be padded with
+    /// zeros and whitespace.
     Lenient,
 }
 
 impl Search {
-    /// Looks on in `text`, of which the part seen before is unchanged, and says where the section
-    /// ends, the empty line included.
+    /// Continues the search and returns the length of the section, including the empty line, once
+    /// it is complete. The part of `text` that was already scanned must be unchanged.
     ///
-    /// Which error is found depends only on the bytes, not on how they were cut.
+    /// The reported error depends only on the bytes, not on how they were split across reads.
     pub(crate) fn find(
         &mut self,
         text: &[u8],
@@ -66,33 +67,34 @@ impl Search {
         if text.len() > bytes_max { Err(Flaw::TooLarge) } else { Ok(None) }
     }
 
-    /// Whether nothing was looked at yet. Most heads come whole, and the parser finds their end itself.
+    /// Returns whether no input has been scanned yet. Most heads arrive in one read, so callers
+    /// then try the parser first and skip the search.
     pub(crate) fn is_new(self) -> bool {
         self.seen == 0
     }
 
-    /// Whether a line that was found goes on with the next (RFC 9112, section 5.2).
+    /// Returns whether the search has found obsolete line folding (RFC 9112, section 5.2).
     pub(crate) fn is_folded(self) -> bool {
         self.folded
     }
 
-    /// Whether the end of the first line was not found yet.
+    /// Returns whether the search has yet to find the end of the first line.
     pub(crate) fn is_in_first_line(self) -> bool {
         self.line == 0
     }
 }
 
-/// Why a section of lines cannot be taken.
+/// The reason why a head, trailer section or chunk line was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Flaw {
-    /// It breaks the grammar.
+    /// The input violates the grammar.
     Malformed,
-    /// It has too many bytes or fields.
+    /// The section has too many bytes or fields.
     TooLarge,
 }
 
 impl Flaw {
-    /// How a client hears of it.
+    /// Returns the error that is reported to the client.
     pub(crate) fn reason(self) -> Reason {
         match self {
             Self::Malformed => Reason::BadRequest,
@@ -107,19 +109,19 @@ impl From<httparse::Error> for Flaw {
     }
 }
 
-/// How far the head of a message has come.
+/// The parser's progress through a message head.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Start {
     pub(crate) search: Search,
-    /// Whether an empty line in front of it was dropped.
+    /// Whether an empty line before the start line was skipped.
     skipped: bool,
-    /// Whether any of it is there, as far as a server has looked.
+    /// Whether part of the head has arrived. Only the server sets this flag.
     pub(crate) begun: bool,
 }
 
 impl Start {
-    /// Drops one empty line in front of a start line (RFC 9112, section 2.2) and says whether
-    /// anything of a head is there. A lone CR is nothing yet.
+    /// Skips one empty line before the start line (RFC 9112, section 2.2). Returns whether any of
+    /// the head has arrived. A lone CR that may start the empty line does not count.
     pub(crate) fn skip_empty_line(&mut self, input: &mut BytesMut) -> bool {
         if !self.skipped && input.starts_with(b"\r\n") {
             input.advance(2);
@@ -133,7 +135,8 @@ impl Start {
     }
 }
 
-/// Cuts a request head of at most `bytes_max` off `input` and parses it. One that is refused stays.
+/// Parses a request head of at most `bytes_max` bytes and removes it from `input`. On error,
+/// `input` is unchanged.
 pub(crate) fn parse_request(
     input: &mut BytesMut,
     bytes_max: usize,
@@ -148,12 +151,13 @@ pub(crate) fn parse_request(
         else {
             return Err(Flaw::Malformed);
         };
-        // The parser takes a CR only before an LF, but an LF without one too.
+        // `httparse` rejects a bare CR but accepts a bare LF, so count the CRs to detect one.
         let returns = memchr::memchr_iter(b'\r', text.get(..len).unwrap_or_default()).count();
         if returns != request.headers.len() + 2 {
             return Err(Flaw::Malformed);
         }
-        // Some send what is not ASCII as it is. It is UTF-8, or was refused before.
+        // Some clients send non-ASCII targets unescaped. `httparse` has already rejected invalid
+        // UTF-8.
         if !target.bytes().all(|b| b.is_ascii_graphic() || !b.is_ascii()) {
             return Err(Flaw::Malformed);
         }
@@ -169,7 +173,7 @@ pub(crate) fn parse_request(
     Ok((head, version))
 }
 
-/// A target in which everything beyond ASCII is escaped (RFC 3987, section 3.1).
+/// Percent-encodes all non-ASCII bytes of a request target (RFC 3987, section 3.1).
 pub(crate) fn escape(target: &[u8]) -> Vec<u8> {
     let mut escaped = Vec::with_capacity(target.len() * 2);
     for byte in target {
@@ -183,9 +187,11 @@ pub(crate) fn escape(target: &[u8]) -> Vec<u8> {
     escaped
 }
 
-/// Cuts a response head of at most `bytes_max` off `input` and parses it, as browsers read it: blanks
-/// before a colon are dropped. If it is `folded` it has just so many, and such lines are one. One that
-/// is refused stays.
+/// Parses a response head of at most `bytes_max` bytes and removes it from `input`. On error,
+/// `input` is unchanged.
+///
+/// Like browsers, the parser ignores whitespace before a colon. If `folded` is set, the head must
+/// be exactly `bytes_max` bytes long, and its folded lines are joined.
 pub(crate) fn parse_response(
     input: &mut BytesMut,
     bytes_max: usize,
@@ -216,7 +222,8 @@ pub(crate) fn parse_response(
     Ok((ResponseHead::from_text(status, phrase, fields), version))
 }
 
-/// Where a head has to lie. The parser would pass over any number of empty lines in front of it.
+/// Returns the prefix of `input` that must contain the head. Rejects a leading empty line, because
+/// `httparse` would skip any number of them.
 fn head_within(input: &[u8], bytes_max: usize) -> Result<&[u8], Flaw> {
     match input.get(..bytes_max).unwrap_or(input) {
         [b'\r' | b'\n', ..] => Err(Flaw::Malformed),
@@ -224,7 +231,7 @@ fn head_within(input: &[u8], bytes_max: usize) -> Result<&[u8], Flaw> {
     }
 }
 
-/// What is taken in a response beyond its grammar.
+/// Returns the lenient parser configuration for responses.
 pub(super) fn generous() -> httparse::ParserConfig {
     let mut config = httparse::ParserConfig::default();
     config.allow_spaces_after_header_name_in_responses(true);
@@ -232,14 +239,15 @@ pub(super) fn generous() -> httparse::ParserConfig {
     config
 }
 
-/// The lines of a head, where each that goes on with the next is one line with it.
+/// Copies a head, replacing each obsolete line fold with one space.
 fn unfold(text: &[u8]) -> BytesMut {
     let mut whole = BytesMut::with_capacity(text.len());
     for (at, line) in text.split_inclusive(|b| *b == b'\n').enumerate() {
         let blanks = line.iter().take_while(|b| b" \t".contains(b)).count();
-        // Behind the first line there is none to go on with.
+        // The first header line cannot be a continuation of the status line.
         if at > 1 && blanks > 0 {
-            // One line's end and no more: a CR before it is no part of any.
+            // Remove exactly one line ending. A stray CR before it must remain, so that it is
+            // rejected.
             let end = if whole.ends_with(b"\r\n") { 2 } else { 1 };
             whole.truncate(whole.len().saturating_sub(end));
             whole.extend_from_slice(b" ");
@@ -251,7 +259,7 @@ fn unfold(text: &[u8]) -> BytesMut {
     whole
 }
 
-/// Cuts a trailer section of `len` bytes off `input` and parses it.
+/// Removes a trailer section of `len` bytes from `input` and parses it.
 pub(crate) fn parse_trailers(
     input: &mut BytesMut,
     len: usize,
@@ -266,8 +274,8 @@ pub(crate) fn parse_trailers(
     Ok(Fields::from_text(cut(input, len), lines))
 }
 
-/// Writes a request head; `extra` are fields of this hop, put behind those that are end-to-end and
-/// those that `keep` lets pass.
+/// Writes a request head with its end-to-end fields and the other fields that `keep` accepts,
+/// followed by the header lines in `extra`, which belong to this hop.
 pub(crate) fn put_request(
     out: &mut Outbox,
     head: &RequestHead,
@@ -278,7 +286,7 @@ pub(crate) fn put_request(
     put_section(out, &line, &head.fields, |name, line| line.is_end_to_end() || keep(name), extra);
 }
 
-/// Writes a response head, as [`put_request`] does.
+/// Writes a response head. The arguments are the same as for [`put_request`].
 pub(crate) fn put_response(
     out: &mut Outbox,
     head: &ResponseHead,
@@ -290,8 +298,8 @@ pub(crate) fn put_response(
     put_section(out, &line, &head.fields, |name, line| line.is_end_to_end() || keep(name), extra);
 }
 
-/// Writes the parts of the `first` line, the fields that `keep` lets pass, whole lines of `extra`,
-/// and the empty line.
+/// Writes the parts of the `first` line, the fields that `keep` accepts, the complete lines in
+/// `extra`, and the final empty line.
 pub(crate) fn put_section(
     out: &mut Outbox,
     first: &[&[u8]],
@@ -316,7 +324,8 @@ pub(crate) fn put_section(
     });
 }
 
-/// Makes room for a head with these fields, and for what is copied behind it of this body.
+/// Reserves outbox space for a head with these fields, and for the part of the body that will be
+/// copied after it.
 pub(super) fn reserve(out: &mut Outbox, fields: &Fields, body: Body) {
     let copied = match body {
         Body::None => 0,
@@ -326,12 +335,13 @@ pub(super) fn reserve(out: &mut Outbox, fields: &Fields, body: Body) {
     out.reserve(size(fields) + copied);
 }
 
-/// Bytes of a section with these fields, or a few more.
+/// Returns a slight overestimate of the serialized size of a section with these fields.
 fn size(fields: &Fields) -> usize {
     fields.text_len() + b": \r\n".len() * fields.len() + EXTRA_BYTES
 }
 
-/// Lends room for as many fields as the limits allow: on the stack, if it is the usual number.
+/// Calls `parse` with space for as many headers as the limits allow. Tries a stack array first, and
+/// allocates only if the head has more headers.
 fn with_headers<'b, T>(
     limits: &Limits,
     parse: impl Fn(&mut [MaybeUninit<Header<'b>>]) -> Result<T, Flaw>,
@@ -353,8 +363,8 @@ fn lines_of(text: &[u8], headers: &[Header<'_>]) -> Vec<Line> {
     lines
 }
 
-/// Takes a section out of the buffer, as a copy with room for a few more fields: no buffer of a
-/// whole read lives as long as a request.
+/// Moves `len` bytes from `input` into a new buffer with spare capacity for a few more fields.
+/// Copying avoids keeping the whole read buffer alive for the duration of the request.
 fn cut(input: &mut BytesMut, len: usize) -> Vec<u8> {
     let mut text = Vec::with_capacity(len + SPARE_BYTES);
     text.extend_from_slice(input.get(..len).unwrap_or(&[]));
@@ -366,13 +376,13 @@ fn version(minor: u8) -> Version {
     if minor == 0 { Version::HTTP_10 } else { Version::HTTP_11 }
 }
 
-/// What an intermediary will probably add to a head: `Via`, `X-Forwarded-For`, `-Proto` and
-/// `-Host`, and a request's ID.
+/// Spare capacity for the headers that a proxy is likely to add: `Via`, `X-Forwarded-For`,
+/// `X-Forwarded-Proto`, `X-Forwarded-Host` and `X-Request-Id`.
 const SPARE_BYTES: usize = 192;
 const SPARE_FIELDS: usize = 6;
 
-/// What each hop writes itself: the version, a date, how a body is framed.
+/// Estimated size of the text that each hop generates: the version, `Date` and the framing header.
 const EXTRA_BYTES: usize = 64;
 
-/// More than most heads have.
+/// The number of headers that are parsed without a heap allocation. Most heads have fewer.
 const STACK_FIELDS: usize = 100;

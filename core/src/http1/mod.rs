@@ -1,7 +1,8 @@
-//! HTTP/1 connections (RFC 9112), server and client side, with an intermediary's duties.
+//! Server and client state machines for HTTP/1 connections (RFC 9112), and the rules that an
+//! intermediary must apply to messages.
 //!
-//! A machine turns a byte stream into the parts of messages and back. It holds no more of a body
-//! than one read and what its outbox carries; who takes the body grants credit for it.
+//! A state machine converts between a byte stream and message parts. It buffers no more of a body
+//! than one read plus its outbox. The consumer of a body controls the flow by granting credit.
 
 mod body;
 pub mod client;

@@ -1,4 +1,4 @@
-//! What an intermediary must and must not forward (RFC 9110, section 7.6).
+//! Rules for which header and trailer fields an intermediary forwards (RFC 9110, section 7.6).
 
 pub(crate) use crate::head::same_name as is;
 use crate::head::{Fields, ResponseHead, elements, valid_name};
@@ -6,20 +6,23 @@ use crate::short_bytes::equal;
 use alloc::vec::Vec;
 use http::StatusCode;
 
-/// Removes what concerns one hop only: the hop-by-hop fields and those that `Connection` names
-/// (RFC 9110, section 7.6.1). `Upgrade` stays if `upgrade` says that an upgrade is under way, or
-/// [asked for](upgrades).
+/// Removes hop-by-hop headers and the headers that `Connection` lists (RFC 9110, section 7.6.1).
 ///
-/// `Content-Length` and `Host` stay even if `Connection` names them: without them the message
-/// would be another one. `Trailer` stays, because trailers are forwarded; for the same reason
-/// [`accepts_trailers`] is to be asked first, and [`accept_trailers`] called afterwards.
-/// `Proxy-Authenticate` and `Proxy-Authorization` stay: they are between the client and whichever
-/// proxy asked (RFC 9110, section 11.7), and Pico never asks.
+/// Keeps these headers:
+///
+/// - `Upgrade`, if `upgrade` is set because an upgrade is in progress or [required](upgrades).
+/// - `Content-Length` and `Host`, even if `Connection` lists them, because removing them would
+///   change the meaning of the message.
+/// - `Trailer`, because Pico forwards trailers. To forward `TE: trailers` too, call
+///   [`accepts_trailers`] before this function and [`accept_trailers`] after it.
+/// - `Proxy-Authenticate` and `Proxy-Authorization`. They concern the client and the proxy that
+///   requested credentials (RFC 9110, section 11.7), which is never Pico.
 pub fn strip_hop_by_hop(fields: &mut Fields, upgrade: bool) {
     strip(fields, upgrade, |_| false);
 }
 
-/// The same, and removes those that are `ours` to remove, too, none of which is end-to-end.
+/// Like [`strip_hop_by_hop`], but also removes the fields for which `ours` returns `true`. `ours`
+/// is not called for known end-to-end fields.
 pub(crate) fn strip(fields: &mut Fields, upgrade: bool, ours: impl Fn(&[u8]) -> bool) {
     let named = Named::by(fields);
     let is_upgrade = |name: &[u8]| is(name, b"upgrade");
@@ -31,40 +34,46 @@ pub(crate) fn strip(fields: &mut Fields, upgrade: bool, ours: impl Fn(&[u8]) -> 
     }
 }
 
-/// Whether the `Upgrade` of a response with this status is a part of what it says (RFC 9110,
-/// section 7.8). That of another says what its sender could do, on a connection of its own.
+/// Returns whether a response with this status needs its `Upgrade` header forwarded (RFC 9110,
+/// section 7.8). With any other status, the header only advertises what the sender supports on its
+/// own connection.
 pub fn upgrades(status: StatusCode) -> bool {
     [StatusCode::SWITCHING_PROTOCOLS, StatusCode::UPGRADE_REQUIRED].contains(&status)
 }
 
-/// Whether the sender of these fields will not discard trailers (RFC 9110, section 10.1.4). It
-/// says so to the next hop, so `Connection` names it: else it came from further away, by somebody
-/// who does not know the field and may discard them.
+/// Returns whether the sender of these headers accepts trailers (RFC 9110, section 10.1.4).
+///
+/// `TE` is hop-by-hop, so `Connection` must list it. Otherwise the header came from an earlier hop,
+/// through an intermediary that does not understand it and may discard trailers.
 pub fn accepts_trailers(fields: &Fields) -> bool {
     fields.has_token("te", "trailers") && fields.has_token("connection", "te")
 }
 
-/// Says to the next hop that trailers will not be discarded: to us, who have [stripped] the fields
-/// of the last hop, the transfer codings that it takes mean nothing.
+/// Adds `TE: trailers`, which signals to the next hop that trailers will not be discarded.
+///
+/// Call this after the previous hop's headers were [stripped]. Any transfer codings in that hop's
+/// `TE` are irrelevant to the next hop.
 ///
 /// [stripped]: strip_hop_by_hop
 pub fn accept_trailers(fields: &mut Fields) {
     fields.push(b"TE", TRAILERS);
 }
 
-/// Whether somebody on the way here has called [`accept_trailers`].
+/// Returns whether the headers have the `TE: trailers` that [`accept_trailers`] adds.
 pub(crate) fn keeps_trailers(fields: &Fields) -> bool {
     fields.get("te") == Some(TRAILERS)
 }
 
-/// Whether a request signs in the connection that it is sent on, and not only itself: with NTLM and
-/// Negotiate (RFC 4559, section 6) a server may answer whatever comes there next as the same user.
+/// Returns whether a request uses connection-bound authentication. With NTLM and Negotiate (RFC
+/// 4559, section 6), a server may treat all later requests on the connection as coming from the
+/// same user.
 pub(crate) fn signs_in_connection(fields: &Fields) -> bool {
     let mut values = fields.all("authorization").chain(fields.all("proxy-authorization"));
     values.any(|list| elements(list).any(is_of_connection))
 }
 
-/// Whether a response is the next step of that, to be answered on the same connection.
+/// Returns whether a response is an NTLM or Negotiate challenge, which the client must answer on
+/// the same connection.
 pub(crate) fn is_challenge(head: &ResponseHead) -> bool {
     let mut schemes = head.fields.all("www-authenticate").flat_map(elements);
     head.status == StatusCode::UNAUTHORIZED
@@ -76,13 +85,14 @@ fn is_of_connection(credentials: &[u8]) -> bool {
     is(scheme, b"ntlm") || is(scheme, b"negotiate")
 }
 
-/// The fields that `Connection` names, its options and the protected ones aside, in lower case and
-/// in order.
+/// The field names that a `Connection` header lists, in lowercase and sorted. Excludes `close`,
+/// `keep-alive`, and the protected fields `Content-Length` and `Host`.
 #[derive(PartialEq, Eq, Debug, Default)]
 pub(crate) struct Named(Vec<Vec<u8>>);
 
 impl Named {
-    /// Those that a head names. They are of one hop in its trailers too.
+    /// Collects the names from a head's `Connection` headers. They also apply to the message's
+    /// trailers.
     pub(crate) fn by(fields: &Fields) -> Self {
         if fields.all("connection").all(|options| is(options, b"keep-alive")) {
             return Self::default();
@@ -96,14 +106,14 @@ impl Named {
         Self(names)
     }
 
-    /// Removes them from a trailer section.
+    /// Removes the listed fields from a trailer section.
     pub(crate) fn strip(&self, trailers: &mut Fields) {
         if !self.0.is_empty() {
             trailers.retain(|name, _| !self.holds(name));
         }
     }
 
-    /// Whether this is one of them.
+    /// Returns whether `Connection` lists `name`.
     pub(crate) fn holds(&self, name: &[u8]) -> bool {
         let lower =
             |other: &Vec<u8>| other.iter().copied().cmp(name.iter().map(u8::to_ascii_lowercase));
@@ -111,21 +121,22 @@ impl Named {
     }
 }
 
-/// Whether `Connection` has no more options than a head may have fields: more cannot be meant.
+/// Returns whether `Connection` has at most [`OPTIONS_MAX`] options. No legitimate message lists
+/// more options than a head can have fields.
 pub(crate) fn has_few_options(fields: &Fields) -> bool {
     let lists = || fields.all("connection");
     lists().map(<[u8]>::len).sum::<usize>() <= OPTIONS_MAX
         || lists().flat_map(elements).nth(OPTIONS_MAX).is_none()
 }
 
-/// Removes from a trailer section what must not come after the body (RFC 9110, section 6.5.1):
-/// who merges it into the head would take it for something that was checked there.
+/// Removes the fields that are not allowed in trailers (RFC 9110, section 6.5.1). A recipient that
+/// merges trailers into the headers would otherwise treat them as if they had been checked.
 pub fn strip_trailers(fields: &mut Fields) {
     fields.retain(|name, _| may_trail(name));
 }
 
-/// The same of a response. Behind a status of gRPC any name may be that of metadata, which nobody
-/// merges into a head.
+/// Like [`strip_trailers`], for a response. Trailers with `grpc-status` are gRPC metadata, which
+/// may have any name and is never merged into the headers, so fewer fields are removed.
 pub(crate) fn strip_response_trailers(fields: &mut Fields) {
     if fields.get("grpc-status").is_none() {
         return strip_trailers(fields);
@@ -133,8 +144,8 @@ pub(crate) fn strip_response_trailers(fields: &mut Fields) {
     strip(fields, false, |name| is_pico(name) || is(name, b"content-length"));
 }
 
-/// Whether a field may come after the body: it frames nothing, routes nothing, is not of one hop
-/// and tells nothing about the way, about who asks, or how the message is to be handled.
+/// Returns whether a field is allowed in trailers. Framing, routing, hop-by-hop, forwarding,
+/// authentication and message control fields are not.
 pub(crate) fn may_trail(name: &[u8]) -> bool {
     const EARLY: [&[u8]; 32] = [
         b"age",
@@ -174,25 +185,27 @@ pub(crate) fn may_trail(name: &[u8]) -> bool {
     !early && !is_hop_by_hop(name) && !is_pico(name) && !tells_of_client(name)
 }
 
-/// By which of its client's connections a request came, in hexadecimal digits: said where somebody
-/// has signed in on that, so that the same connection to the service goes on with it.
+/// The internal header that identifies the client's connection, in hexadecimal. The entry node sets
+/// it after connection-bound authentication, so that the agent keeps using the same service
+/// connection.
 pub(crate) const CONNECTION: &str = "x-pico-connection";
 
-/// The address of a client behind a trusted proxy, as the node says that it was asked by. Where there is
-/// no such field, the only address in `X-Forwarded-For` is the client's.
+/// The internal header in which the node passes on the address of a client behind a trusted proxy.
+/// Without this header, the client's address is the only one in `X-Forwarded-For`.
 pub(crate) const CLIENT: &str = "x-pico-client";
 
-/// Whether a field is from the node that a client has reached, for the agent that serves it.
+/// Returns whether a field is an internal header from the entry node to the agent.
 pub(crate) fn is_for_agent(name: &[u8]) -> bool {
     [CONNECTION, CLIENT].iter().any(|known| is(name, known.as_bytes()))
 }
 
-/// Whether a field is between Pico and those who speak to it: `x-pico-*`.
+/// Returns whether a field name is reserved for Pico (`x-pico-*`).
 pub(crate) fn is_pico(name: &[u8]) -> bool {
     name.get(..7).is_some_and(|start| reads_as(start, b"x-pico-"))
 }
 
-/// Whether a field says what the last hop saw of a client, which a client cannot say itself.
+/// Returns whether a field is a forwarding header, which describes the client as the previous hop
+/// saw it. A client must not be able to set such a header.
 pub(crate) fn tells_of_client(name: &[u8]) -> bool {
     reads_as(name, b"forwarded")
         || reads_as(name, b"x-real-ip")
@@ -200,7 +213,8 @@ pub(crate) fn tells_of_client(name: &[u8]) -> bool {
         || name.get(..12).is_some_and(|start| reads_as(start, b"x-forwarded-"))
 }
 
-/// Whether a field is of one hop, `Upgrade` aside.
+/// Returns whether a field is hop-by-hop. `Upgrade` is excluded, because callers handle it
+/// separately.
 pub(crate) fn is_hop_by_hop(name: &[u8]) -> bool {
     match name.len() {
         2 => is(name, b"te"),
@@ -212,7 +226,7 @@ pub(crate) fn is_hop_by_hop(name: &[u8]) -> bool {
     }
 }
 
-/// Whether a field asks for another method or path than its request has, which some services heed.
+/// Returns whether a field overrides the request's method or path in some services.
 pub(crate) fn overrides(name: &[u8]) -> bool {
     const OVERRIDES: [&[u8]; 5] = [
         b"x-original-url",
@@ -224,7 +238,8 @@ pub(crate) fn overrides(name: &[u8]) -> bool {
     OVERRIDES.iter().any(|other| reads_as(name, other))
 }
 
-/// Whether a field frames no message, and some services would take it for one that does.
+/// Returns whether a field name is a variant of a framing header, such as `Content_Length`, which
+/// some services would mistake for the real header.
 pub(crate) fn seems_to_frame(name: &[u8]) -> bool {
     let seems = |other: &[u8]| reads_as(name, other) && !is(name, other);
     match name.len() {
@@ -234,12 +249,14 @@ pub(crate) fn seems_to_frame(name: &[u8]) -> bool {
     }
 }
 
-/// Whether a service that makes variables of names, as behind CGI, would take one name for the
-/// other, which is in lower case and has no mark but `-`: some do so with `-` only, some with `_` too,
-/// and some with all that is no letter and no digit.
+/// Returns whether `name` equals `other` after header name normalization. `other` must be lowercase
+/// and contain no punctuation except `-`.
+///
+/// Services behind CGI and similar interfaces convert header names to variable names. Some then
+/// treat `_` like `-`, and some do so for every character that is not a letter or digit.
 #[inline]
 pub(crate) fn reads_as(name: &[u8], other: &[u8]) -> bool {
-    // Most differ in their first letter, or in the one behind `x-`.
+    // Fast path: most names differ in the first letter, or in the letter after `x-`.
     let may_be = |at: usize| {
         name.get(at).zip(other.get(at)).is_none_or(|(a, b)| a | 0x20 == *b || *b == b'-')
     };
@@ -253,9 +270,9 @@ fn same_variable(name: &[u8], other: &[u8]) -> bool {
     equal(name, other) || name.iter().zip(other).all(|(byte, known)| plain(byte) == *known)
 }
 
-/// What `TE` says of trailers.
+/// The `TE` value that indicates support for trailers.
 const TRAILERS: &[u8] = b"trailers";
 
-/// Options of all `Connection` fields of a head together: as many as a head may have fields, by the
-/// default of [`Limits::head_fields`](crate::Limits::head_fields).
+/// Maximum total number of options in a head's `Connection` headers. Equal to the default of
+/// [`Limits::head_fields`](crate::Limits::head_fields).
 const OPTIONS_MAX: usize = 100;

@@ -1,4 +1,4 @@
-//! What both machines ask for, whatever they call it.
+//! A common interface to the actions of the HTTP/2 client and server.
 
 use super::StreamId;
 use crate::head::Fields;
@@ -8,21 +8,22 @@ use crate::reason::Reason;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
 
-/// The actions that both machines have.
+/// Constructors and accessors for the actions that the client and the server share.
 pub(super) trait Common: PartialEq {
-    /// Send FIN when the outbox is empty.
+    /// The action that sends FIN once the outbox is empty.
     const FINISH: Self;
 
     fn data(stream: StreamId, bytes: BytesMut, end: bool) -> Self;
     fn trailers(stream: StreamId, fields: Fields) -> Self;
     fn taken(stream: StreamId, count: usize) -> Self;
-    /// The exchange is complete.
+    /// Creates the action for a completed exchange.
     fn finished(stream: StreamId) -> Self;
-    /// It never will be. `started` says whether the peer may have done anything for it.
+    /// Creates the action for a failed exchange. `started` is whether the peer may have processed
+    /// the request.
     fn failed(stream: StreamId, reason: Reason, started: bool) -> Self;
     fn closed(reason: Reason) -> Self;
 
-    /// The bytes of a piece of a body, and whether it is the last.
+    /// If this is a `Data` action, returns its stream, its bytes and its `end` flag.
     fn as_data(&mut self) -> Option<(StreamId, &mut BytesMut, &mut bool)>;
     fn as_taken(&mut self) -> Option<(StreamId, &mut usize)>;
 }
@@ -107,7 +108,7 @@ macro_rules! common {
 common!(client, |stream, reason, started| Self::Failed { stream, reason, started });
 common!(server, |stream, reason, _| Self::Canceled(stream, reason));
 
-/// Queues a piece of a body, joined to the one before it if that saves an action.
+/// Queues a `Data` action. Small pieces are merged into the previous action of the same stream.
 pub(super) fn push_data<A: Common>(
     actions: &mut VecDeque<A>,
     id: StreamId,
@@ -133,6 +134,6 @@ pub(super) fn push_taken<A: Common>(actions: &mut VecDeque<A>, id: StreamId, cou
     }
 }
 
-/// Up to this size pieces of a body are joined: one copy of a few pages costs less than one more
-/// action that each layer above handles.
+/// Maximum size of a merged `Data` action. Copying a few pages is cheaper than passing another
+/// action through every layer above.
 const JOINED_MAX: usize = 4 * COPY_MAX;

@@ -1,38 +1,39 @@
-//! How much of what brings nobody further a peer may do.
+//! Token buckets that protect against floods of frames that do no useful work.
 //!
-//! Each such frame is allowed by itself, and cheap to send; what it makes us do is not
-//! (CVE-2019-9512 to 9518, CVE-2023-44487, CVE-2025-8671). Whoever sends many and also asks for
-//! much earns more.
+//! Each such frame is valid and cheap to send, but expensive to process (CVE-2019-9512 to
+//! CVE-2019-9518, CVE-2023-44487, CVE-2025-8671). A peer earns extra tokens through useful traffic.
 
 use crate::time::Instant;
 
-/// What is left to a peer of one kind of frames.
+/// A token bucket for one category of frames.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Budget {
     left: u64,
     most: u64,
-    /// What is added in a second.
+    /// The number of tokens added per second.
     refill: u64,
     since: Instant,
 }
 
 impl Budget {
-    /// Streams that end by a reset, whoever sent it and was the cause of it.
+    /// Creates the bucket for stream resets that the peer sends or provokes.
     pub(super) fn of_resets(now: Instant) -> Self {
         Self { left: 1000, most: 1000, refill: 33, since: now }
     }
 
-    /// PING, SETTINGS, PRIORITY, frames that are empty or not known, and small changes of windows.
+    /// Creates the bucket for PING, SETTINGS, PRIORITY, empty and unknown frames, and small window
+    /// updates.
     pub(super) fn of_frames(now: Instant) -> Self {
         Self { left: 10_000, most: 10_000, refill: 330, since: now }
     }
 
-    /// Streams that we end as a client. Netty's servers take 200 in 30 s, and others more.
+    /// Creates the bucket for resets that we send as a client. Netty servers allow 200 in 30
+    /// seconds, and other servers allow more.
     pub(super) fn of_own_resets(now: Instant) -> Self {
         Self { left: 90, most: 90, refill: 3, since: now }
     }
 
-    /// The peer did it once more; says whether it may.
+    /// Takes one token. Returns `false` if the bucket is empty.
     pub(super) fn spend(&mut self, now: Instant) -> bool {
         let nanos = u64::try_from(now.since(self.since).as_nanos()).unwrap_or(u64::MAX);
         let earned = nanos / (SECOND / self.refill);
@@ -45,7 +46,7 @@ impl Budget {
         may
     }
 
-    /// The peer did something of use.
+    /// Adds tokens as a reward for useful work, up to the bucket's capacity.
     pub(super) fn earn(&mut self, more: u64) {
         self.left = self.left.saturating_add(more).min(self.most);
     }

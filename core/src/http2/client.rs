@@ -1,12 +1,12 @@
 //! The client side of one HTTP/2 connection.
 //!
-//! Its words are those of [`http1::client`], with the number of the stream that is meant. Requests
-//! do not wait for each other: one may begin whenever [`Machine::next_stream`] has a number for it,
-//! which is worth asking after each input. Each ends with exactly one [`Action::Finished`] or
-//! [`Action::Failed`], also when the connection ends, unless the parent has said [`Input::Abort`].
-//! Inputs for a stream that is over are ignored.
+//! The inputs and actions match those of [`http1::client`], with a stream ID added. Requests run
+//! concurrently. One can start whenever [`Machine::next_stream`] returns an ID, which can change
+//! after any input. Every request ends with exactly one [`Action::Finished`] or [`Action::Failed`],
+//! even if the connection closes, unless the parent sends [`Input::Abort`] first. Inputs for a
+//! closed stream are ignored.
 //!
-//! Nothing is upgraded here: a `WebSocket` takes a connection of HTTP/1.
+//! The client does not support upgrades. A WebSocket needs an HTTP/1 connection.
 //!
 //! [`http1::client`]: crate::http1::client
 
@@ -31,104 +31,106 @@ use alloc::sync::Arc;
 use bytes::BytesMut;
 use http::Method;
 
-/// What the client machine is told.
+/// An input to the HTTP/2 client state machine.
 #[derive(Debug)]
 pub enum Input {
-    /// Bytes from the server.
+    /// Bytes received from the server.
     Received(BytesMut),
-    /// The server's FIN.
+    /// The server sent FIN.
     Eof,
-    /// The server's FIN, which anybody on the way may have made up. Frames say themselves where
-    /// they end, so this is the same.
+    /// The server's stream ended with an unauthenticated FIN (no TLS `close_notify`). This is
+    /// handled like `Eof`, because HTTP/2 framing reveals any truncation.
     Truncated,
-    /// The socket broke.
+    /// The socket failed.
     Lost,
-    /// The socket took so many bytes of the outbox.
+    /// The socket accepted this many bytes from the outbox.
     Sent(usize),
-    /// Begin a request, on the stream that [`Machine::next_stream`] names.
+    /// Starts a request.
     Request {
-        /// The stream.
+        /// The stream ID that [`Machine::next_stream`] returned.
         stream: StreamId,
-        /// The head, as for HTTP/1. The machine leaves out what concerns one hop there, but for
-        /// `TE` if it says `trailers` and no more.
+        /// The request head in HTTP/1 form. The state machine removes hop-by-hop headers, except
+        /// exactly `TE: trailers`.
         head: RequestHead,
-        /// Whether no body follows.
+        /// Whether the request has no body.
         end: bool,
     },
-    /// Some of a request's body.
+    /// Sends a piece of a request body.
     Data {
-        /// Of which request.
+        /// The stream of the request.
         stream: StreamId,
-        /// The bytes.
+        /// The bytes to send.
         bytes: BytesMut,
-        /// Whether these are the last.
+        /// Whether this is the last piece.
         end: bool,
     },
-    /// The trailer section, which ends a request.
+    /// Sends the trailers, which end a request.
     Trailers(StreamId, Fields),
-    /// Break off: what was begun must not look complete. Nothing more is said of the stream.
+    /// Resets a stream, so that a partial request does not appear complete. No further action
+    /// refers to the stream.
     Abort(StreamId),
-    /// So many more bytes of a response's body are welcome; none are at first.
+    /// Grants credit for this many more bytes of response body. Each stream starts with no credit.
     Credit(StreamId, usize),
-    /// Begin nothing more, finish what is under way, and close.
+    /// Stops starting requests, completes the open ones, and then closes the connection.
     Drain,
 }
 
-/// What the client machine asks for.
+/// An action that the HTTP/2 client state machine emits.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Action {
-    /// A response head, interim or final. That of a gRPC error may be all there is: `grpc-status`
-    /// is among its fields then, and there are no trailers.
+    /// An interim or final response head was received. A gRPC error may consist of the head alone,
+    /// with `grpc-status` in the headers and no trailers.
     Response {
-        /// To which request.
+        /// The stream of the request that this response answers.
         stream: StreamId,
-        /// The head.
+        /// The response head.
         head: ResponseHead,
-        /// Whether no body follows.
+        /// Whether the response has no body.
         end: bool,
     },
-    /// Some of a response's body, within credit.
+    /// A piece of a response body, within credit.
     Data {
-        /// Of which response.
+        /// The stream of the response.
         stream: StreamId,
-        /// The bytes; empty only with `end`.
+        /// The received bytes. Empty only if `end` is set.
         bytes: BytesMut,
-        /// Whether these are the last.
+        /// Whether this is the last piece.
         end: bool,
     },
-    /// A response's trailer section, which ends it.
+    /// A response's trailers, which end the response.
     Trailers(StreamId, Fields),
-    /// So many bytes of a request's body have gone to the socket.
+    /// This many bytes of a request body have been written to the socket.
     Taken(StreamId, usize),
-    /// The response is complete, and with it the exchange. What is left of the request is not sent.
+    /// The response is complete, which completes the exchange. Any remaining request data is not
+    /// sent.
     Finished(StreamId),
     /// The exchange failed.
     Failed {
-        /// Which.
+        /// The stream of the failed exchange.
         stream: StreamId,
-        /// Why.
+        /// The cause of the failure.
         reason: Reason,
-        /// Whether the service may have done anything for the request: not so if no byte of it has
-        /// left, or the service says that it was refused or came too late.
+        /// Whether the service may have processed the request. This is `false` if no byte of the
+        /// request was sent, or if the service refused it with `REFUSED_STREAM` or GOAWAY.
         started: bool,
     },
-    /// Send FIN when the outbox is empty.
+    /// The driver must send FIN once the outbox is empty.
     Finish,
-    /// The connection is over: drop it. The last action.
+    /// The connection is closed and can be dropped. This is the last action.
     Closed(Reason),
 }
 
-/// The client side of one HTTP/2 connection.
+/// The state machine for the client side of one HTTP/2 connection.
 #[derive(Debug)]
 pub struct Machine {
     conn: Connection<Action>,
-    /// What its requests are said to be made by.
+    /// The value of `:scheme` in requests.
     scheme: &'static str,
 }
 
 impl Machine {
-    /// A connection that was just opened, to a server that is known to speak HTTP/2. Requests may
-    /// be made at once.
+    /// Creates the state machine for a new connection to a server that is known to support HTTP/2.
+    /// Requests can start immediately.
     pub fn new(now: Instant, limits: Arc<Limits>) -> Self {
         let mut conn = Connection::new(now, limits, Side::Client);
         conn.sender.outbox.put(super::PREFACE);
@@ -141,25 +143,27 @@ impl Machine {
         Self { conn, scheme: "http" }
     }
 
-    /// The same with another scheme than `http`, which is a matter of what is below.
+    /// Sets the `:scheme` of requests, which depends on the transport. The default is `http`.
     #[must_use]
     pub fn with_scheme(self, scheme: &'static str) -> Self {
         Self { scheme, ..self }
     }
 
-    /// What waits to be written.
+    /// Returns the data that is waiting to be written to the socket.
     pub fn outbox(&self) -> &Outbox {
         &self.conn.sender.outbox
     }
 
-    /// How many bytes would be taken now.
+    /// Returns the read capacity: the number of bytes that the state machine can accept now.
     pub fn room(&self) -> usize {
         self.conn.room()
     }
 
-    /// The stream on which the next request may begin; none while the server takes no more at once,
-    /// or no more at all ([`is_leaving`](Self::is_leaving)). Nor while all that may be on its way to
-    /// it is: a service that does not read one request might hold up the next.
+    /// Returns the stream ID for the next request, or `None` if no request can start now.
+    ///
+    /// No request can start while the server's stream limit is reached, or once the connection [is
+    /// closing](Self::is_leaving). The same applies while the connection's send window is
+    /// exhausted, because a request that the service does not read could block the new one.
     pub fn next_stream(&self) -> Option<StreamId> {
         let streams = self.conn.streams.len() + self.conn.pending_resets.len();
         let full =
@@ -168,7 +172,7 @@ impl Machine {
         (!full && !self.is_leaving()).then_some(next)
     }
 
-    /// Gives a request up.
+    /// Cancels a request and resets its stream.
     fn abort(&mut self, id: StreamId) {
         let Some(stream) = self.conn.forget(id) else { return };
         if stream.answered {
@@ -179,35 +183,37 @@ impl Machine {
         }
     }
 
-    /// Whether no request will begin here any more: another connection is needed.
+    /// Returns whether the connection is closing or has run out of stream IDs, so that new requests
+    /// need another connection.
     pub fn is_leaving(&self) -> bool {
         self.conn.eof || self.conn.life != Life::Open || self.conn.last >= MAX_31 - 1
     }
 
-    /// Whether the server has said anything in HTTP/2. One that fails without may speak something
-    /// else.
+    /// Returns whether the server has sent a valid HTTP/2 frame. If the connection fails before
+    /// that, the server may not support HTTP/2.
     pub fn is_greeted(&self) -> bool {
         self.conn.greeted
     }
 
-    /// Whether the server has said nothing for a while, also when it was asked whether it is there.
-    /// It may be busy or gone: whoever can should make no more requests here until it speaks.
+    /// Returns whether the server is unresponsive: it has sent nothing for a while, even after a
+    /// liveness probe. It may be overloaded or unreachable. Prefer another connection until the
+    /// server sends data again.
     pub fn is_silent(&self) -> bool {
         self.conn.silence == Silence::Kept
     }
 
-    /// Whether no request is under way and nothing waits.
+    /// Returns whether no request is in progress and the outbox is empty.
     pub fn is_idle(&self) -> bool {
         self.conn.is_idle()
     }
 
-    /// Whether it was closed before all was written that had been said. Whoever has passed on an
-    /// [`Action::Finish`] that the driver has not seen yet is to take it back.
+    /// Returns whether the connection was closed with unsent data. If so, the parent must withdraw
+    /// any [`Action::Finish`] that it has queued and the driver has not yet processed.
     pub fn was_cut(&self) -> bool {
         self.conn.was_cut()
     }
 
-    /// Begins a request.
+    /// Opens a stream and writes the request head.
     fn request(&mut self, id: StreamId, head: &RequestHead, end: bool) {
         if self.next_stream() != Some(id) {
             return;
@@ -253,13 +259,14 @@ impl Machine {
             };
             let code = match heard {
                 Ok(()) => {
-                    // What was welcome before it is waited for from now on.
+                    // If the parent granted credit before the head arrived, the body timeout starts
+                    // now.
                     self.conn.watch(stream);
                     continue;
                 }
                 Err(Flaw::Malformed) => Code::Protocol,
                 Err(Flaw::Late) => Code::StreamClosed,
-                // What it says would be too much for everybody behind us.
+                // The headers exceed the limits, so later hops would not accept them either.
                 Err(Flaw::Refused(_)) => Code::Cancel,
             };
             if let Err(code) = self.conn.break_stream(stream, code) {
@@ -268,7 +275,7 @@ impl Machine {
         }
     }
 
-    /// A response head has come.
+    /// Handles a received response head.
     fn respond(&mut self, id: StreamId, section: Section, end: bool) -> Result<(), Flaw> {
         let stall = self.conn.limits.stall_timeout;
         let now = self.conn.clock.now();
@@ -291,7 +298,7 @@ impl Machine {
         head.fields.retain(|name, _| !rules::seems_to_frame(name));
         stream.answered = true;
         (stream.patience, stream.waits_in) = (stall, now);
-        // By gRPC the end of a response is the end of the call.
+        // In gRPC, the end of the response ends the call, so the rest of the request is not needed.
         let reads_on = head.status.is_success() && !super::is_grpc(&head.fields);
         let held = reads_on && !stream.outgoing.is_told();
         stream.incoming.hold_end(held);
@@ -394,6 +401,6 @@ impl crate::Machine for Machine {
     }
 }
 
-/// Interim responses to one request: far more than any service means to send, so that none can put
-/// off its answer for ever.
+/// Maximum number of interim responses per request. It is far above any legitimate use, and stops a
+/// service from delaying its final response forever.
 const INTERIM_MAX: usize = 1000;

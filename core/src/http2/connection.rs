@@ -1,7 +1,8 @@
-//! What both sides of a connection do alike: bodies in and out, credit, and turns.
+//! Connection logic that the HTTP/2 client and server share: body transfer, flow control and stream
+//! scheduling.
 //!
-//! [`client`](super::client) and [`server`](super::server) keep a [`Connection`] and decide what
-//! depends on heads.
+//! [`client`](super::client) and [`server`](super::server) each own a [`Connection`] and add the
+//! logic that depends on message heads. The *parent* is the component that owns the state machine.
 
 use super::StreamId;
 use super::actions::{Common, push_data, push_taken};
@@ -28,66 +29,69 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use bytes::BytesMut;
 
-/// One end of a connection, whose machine asks for `A`.
+/// One end of an HTTP/2 connection. `A` is the action type of its state machine.
 #[derive(Debug)]
 pub(super) struct Connection<A> {
     pub(super) limits: Arc<Limits>,
     pub(super) clock: Monotonic,
     pub(super) side: Side,
     pub(super) timers: Timers<Timer>,
-    /// When the peer will have been waited for too long on which stream.
+    /// The timer queue for per-stream timeouts.
     pub(super) agenda: Agenda<StreamId>,
     pub(super) input: BytesMut,
     pub(super) reading: Reading,
-    /// Whether the peer has said anything in HTTP/2.
+    /// Whether the peer has sent a valid HTTP/2 frame.
     pub(super) greeted: bool,
     pub(super) silence: Silence,
-    /// The header block that has begun and is not complete.
+    /// The incomplete header block that is waiting for CONTINUATION frames.
     pub(super) block: Option<Block>,
     pub(super) decoder: Decoder,
-    /// Fields and bytes of the last head: the next one is probably like it.
+    /// The field count and byte size of the previous request head, used to preallocate the next
+    /// one.
     pub(super) extent: (usize, usize),
-    /// How often the peer was told settings that it has not acknowledged.
+    /// The number of SETTINGS frames that the peer has not acknowledged yet.
     pub(super) unacknowledged: u32,
     pub(super) pending_resets: PendingResets,
-    /// Whether something has come to its end since timers were set.
+    /// Whether a frame or header block has arrived since the timers were last updated.
     pub(super) progress: bool,
     pub(super) sender: Sender,
     pub(super) streams: BTreeMap<StreamId, Stream>,
-    /// Streams that were canceled and have not been let go by the parent.
+    /// Canceled streams that the parent has not yet released with `Abort`.
     pub(super) canceled: BTreeSet<StreamId>,
-    /// Streams that we have reset, on which the peer may have gone on meanwhile.
+    /// Recently reset streams. Their frames are ignored, because the peer may have sent them before
+    /// it received the reset.
     pub(super) ignored: VecDeque<StreamId>,
-    /// The last stream that was opened.
+    /// The ID of the most recently opened stream.
     pub(super) last: StreamId,
-    /// Bytes that the peer may send on all streams together.
+    /// The connection's receive window: the number of bytes that the peer may send across all
+    /// streams.
     pub(super) window: usize,
-    /// Streams that the peer takes at once.
+    /// The peer's limit on concurrent streams.
     pub(super) streams_max: u32,
     pub(super) resets: Budget,
     pub(super) frames: Budget,
     pub(super) actions: VecDeque<A>,
     pub(super) life: Life,
     pub(super) eof: bool,
-    /// How long the peer may go on sending after all was said to it.
+    /// The deadline for discarding the peer's input during a lingering close.
     pub(super) discard_until: Option<Instant>,
-    /// Bytes that still waited when it was closed.
+    /// The number of unsent bytes that were discarded when the connection closed.
     pub(super) lost: usize,
 }
 
-/// Who we are.
+/// The role of this end of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Side {
     Client,
     Server,
 }
 
-/// Which way something moved in this step.
+/// The kind of progress that the current input made, which decides which timers restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Moved {
     In,
     Out,
-    /// The parent said something.
+    /// The parent submitted part of an outgoing message.
     Said,
     Neither,
 }
@@ -132,13 +136,15 @@ impl<A: Common> Connection<A> {
         conn
     }
 
-    /// Bytes that the peer may always send ahead on one stream.
+    /// Returns the initial receive window of a stream, which the peer may use without credit from
+    /// the parent.
     pub(super) fn stream_window(&self) -> usize {
-        // Not less than what it may send before it has heard of another.
+        // Never go below the default window, which the peer may use until it receives our SETTINGS.
         self.limits.window_bytes.max(WINDOW)
     }
 
-    /// Tells the peer settings, which it acknowledges when it has read all that came before.
+    /// Sends a SETTINGS frame. The peer's acknowledgment proves that it has read all earlier
+    /// frames.
     pub(super) fn set(&mut self, settings: &[(u16, usize)]) {
         settings::put(&mut self.sender.outbox, settings);
         self.unacknowledged += 1;
@@ -153,7 +159,7 @@ impl<A: Common> Connection<A> {
         self.streams.entry(id).insert_entry(stream).into_mut()
     }
 
-    /// Passes on what has come on a stream and is welcome.
+    /// Passes a stream's buffered data and trailers to the parent, within credit.
     pub(super) fn deliver(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         while let Some(piece) = stream.incoming.take() {
@@ -165,8 +171,8 @@ impl<A: Common> Connection<A> {
         self.check_over(id);
     }
 
-    /// Has the peer send more on a stream, if it may. To be asked between frames: what a peer hears
-    /// must not depend on how its bytes were cut.
+    /// Sends `WINDOW_UPDATE` for a stream if its window should grow. Call this only between frames,
+    /// so that the output does not depend on how the input was split across reads.
     pub(super) fn grant(&mut self, id: StreamId) {
         let least = self.stream_window();
         let more = self.streams.get_mut(&id).map_or(0, |stream| stream.incoming.grant(least));
@@ -176,7 +182,7 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// The parent welcomes so many more bytes.
+    /// Adds credit from the parent for `more` bytes of a stream's incoming body.
     pub(super) fn credit(&mut self, id: StreamId, more: usize) {
         let now = self.clock.now();
         let Some(stream) = self.streams.get_mut(&id) else { return };
@@ -187,7 +193,7 @@ impl<A: Common> Connection<A> {
         self.grant(id);
     }
 
-    /// The parent says some of a body.
+    /// Queues a piece of a stream's outgoing body.
     pub(super) fn write(&mut self, id: StreamId, bytes: BytesMut, end: bool) {
         let now = self.clock.now();
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.outgoing.is_open())
@@ -198,7 +204,8 @@ impl<A: Common> Connection<A> {
             stream.waits_out = now;
         }
         if stream.lingers.is_some() && now >= stream.waits_in + self.limits.linger_timeout / 2 {
-            // Who goes on for longer than was on its way does not wait for the end of the answer.
+            // The request continues for longer than data in flight can explain, so its client is
+            // not waiting for the end of the response. Allow longer pauses.
             stream.lingers = Some(self.limits.discard_timeout);
         }
         if stream.outgoing.bodiless && !bytes.is_empty() {
@@ -210,7 +217,7 @@ impl<A: Common> Connection<A> {
         self.wrote(id, written);
     }
 
-    /// The parent ends a body with a trailer section.
+    /// Ends a stream's outgoing body with trailers.
     pub(super) fn write_trailers(&mut self, id: StreamId, mut fields: Fields) {
         let now = self.clock.now();
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.outgoing.is_open())
@@ -229,7 +236,8 @@ impl<A: Common> Connection<A> {
         self.wrote(id, written);
     }
 
-    /// A body that is not as long as was announced does not end well.
+    /// Schedules the stream for sending, or resets it if the body's length differs from the
+    /// declared length.
     fn wrote(&mut self, id: StreamId, written: Result<(), Mismatch>) {
         if written.is_ok() {
             return self.sender.wake(id);
@@ -238,12 +246,12 @@ impl<A: Common> Connection<A> {
         self.fail(id, Reason::BadResponse, true);
     }
 
-    /// A stream on which either may still say something.
+    /// Returns the stream unless it is unknown or closed.
     pub(super) fn live(&mut self, id: StreamId) -> Option<&mut Stream> {
         self.streams.get_mut(&id).filter(|stream| !stream.is_over())
     }
 
-    /// Sends what can go, stream by stream.
+    /// Moves frames from the ready streams to the outbox, round-robin, until the outbox is full.
     pub(super) fn pump(&mut self) {
         while self.sender.outbox.len() < self.limits.outbox_bytes
             && let Some(id) = self.sender.next_turn()
@@ -254,7 +262,7 @@ impl<A: Common> Connection<A> {
                 continue;
             };
             let last = if let Some((len, last)) = self.sender.put_data(id, &mut stream.outgoing) {
-                // Nothing is earned by a window that was made as small.
+                // A frame that is small only because of the peer's window earns the peer no tokens.
                 if len >= SMALL || !stream.outgoing.waits() {
                     self.frames.earn(2);
                 }
@@ -267,7 +275,8 @@ impl<A: Common> Connection<A> {
             } else {
                 self.sender.rest(id);
                 if stream.lingers.is_some() {
-                    // Its parent is waited for now, and not as long as its peer was.
+                    // The stream now waits for the parent instead of the peer, which has a shorter
+                    // timeout.
                     self.watch(id);
                 }
                 continue;
@@ -281,7 +290,7 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// A trailer section has come, which ends a body.
+    /// Handles received trailers, which end the incoming body.
     pub(super) fn take_trailers(
         &mut self,
         id: StreamId,
@@ -303,7 +312,8 @@ impl<A: Common> Connection<A> {
         Ok(())
     }
 
-    /// The socket took so many bytes.
+    /// Handles `count` bytes that the socket has accepted, and updates the streams that they belong
+    /// to.
     pub(super) fn sent(&mut self, count: usize) -> Moved {
         let moved = self.sender.sent(count);
         while let Some(mark) = self.sender.next_gone() {
@@ -315,7 +325,8 @@ impl<A: Common> Connection<A> {
             if mark.taken > 0 {
                 push_taken(&mut self.actions, mark.stream, mark.taken);
                 if self.side == Side::Client && stream.lingers.is_some() {
-                    // Only now can its parent go on.
+                    // Restart the linger timeout, because the parent can only send more after this
+                    // `Taken`.
                     stream.waits_out = self.clock.now();
                 }
             }
@@ -327,7 +338,7 @@ impl<A: Common> Connection<A> {
         if moved { Moved::Out } else { Moved::Neither }
     }
 
-    /// Ends a stream on which both have said all, and all has gone out.
+    /// Emits `Finished` and removes the stream if both directions are complete and fully sent.
     fn check_over(&mut self, id: StreamId) {
         let over = |stream: &Stream| stream.progress == Progress::Gone && stream.is_told();
         if self.streams.get(&id).is_some_and(over) {
@@ -338,7 +349,7 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// Nothing more is said of a stream, to anybody.
+    /// Removes a stream's state without notifying the peer or the parent.
     pub(super) fn forget(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
         self.agenda.forget(id);
@@ -351,8 +362,10 @@ impl<A: Common> Connection<A> {
         next_action(&mut self.actions, grown)
     }
 
-    /// How many bytes would be taken now: none while the peer takes too few of the answers that it
-    /// provokes. Bodies do not fill the outbox that far.
+    /// Returns the read capacity: the number of bytes that the connection can accept now.
+    ///
+    /// The capacity is zero while the peer fails to read the replies that its frames provoke. Body
+    /// data alone never fills the outbox that far.
     pub(super) fn room(&self) -> usize {
         let full = self.sender.outbox.len() > self.limits.outbox_bytes.saturating_mul(2);
         let over = self.eof || self.life == Life::Closed;
@@ -367,24 +380,24 @@ impl<A: Common> Connection<A> {
         self.life == Life::Closed
     }
 
-    /// Whether it was closed before all was written that had been said.
+    /// Returns whether the connection was closed with unsent data in the outbox.
     pub(super) fn was_cut(&self) -> bool {
         self.lost > 0
     }
 }
 
-/// The window of a connection, and the least of a stream, before anybody has said another.
+/// The protocol's initial flow-control window. It is also the minimum receive window of a stream.
 pub(super) const WINDOW: usize = 65_535;
 
-/// What a peer takes that has not said how many, as far as one can expect (RFC 9113, section
+/// The limit on concurrent streams that is assumed until the peer announces one (RFC 9113, section
 /// 6.5.2).
 const STREAMS_MAX: u32 = 100;
 
-/// A window that grows by less is hardly worth a frame.
+/// Window updates of fewer bytes count as overhead in the flood protection.
 pub(super) const SMALL: usize = 256;
 
-/// A queue of actions that grew beyond this is let go when it is empty.
+/// An empty action queue is deallocated if its capacity exceeds this number.
 const ACTIONS_KEPT: usize = 32;
 
-/// What is read at once.
+/// Maximum number of bytes to read from the socket at once.
 const READ_MAX: usize = 64 * 1024;

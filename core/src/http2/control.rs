@@ -1,4 +1,5 @@
-//! Frames that are no part of a message: settings, windows, pings and resets (RFC 9113, section 6).
+//! Handling of HTTP/2 control frames, such as SETTINGS, `WINDOW_UPDATE`, PING and `RST_STREAM` (RFC
+//! 9113, section 6).
 
 use super::StreamId;
 use super::actions::Common;
@@ -8,7 +9,7 @@ use super::frame::{self, ACK, Code, Head, Kind, MAX_31};
 use super::settings;
 
 impl<A: Common> Connection<A> {
-    /// Takes a frame that concerns no message.
+    /// Handles a frame that carries neither headers nor data.
     pub(super) fn control(&mut self, head: Head, payload: &[u8]) -> Result<(), Code> {
         let of_connection = matches!(head.kind, Kind::Settings | Kind::Ping | Kind::GoAway);
         let of_stream = matches!(head.kind, Kind::Reset | Kind::Priority);
@@ -35,7 +36,8 @@ impl<A: Common> Connection<A> {
             }
             (Kind::WindowUpdate, 4) => self.grow_window(head.stream, frame::number(payload)),
             (Kind::Reset, 4) => self.take_reset(head.stream, payload),
-            // A client that goes asks for nothing more, and closes when it has all.
+            // A server can ignore GOAWAY: the client sends no new requests, and closes the
+            // connection after the last response.
             (Kind::GoAway, 8..) if self.side == Side::Client => {
                 self.end_requests(frame::number(payload));
                 Ok(())
@@ -54,14 +56,15 @@ impl<A: Common> Connection<A> {
             (Kind::Settings | Kind::Ping | Kind::WindowUpdate | Kind::Reset | Kind::GoAway, _) => {
                 Err(Code::FrameSize)
             }
-            // Nobody may push to a server, and we do not allow it to one (section 8.4).
+            // A client cannot push, and our client disables server push (RFC 9113, section 8.4).
             (Kind::PushPromise | Kind::Data | Kind::Headers | Kind::Continuation, _) => {
                 Err(Code::Protocol)
             }
         }
     }
 
-    /// The peer has read all that came before some settings of ours.
+    /// Handles a SETTINGS acknowledgment, which proves that the peer has read all frames sent
+    /// before those settings.
     fn acknowledged(&mut self) -> Result<(), Code> {
         let Some(left) = self.unacknowledged.checked_sub(1) else { return self.spend_frame() };
         self.unacknowledged = left;
@@ -72,7 +75,7 @@ impl<A: Common> Connection<A> {
         Ok(())
     }
 
-    /// Applies the peer's settings (section 6.5.2).
+    /// Applies the peer's settings (RFC 9113, section 6.5.2).
     fn apply(&mut self, payload: &[u8]) -> Result<(), Code> {
         for (setting, value) in settings::parse(payload) {
             match setting {
@@ -96,14 +99,14 @@ impl<A: Common> Connection<A> {
         Ok(())
     }
 
-    /// The peer has changed how much a stream may be sent at first: that holds for those that are
-    /// open too, which may have been sent more already (section 6.9.2).
+    /// Applies a new initial window size from the peer. The change also affects open streams, whose
+    /// send windows can become negative (RFC 9113, section 6.9.2).
     fn resize_windows(&mut self, window: i64) -> Result<(), Code> {
         let more = window - core::mem::replace(&mut self.sender.stream_window, window);
         if more == 0 {
             return Ok(());
         }
-        // One frame can say thousands of them, and each concerns all streams.
+        // Charge each change: one frame can contain thousands, and each one touches every stream.
         self.spend_frame()?;
         for (id, stream) in self.streams.iter_mut().filter(|(_, stream)| !stream.is_over()) {
             stream.outgoing.window += more;
@@ -112,12 +115,14 @@ impl<A: Common> Connection<A> {
             }
             self.sender.wake(*id);
         }
-        // At once, not when all is read: what goes out must not depend on how this came.
+        // Send immediately, so that the output does not depend on how the input was split across
+        // reads.
         self.pump();
         Ok(())
     }
 
-    /// The peer takes so many more bytes, on one stream or on all together (section 6.9).
+    /// Handles `WINDOW_UPDATE` for a stream, or for the connection if `id` is 0 (RFC 9113, section
+    /// 6.9).
     fn grow_window(&mut self, id: StreamId, more: u32) -> Result<(), Code> {
         if usize::try_from(more).is_ok_and(|more| more < SMALL) {
             self.spend_frame()?;
@@ -152,28 +157,30 @@ impl<A: Common> Connection<A> {
         Ok(())
     }
 
-    /// The peer ends a stream before its time.
+    /// Handles a `RST_STREAM` frame from the peer.
     fn take_reset(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Code> {
         if self.is_unborn(id) {
             return Err(Code::Protocol);
         }
         self.pending_resets.forget(id);
         let refused = payload == Code::RefusedStream.number().to_be_bytes();
-        // A server cannot end more streams than we open.
+        // Resets of our own requests are not rate-limited: a server cannot reset more streams than
+        // we open.
         let is_ours = self.side == Side::Client && self.streams.contains_key(&id);
         self.stop_lingering(id);
         self.fail(id, self.gone(), !refused);
         if is_ours { Ok(()) } else { self.spend_reset() }
     }
 
-    /// The peer has broken the rules in one stream, which ends.
+    /// Handles a stream error by the peer: resets the stream and notifies the parent.
     pub(super) fn break_stream(&mut self, id: StreamId, code: Code) -> Result<(), Code> {
         self.reset(id, code);
         self.fail(id, self.blame(code), true);
         self.spend_reset()
     }
 
-    /// Whether nobody has opened this stream yet. Once we leave, nobody counts any more.
+    /// Returns whether a stream is in the idle state, meaning that it was never opened. Always
+    /// `false` in the last phase of a graceful shutdown, when new stream IDs are no longer tracked.
     pub(super) fn is_unborn(&self, id: StreamId) -> bool {
         self.life != Life::Leaving && (id > self.last || id.is_multiple_of(2))
     }

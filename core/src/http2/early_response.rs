@@ -1,12 +1,12 @@
-//! Streams that *linger*: their response is complete, and their request is not.
+//! Handling of *lingering* streams, whose response is complete while their request is not.
 //!
-//! A server tells the client to stop by a reset (RFC 9113, section 8.1). Some clients lose the answer
-//! if that comes with it, and others read only when they have sent all. So what still comes is welcome
-//! for a moment, and is thrown away.
+//! As a server, Pico stops the upload with `RST_STREAM` (RFC 9113, section 8.1). Some clients lose
+//! a response that arrives together with the reset, and others read only after sending everything.
+//! The server therefore accepts and discards request data for a short time before the reset.
 //!
-//! A server that answers with a success and sends no reset may well read the body afterwards. For all
-//! others on the way the end of a response is the end of its exchange, so they hear of it only when the
-//! body is through.
+//! As a client, Pico assumes that a server that sends a 2xx response and no reset may read the body
+//! afterwards. Every other hop treats the end of the response as the end of the exchange, so that
+//! end is held back until the request body has been sent.
 
 use super::StreamId;
 use super::actions::Common;
@@ -16,7 +16,7 @@ use super::stream::{Progress, Upgrade};
 use core::time::Duration;
 
 impl<A: Common> Connection<A> {
-    /// All of our half is on its way.
+    /// Handles the end of the outgoing message, once its last frame is in the outbox.
     pub(super) fn said_all(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if self.side == Side::Client {
@@ -29,7 +29,7 @@ impl<A: Common> Connection<A> {
         }
         stream.incoming.discard();
         if stream.incoming.is_open() && stream.is_grpc {
-            // Such clients expect to hear it at once.
+            // gRPC clients expect the reset immediately.
             self.reset(id, Code::NoError);
         } else if stream.incoming.is_open() {
             let more = stream.incoming.open_wide();
@@ -40,12 +40,13 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// The peer's half is complete.
+    /// Handles the end of the incoming message.
     pub(super) fn heard_all(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match self.side {
             Side::Server if stream.lingers.take().is_some() => {
-                // curl 7.88 sees that it is done only when anything more comes.
+                // Send a PING, because curl 7.88 notices that it has finished only when another
+                // frame arrives.
                 frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &[0; 8]);
                 self.frames.earn(1);
             }
@@ -55,7 +56,8 @@ impl<A: Common> Connection<A> {
             Side::Client if !stream.outgoing.is_told() => {
                 stream.outgoing.discard();
                 stream.progress = Progress::Gone;
-                // Some take one without an error for the end of the body.
+                // Use `CANCEL`, because some servers mistake a `NO_ERROR` reset for the end of the
+                // body.
                 self.reset(id, Code::Cancel);
             }
             Side::Client | Side::Server => {}
@@ -63,7 +65,8 @@ impl<A: Common> Connection<A> {
         self.deliver(id);
     }
 
-    /// If a stream lingers, nothing more comes of its request. Its response is whole all the same.
+    /// Abandons the rest of the request on a lingering stream. The response still counts as
+    /// complete.
     pub(super) fn stop_lingering(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if stream.lingers.take().is_none() {

@@ -1,9 +1,12 @@
-//! How streams and connections end, in good time or by the clock.
+//! Completion, errors and timeouts for HTTP/2 streams and connections.
 //!
-//! Of a stream: [`reset`](Connection::reset) tells the peer, [`fail`](Connection::fail) the parent.
-//! Of the connection, from the mildest to the hardest: [`drain`](Connection::drain) finishes what
-//! is under way, [`refuse`](Connection::refuse) says what the peer did wrong, and
-//! [`lose`](Connection::lose) says nothing any more.
+//! To end a stream, [`reset`](Connection::reset) notifies the peer and [`fail`](Connection::fail)
+//! notifies the parent. These are the ways to end a connection, from the most to the least
+//! graceful:
+//!
+//! - [`drain`](Connection::drain) lets open streams complete.
+//! - [`refuse`](Connection::refuse) sends GOAWAY with an error code.
+//! - [`lose`](Connection::lose) closes immediately and sends nothing.
 
 use super::StreamId;
 use super::actions::Common;
@@ -19,51 +22,52 @@ use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 
-/// What the connection as a whole is at.
+/// The lifecycle state of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Life {
     Open,
-    /// The peer was told that we will go, and may not know yet.
+    /// The first GOAWAY of a graceful shutdown was sent, but the peer may not have received it yet.
     Warned,
-    /// Nothing new is begun.
+    /// The connection is draining: open streams continue, but no new stream starts.
     Leaving,
-    /// All is said, FIN goes out behind it.
+    /// All output is queued, and FIN follows it.
     Closing(Reason),
     Closed,
 }
 
-/// What is waited for, each for a bounded time.
+/// The connection-level timers of an HTTP/2 connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Timer {
-    /// The rest of a frame, or of a header block.
+    /// Limits the wait for the rest of a frame or header block.
     Frame,
-    /// Any stream.
+    /// Limits the time without any open stream.
     Idle,
-    /// The peer, to take some of what waits.
+    /// Limits the wait for the peer to read queued data.
     Write,
-    /// The peer, to hear that we will go.
+    /// Limits the wait for the peer to acknowledge the PING that follows the first GOAWAY.
     Warned,
-    /// Anything to move, after the peer's FIN.
+    /// Limits the time without progress after the peer's FIN.
     HalfClose,
-    /// The peer's FIN, after ours.
+    /// Limits the wait for the peer's FIN after ours.
     Linger,
-    /// The server, to say anything after a request.
+    /// Limits the wait for any data from the server after a request.
     Silence,
 }
 
 impl<A: Common> Connection<A> {
-    /// Tells the peer that a stream is over. What it sends there before it has heard is ignored.
+    /// Sends `RST_STREAM`, and ignores frames that the peer sends on the stream before it receives
+    /// the reset.
     pub(super) fn reset(&mut self, id: StreamId, code: Code) {
         self.sender.reset(id, code);
         self.ignore(id);
         self.stop_lingering(id);
         if self.side == Side::Client && !self.pending_resets.spend(self.clock.now()) {
-            // Some servers would end the connection for this, and others' requests with it.
+            // More resets could make some servers close the connection and fail unrelated requests.
             self.drain();
         }
     }
 
-    /// Tells the server of requests that were given up, as many as it may hear of now.
+    /// Sends the pending resets of canceled requests, as many as the current batch allows.
     pub(super) fn put_resets(&mut self) {
         while let Some(id) = self.pending_resets.next() {
             self.reset(id, Code::Cancel);
@@ -73,7 +77,7 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// What still comes on a stream is for nobody.
+    /// Ignores all further frames on a stream.
     pub(super) fn ignore(&mut self, id: StreamId) {
         if self.ignored.contains(&id) {
             return;
@@ -84,7 +88,7 @@ impl<A: Common> Connection<A> {
         self.ignored.push_back(id);
     }
 
-    /// Tells the parent that an exchange comes to nothing, unless all of it is on its way.
+    /// Notifies the parent that an exchange has failed, unless its stream is already closed.
     pub(super) fn fail(&mut self, id: StreamId, reason: Reason, started: bool) {
         if self.live(id).is_some() {
             self.give_up(id, reason, started);
@@ -100,13 +104,13 @@ impl<A: Common> Connection<A> {
         self.actions.push_back(A::failed(id, reason, started || heard));
     }
 
-    /// Does so for all on which something is missing.
+    /// Fails every stream for which `missing` returns `true`.
     fn fail_all(&mut self, reason: Reason, missing: impl Fn(&Stream) -> bool) {
         let all: Vec<StreamId> = self.streams.keys().copied().collect();
         for id in all {
             self.stop_lingering(id);
         }
-        // What waits in the outbox still goes out, unless all is over.
+        // Frames in the outbox will still be sent, unless the connection is closed.
         let (dropped, sealed) = (self.is_closed(), self.sender.sealed());
         let missing = self.streams.iter().filter(|(_, stream)| missing(stream));
         let missing = missing.map(|(id, stream)| {
@@ -118,7 +122,8 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// The peer has broken the rules of the connection: it hears how, and nothing else.
+    /// Handles a connection error by the peer: sends GOAWAY with `code`, fails the open streams and
+    /// closes.
     pub(super) fn refuse(&mut self, code: Code) {
         self.put_goaway(self.last, code);
         let reason = self.blame(code);
@@ -126,7 +131,7 @@ impl<A: Common> Connection<A> {
         self.finish(reason);
     }
 
-    /// What is told of a peer that has made us say this.
+    /// Returns the reason that is reported to the parent when the peer causes the error `code`.
     pub(super) fn blame(&self, code: Code) -> Reason {
         match self.side {
             Side::Client => Reason::BadResponse,
@@ -134,15 +139,16 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// Says which of the peer's streams will have been looked at. Servers open none.
+    /// Sends GOAWAY with the ID of the last peer-initiated stream that may be processed. A client
+    /// always sends 0, because servers open no streams.
     fn put_goaway(&mut self, last: StreamId, code: Code) {
         let last = if self.side == Side::Server { last } else { 0 };
         let payload = [last.to_be_bytes(), code.number().to_be_bytes()];
         frame::put(&mut self.sender.outbox, Kind::GoAway, 0, 0, payload.as_flattened());
     }
 
-    /// Nothing more will be said: FIN goes out behind what waits, and the connection lingers until
-    /// the peer has heard it.
+    /// Starts a graceful close: FIN follows the queued data, and the connection lingers so that the
+    /// peer can read it.
     fn finish(&mut self, reason: Reason) {
         if !matches!(self.life, Life::Closing(_) | Life::Closed) {
             self.life = Life::Closing(reason);
@@ -152,15 +158,17 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// Takes nothing new. The peer may have begun something that has yet to arrive, so it hears at
-    /// first that we will go, and which streams were too late once it has answered that (section
-    /// 6.8).
+    /// Starts a graceful shutdown.
+    ///
+    /// New requests may already be in flight, so a server first sends a provisional GOAWAY and a
+    /// PING. It sends the final GOAWAY, with the last stream ID, after the PING is acknowledged
+    /// (RFC 9113, section 6.8).
     pub(super) fn drain(&mut self) {
         if self.life != Life::Open {
             return;
         }
         if self.side == Side::Client {
-            // A server that heard of it now might drop what it has yet to answer.
+            // Delay the GOAWAY, because a server that receives it might drop unanswered requests.
             self.life = Life::Leaving;
             return;
         }
@@ -170,7 +178,8 @@ impl<A: Common> Connection<A> {
         self.timers.set(Timer::Warned, self.clock.now() + self.limits.linger_timeout);
     }
 
-    /// The peer has heard that we will go.
+    /// Sends the final GOAWAY of a graceful shutdown, once the peer has had time to receive the
+    /// first one.
     pub(super) fn leave(&mut self) {
         if self.life == Life::Warned {
             self.life = Life::Leaving;
@@ -179,20 +188,21 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// The peer sent its FIN.
+    /// Handles the peer's FIN.
     pub(super) fn end_input(&mut self) {
         self.eof = true;
-        // What is answered before its end is whole all the same.
+        // Streams whose response completed before the request do not fail.
         let missing = |stream: &Stream| !stream.incoming.has_ended() && !stream.is_over();
         let unsent = self.streams.values().any(|stream| stream.progress == Progress::Unsent);
         if self.side == Side::Client && unsent && self.streams.values().all(missing) {
-            // A request that stays here can be made elsewhere.
+            // Close without flushing, so that an unsent request can be retried elsewhere.
             return self.lose(Reason::ConnectionLost);
         }
         self.fail_all(self.gone(), missing);
     }
 
-    /// The server looks at no streams above this one, and takes no new ones.
+    /// Handles GOAWAY from the server: fails the streams above `last` as not started, and starts no
+    /// new ones.
     pub(super) fn end_requests(&mut self, last: StreamId) {
         let late = self.streams.range(last.saturating_add(1)..).map(|(id, _)| *id);
         for id in late.collect::<Vec<StreamId>>() {
@@ -204,13 +214,15 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// Whether we leave, and there is nothing left that the peer could say. Asked before each frame:
-    /// what comes of the next must not depend on how it came.
+    /// Returns whether the connection is draining and needs no more frames from the peer. Checked
+    /// before each frame, so that the result does not depend on how the input was split across
+    /// reads.
     pub(super) fn has_said_all(&self) -> bool {
         self.life == Life::Leaving && self.streams.values().all(Stream::is_told)
     }
 
-    /// What is told of what a peer has left behind: a client has given its request up.
+    /// Returns the reason that is reported for a stream that the peer abandoned. If the peer is a
+    /// client, it has canceled its request.
     pub(super) fn gone(&self) -> Reason {
         match self.side {
             Side::Client => Reason::ConnectionLost,
@@ -218,13 +230,14 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// The connection is broken, or might as well be.
+    /// Closes a connection that has failed or is unusable.
     pub(super) fn lose(&mut self, reason: Reason) {
         let told = if reason == Reason::ConnectionLost { self.gone() } else { reason };
         self.close(reason, told);
     }
 
-    /// Ends the connection at once. The streams that are left fail for what is `told`.
+    /// Closes the connection immediately with `reason`, and fails the remaining streams with the
+    /// second reason.
     fn close(&mut self, reason: Reason, told: Reason) {
         if self.life == Life::Closed {
             return;
@@ -237,13 +250,13 @@ impl<A: Common> Connection<A> {
         self.agenda = Agenda::new();
         self.lost = self.sender.clear();
         if self.lost > 0 {
-            // What is cut must not look complete.
+            // Withdraw the FIN, so that truncated output does not appear complete.
             self.actions.retain(|action| *action != A::FINISH);
         }
         self.actions.push_back(A::closed(reason));
     }
 
-    /// Sends what can go, closes if all is said, and sets the timers right.
+    /// Sends pending data, advances the shutdown if nothing is left to do, and updates the timers.
     pub(super) fn settle(&mut self, moved: Moved) {
         self.pump();
         let quiet = self.streams.is_empty() && self.sender.outbox.is_empty();
@@ -281,18 +294,19 @@ impl<A: Common> Connection<A> {
         let waits = !self.sender.outbox.is_empty();
         self.time(Timer::Write, waits, moved == Moved::Out, limits.write_timeout);
         let progress = core::mem::take(&mut self.progress);
-        // Where others wait for it too, a network may stand still for longer.
+        // Tolerate a longer network stall while open streams depend on the connection.
         let alone = self.streams.is_empty();
         let rest = match self.side {
             _ if alone => limits.head_timeout,
             Side::Client => limits.stall_timeout,
             Side::Server => limits.body_timeout,
         };
-        // The last of them may have ended since the wait began.
+        // Shorten the timer if the last stream has ended since it started.
         let sooner = self.timers.get(Timer::Frame).is_some_and(|at| at > self.clock.now() + rest);
         self.time(Timer::Frame, self.is_amid_frame(), progress || sooner, rest);
         let open = !matches!(self.life, Life::Closing(_));
-        // How long a client keeps a connection that it does not use is for its parent to say.
+        // Only servers have an idle timer. A client's parent decides how long to keep an idle
+        // connection.
         let serves = self.side == Side::Server;
         let idle = open && serves && self.streams.is_empty();
         self.time(Timer::Idle, idle, false, limits.idle_timeout);
@@ -301,7 +315,7 @@ impl<A: Common> Connection<A> {
         self.time(Timer::HalfClose, half, any, limits.half_close_timeout);
     }
 
-    /// Lets `timer` run while `waiting`, from the last time that something `moved`.
+    /// Keeps `timer` running while `waiting` is true, and restarts it if `moved` is true.
     fn time(&mut self, timer: Timer, waiting: bool, moved: bool, span: Duration) {
         if !waiting {
             self.timers.clear(timer);
@@ -310,21 +324,22 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// Notes by when the peer has to go on with a stream.
+    /// Schedules a stream's next timeout in the timer queue.
     pub(super) fn watch(&mut self, id: StreamId) {
         let stream = self.streams.get(&id);
         let late = stream.and_then(|stream| stream.deadline(&self.limits));
         self.agenda.want(id, late.map(|(at, _)| at));
     }
 
-    /// A stream on which the peer is late, and with what.
+    /// Returns the next stream that has timed out, and the kind of timeout.
     pub(super) fn next_late(&mut self) -> Option<(StreamId, Late)> {
         let now = self.clock.now();
         while let Some(id) = self.agenda.pop(now) {
             let Some(stream) = self.streams.get_mut(&id) else { continue };
             let lingers = self.side == Side::Client && stream.lingers.is_some();
             if self.sender.is_ready(id) || lingers && self.sender.holds(id) {
-                // It is held up by others or by the socket, and not by a window or its parent.
+                // Restart the wait: the stream is blocked by other streams or the socket, not by
+                // its window or the parent.
                 stream.waits_out = now;
             }
             match stream.deadline(&self.limits) {
@@ -335,7 +350,7 @@ impl<A: Common> Connection<A> {
         None
     }
 
-    /// Fires what is due of the connection as a whole, and says whether anything was.
+    /// Handles one expired connection-level timer. Returns `false` if none has expired.
     pub(super) fn fire(&mut self) -> bool {
         let Some(timer) = self.timers.pop(self.clock.now()) else { return false };
         match timer {
@@ -368,9 +383,9 @@ impl<A: Common> Connection<A> {
     }
 }
 
-/// What the PING says by which the peer shows that it knows that we will go.
+/// The payload of the PING whose acknowledgment proves that the peer has received the first GOAWAY.
 pub(super) const LEAVING: [u8; 8] = *b"leaving\0";
 
-/// Streams that we have reset of which we still know, at least. A peer hears of a reset long before it
-/// has opened so many more.
+/// Minimum capacity of the list of recently reset streams. A peer receives a reset long before it
+/// can open this many more streams.
 const IGNORED_MIN: usize = 256;

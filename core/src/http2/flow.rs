@@ -1,4 +1,4 @@
-//! The two halves of a stream: what comes on it, within what was granted, and what goes out.
+//! Buffering and flow control for the incoming and outgoing bodies of an HTTP/2 stream.
 
 use super::frame::{Code, MAX_31, PAYLOAD_MAX};
 use crate::head::Fields;
@@ -7,40 +7,40 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
 
-/// How a body ends, and how far that has come.
+/// The lifecycle state of a body.
 #[derive(Debug)]
 pub(super) enum End {
-    /// Its head has yet to come, or to go out.
+    /// The message head has not been received or sent yet.
     Before,
-    /// Not yet.
+    /// The body has not ended yet.
     Open,
     Plain,
     Trailers(Box<Fields>),
-    /// That it has ended was passed on.
+    /// The end of the body has been passed on, to the parent or to the outbox.
     Told,
 }
 
-/// A body that comes from the peer.
+/// A body that is received from the peer.
 #[derive(Debug)]
 pub(super) struct Incoming {
-    /// What came ahead of the parent's credit.
+    /// Received data that is waiting for credit from the parent.
     held: BytesMut,
-    /// Bytes that the parent still welcomes.
+    /// The number of bytes that the parent is still willing to receive.
     credit: usize,
-    /// Bytes that the peer may still send.
+    /// The stream's receive window: the number of bytes that the peer may still send.
     window: usize,
-    /// Bytes that are still to come, if the head says how many.
+    /// The number of bytes remaining, if the head declares a length.
     lacking: Option<u64>,
     end: End,
-    /// Whether nothing is passed on yet, because nobody has said what it will mean.
+    /// Whether delivery is paused until the parent accepts or declines an upgrade.
     paused: bool,
-    /// Whether nobody wants what still comes.
+    /// Whether further data is discarded.
     dropped: bool,
-    /// Whether its end is not passed on yet, nor the last byte of an announced length.
+    /// Whether the end of the body is held back, along with the last byte of a declared length.
     holds_end: bool,
 }
 
-/// A piece of a body, or its end.
+/// A piece of a body, or the trailers that end it.
 #[derive(Debug)]
 pub(super) enum Piece {
     Data(BytesMut, bool),
@@ -48,8 +48,8 @@ pub(super) enum Piece {
 }
 
 impl Incoming {
-    /// A body of which the peer may send `window` bytes at first, all of it by the time that
-    /// `lacking` have come.
+    /// Creates an incoming body with a receive window of `window` bytes and an optional declared
+    /// length. If `end` is set, the message has no body.
     pub(super) fn new(window: usize, lacking: Option<u64>, end: bool) -> Self {
         let end = if end { End::Told } else { End::Open };
         Self {
@@ -64,12 +64,13 @@ impl Incoming {
         }
     }
 
-    /// A response's body, whose head has yet to come.
+    /// Creates the body of a response whose head has not arrived yet.
     pub(super) fn expected(window: usize) -> Self {
         Self { end: End::Before, ..Self::new(window, None, false) }
     }
 
-    /// The head has come: it says how long the body is. If it says `end`, there is none.
+    /// Starts the body when its head arrives, with an optional declared length. If `end` is set,
+    /// the message has no body.
     pub(super) fn begin(&mut self, lacking: Option<u64>, end: bool) -> Result<(), Code> {
         if end && lacking.is_some_and(|lacking| lacking > 0) {
             return Err(Code::Protocol);
@@ -79,12 +80,12 @@ impl Incoming {
         Ok(())
     }
 
-    /// Holds everything back, or passes it on from now on.
+    /// Pauses or resumes delivery to the parent.
     pub(super) fn pause(&mut self, paused: bool) {
         self.paused = paused;
     }
 
-    /// Holds its end back, or passes that on from now on.
+    /// Holds back or releases the end of the body.
     pub(super) fn hold_end(&mut self, held: bool) {
         self.holds_end = held;
     }
@@ -93,13 +94,14 @@ impl Incoming {
         self.holds_end
     }
 
-    /// Passes nothing on any more, whatever still comes.
+    /// Discards buffered data and all data that arrives later.
     pub(super) fn discard(&mut self) {
         self.held = BytesMut::new();
         self.dropped = true;
     }
 
-    /// A frame of `count` bytes has begun, of which all but `padding` are the body's.
+    /// Checks a DATA frame against the stream's state, window and declared length. The frame has
+    /// `count` bytes, of which `padding` are not body data.
     pub(super) fn begin_frame(&mut self, count: usize, padding: usize) -> Result<(), Code> {
         if !self.is_open() {
             return Err(if self.has_ended() { Code::StreamClosed } else { Code::Protocol });
@@ -112,8 +114,8 @@ impl Incoming {
         Ok(())
     }
 
-    /// Some of the body has come. What has to wait is copied: it must not pin the buffer of a whole
-    /// read, or more would be held than the window says.
+    /// Buffers received body data. Data that cannot be delivered immediately is copied, because a
+    /// slice would keep the whole read buffer alive and use more memory than the window allows.
     pub(super) fn arrive(&mut self, bytes: BytesMut) {
         if self.dropped {
             return;
@@ -125,7 +127,7 @@ impl Incoming {
         }
     }
 
-    /// The body is complete.
+    /// Ends the body. Fails if it has already ended or is shorter than declared.
     pub(super) fn finish(&mut self, trailers: Option<Fields>) -> Result<(), Code> {
         if !self.is_open() {
             return Err(Code::StreamClosed);
@@ -137,14 +139,14 @@ impl Incoming {
         Ok(())
     }
 
-    /// The parent would take `more` bytes. Says whether it was out of credit.
+    /// Adds credit for `more` bytes. Returns whether the credit was zero before.
     pub(super) fn credit(&mut self, more: usize) -> bool {
         let before = self.credit;
         self.credit = before.saturating_add(more);
         before == 0
     }
 
-    /// What can be passed on, within credit.
+    /// Returns the next piece to deliver to the parent, within credit.
     pub(super) fn take(&mut self) -> Option<Piece> {
         let last = usize::from(self.holds_end && self.lacking == Some(0));
         let count = self.held.len().saturating_sub(last).min(self.allowed());
@@ -173,8 +175,9 @@ impl Incoming {
         }
     }
 
-    /// How many more bytes the peer is to hear that it may send: as many as the parent welcomes,
-    /// and always `least`, of which the part that is held here is taken off.
+    /// Grows the receive window and returns the increment for `WINDOW_UPDATE`, or 0 if it is too
+    /// small to send. The target window is the parent's credit or `least`, whichever is larger,
+    /// minus the buffered data.
     pub(super) fn grant(&mut self, least: usize) -> u32 {
         if !self.is_open() || self.dropped {
             return 0;
@@ -189,30 +192,32 @@ impl Incoming {
         u32::try_from(more).unwrap_or(MAX_31)
     }
 
-    /// Lets the peer send whatever it has, and says how much more that is.
+    /// Opens the receive window so far that the peer can send the rest of its body. Returns the
+    /// increment.
     pub(super) fn open_wide(&mut self) -> u32 {
-        // Half of what is allowed: the peer may have yet to add what our settings say.
+        // Use only half of the maximum, because the peer may still have to add our initial window
+        // size.
         let more = (MAX_31 / 2).saturating_sub(u32::try_from(self.window).unwrap_or(MAX_31));
         self.window += usize::try_from(more).unwrap_or_default();
         more
     }
 
-    /// Whether its head has yet to come.
+    /// Returns whether the message head has yet to arrive.
     pub(super) fn is_expected(&self) -> bool {
         matches!(self.end, End::Before)
     }
 
-    /// Whether the peer has ended it.
+    /// Returns whether the peer has ended the body.
     pub(super) fn has_ended(&self) -> bool {
         !matches!(self.end, End::Before | End::Open)
     }
 
-    /// Whether the peer may say some of it.
+    /// Returns whether the peer may send body data.
     pub(super) fn is_open(&self) -> bool {
         matches!(self.end, End::Open)
     }
 
-    /// Whether it is the peer's turn to send some of it.
+    /// Returns whether the body is open and the parent is ready for more data.
     pub(super) fn is_wanted(&self) -> bool {
         self.is_open() && self.allowed() > 0
     }
@@ -221,33 +226,35 @@ impl Incoming {
         if self.paused || self.dropped { 0 } else { self.credit }
     }
 
-    /// Whether all of it was passed on that will be.
+    /// Returns whether nothing is left to deliver, because the body was delivered completely or is
+    /// discarded.
     pub(super) fn is_told(&self) -> bool {
         self.dropped || matches!(self.end, End::Told)
     }
 }
 
-/// A body that goes to the peer.
+/// A body that is sent to the peer.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     queue: VecDeque<BytesMut>,
-    /// Bytes in the queue.
+    /// The number of bytes in the queue.
     queued: usize,
-    /// Bytes that the peer takes; below zero if it has changed its mind (RFC 9113, section 6.9.2).
+    /// The stream's send window. It can be negative if the peer has reduced the initial window size
+    /// (RFC 9113, section 6.9.2).
     pub(super) window: i64,
-    /// Bytes that are still to be said, if the head says how many.
+    /// The number of bytes that the parent still has to submit, if the head declares a length.
     lacking: Option<u64>,
     end: End,
-    /// Whether no data goes out, whatever is said: the message has no body.
+    /// Whether the message must not have a body, so that submitted data is discarded.
     pub(super) bodiless: bool,
 }
 
-/// Another length than the head has announced.
+/// The error for a body whose length differs from the declared length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Mismatch;
 
 impl Outgoing {
-    /// A body of which the peer takes `window` bytes at first.
+    /// Creates an outgoing body with a send window of `window` bytes.
     pub(super) fn new(window: i64) -> Self {
         Self {
             queue: VecDeque::new(),
@@ -259,7 +266,8 @@ impl Outgoing {
         }
     }
 
-    /// The head goes out, and says how long the body is. If it says `end`, there is none.
+    /// Starts the body when its head is sent, with an optional declared length. If `end` is set,
+    /// the message has no body.
     pub(super) fn begin(&mut self, lacking: Option<u64>, end: bool) -> Result<(), Mismatch> {
         if end && lacking.is_some_and(|lacking| lacking > 0) {
             return Err(Mismatch);
@@ -269,7 +277,7 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Takes some of the body.
+    /// Queues a piece of the body. Fails if it exceeds the declared length.
     pub(super) fn write(&mut self, bytes: BytesMut) -> Result<(), Mismatch> {
         if !self.is_open() || bytes.is_empty() || self.bodiless {
             return Ok(());
@@ -286,7 +294,7 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Ends the body.
+    /// Ends the body. Fails if it is shorter than declared.
     pub(super) fn finish(&mut self, trailers: Option<Fields>) -> Result<(), Mismatch> {
         if !self.is_open() {
             return Ok(());
@@ -298,8 +306,9 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Bytes that the next frame of data may have, and whether it is the last of the stream, if
-    /// there is one: it may say nothing but the end. Trailers wait until all data is gone.
+    /// Returns the length of the next DATA frame and whether it ends the stream, or `None` if no
+    /// frame can be sent. The last frame may be empty. Trailers are sent separately, after all
+    /// data.
     pub(super) fn ready(&self, window: i64) -> Option<(usize, bool)> {
         let window = usize::try_from(self.window.min(window)).unwrap_or_default();
         let count = self.queued.min(window).min(PAYLOAD_MAX);
@@ -307,7 +316,8 @@ impl Outgoing {
         (count > 0 || last).then_some((count, last))
     }
 
-    /// Takes so many bytes off, piece by piece, for a frame that is [`ready`](Self::ready).
+    /// Dequeues `count` bytes for a frame that is [`ready`](Self::ready), and passes them to `put`
+    /// piece by piece.
     pub(super) fn take(&mut self, count: usize, mut put: impl FnMut(BytesMut)) {
         let mut left = count;
         while left > 0
@@ -327,7 +337,7 @@ impl Outgoing {
         }
     }
 
-    /// Takes the trailers, once all data is gone.
+    /// Takes the trailers once all data has been dequeued.
     pub(super) fn take_trailers(&mut self) -> Option<Fields> {
         if self.queued > 0 || !matches!(self.end, End::Trailers(_)) {
             return None;
@@ -338,24 +348,24 @@ impl Outgoing {
         }
     }
 
-    /// Nobody wants it any more.
+    /// Discards the queued data and ends the body.
     pub(super) fn discard(&mut self) {
         self.queue = VecDeque::new();
         self.queued = 0;
         self.end = End::Told;
     }
 
-    /// Whether the parent has not ended it.
+    /// Returns whether the parent may still submit body data.
     pub(super) fn is_open(&self) -> bool {
         matches!(self.end, End::Open)
     }
 
-    /// Whether all of it is on its way.
+    /// Returns whether the whole body has been moved to the outbox or discarded.
     pub(super) fn is_told(&self) -> bool {
         matches!(self.end, End::Told)
     }
 
-    /// Whether some of it waits.
+    /// Returns whether data or the end of the body is waiting to be framed.
     pub(super) fn waits(&self) -> bool {
         self.queued > 0 || matches!(self.end, End::Plain | End::Trailers(_))
     }

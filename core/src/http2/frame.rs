@@ -1,10 +1,10 @@
-//! Frames (RFC 9113, sections 4 and 6) as bytes.
+//! Encoding and decoding of HTTP/2 frames (RFC 9113, sections 4 and 6).
 
 use super::StreamId;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 
-/// What stands in front of each frame.
+/// The header that precedes every frame's payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Head {
     pub(super) len: usize,
@@ -13,13 +13,14 @@ pub(super) struct Head {
     pub(super) stream: StreamId,
 }
 
-/// Bytes of a [`Head`].
+/// The size of a frame header in bytes.
 pub(super) const HEAD_BYTES: usize = 9;
 
-/// The longest payload that is taken, and sent: what everybody takes who has not said otherwise.
+/// Maximum size of a frame payload, in both directions. This is the protocol's default, which every
+/// peer accepts.
 pub(super) const PAYLOAD_MAX: usize = 16_384;
 
-/// No stream's number, and no window, is greater.
+/// The largest stream ID and the largest flow-control window, 2^31 - 1.
 pub(super) const MAX_31: u32 = (1 << 31) - 1;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,22 +35,22 @@ pub(super) enum Kind {
     GoAway,
     WindowUpdate,
     Continuation,
-    /// One that is not known, and ignored (section 5.5).
+    /// An unknown frame type, which is ignored (RFC 9113, section 5.5).
     Other,
 }
 
-/// On HEADERS and DATA: the sender's last frame on this stream.
+/// Flag on HEADERS and DATA that marks the sender's last frame on the stream.
 pub(super) const END_STREAM: u8 = 0x1;
-/// On SETTINGS and PING: an answer.
+/// Flag on SETTINGS and PING that marks an acknowledgment.
 pub(super) const ACK: u8 = 0x1;
-/// On HEADERS and CONTINUATION: the block is complete.
+/// Flag on HEADERS and CONTINUATION that marks the end of the header block.
 pub(super) const END_HEADERS: u8 = 0x4;
-/// On HEADERS and DATA: padding follows.
+/// Flag on HEADERS and DATA that indicates padding.
 pub(super) const PADDED: u8 = 0x8;
-/// On HEADERS: a priority comes first.
+/// Flag on HEADERS that indicates priority fields before the header block.
 pub(super) const PRIORITY: u8 = 0x20;
 
-/// Why a stream or a connection ends (section 7).
+/// An error code in `RST_STREAM` or GOAWAY (RFC 9113, section 7).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Code {
     NoError,
@@ -65,7 +66,7 @@ pub(super) enum Code {
 }
 
 impl Head {
-    /// The head with which `text` begins, if it is there in full.
+    /// Parses the frame header at the start of `text`, or returns `None` if it is incomplete.
     pub(super) fn parse(text: &[u8]) -> Option<Self> {
         let [a, b, c, kind, flags, id @ ..] = text.first_chunk::<HEAD_BYTES>()?;
         let len = usize::try_from(u32::from_be_bytes([0, *a, *b, *c])).ok()?;
@@ -77,7 +78,8 @@ impl Head {
         self.flags & flag != 0
     }
 
-    /// Writes it; `payload` is what follows, if that is short.
+    /// Writes the frame header, followed by a copy of `payload`. The caller appends a large payload
+    /// separately.
     pub(super) fn put(self, out: &mut Outbox, payload: &[u8]) {
         let kind = KINDS.iter().position(|kind| *kind == self.kind).unwrap_or(KINDS.len());
         let kind = u8::try_from(kind).unwrap_or_default();
@@ -87,17 +89,17 @@ impl Head {
     }
 }
 
-/// Writes a whole frame whose payload is short.
+/// Writes a complete frame, copying its payload.
 pub(super) fn put(out: &mut Outbox, kind: Kind, flags: u8, stream: StreamId, payload: &[u8]) {
     Head { len: payload.len(), kind, flags, stream }.put(out, payload);
 }
 
-/// Writes the end of a stream that is not its ordinary one.
+/// Writes a `RST_STREAM` frame.
 pub(super) fn put_reset(out: &mut Outbox, stream: StreamId, code: Code) {
     put(out, Kind::Reset, 0, stream, &code.number().to_be_bytes());
 }
 
-/// The number of 31 bits at the beginning of a payload.
+/// Reads the 31-bit integer at the start of a payload, ignoring the reserved bit.
 pub(super) fn number(payload: &[u8]) -> u32 {
     payload.first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes) & MAX_31)
 }
@@ -131,7 +133,7 @@ impl Code {
         }
     }
 
-    /// What is told of a peer that has made us say this.
+    /// Returns the reason that is reported to the parent when this error code is sent to the peer.
     pub(super) fn reason(self) -> Reason {
         match self {
             Self::NoError => Reason::Closed,

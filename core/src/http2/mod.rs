@@ -1,11 +1,12 @@
-//! HTTP/2 connections (RFC 9113), server and client side, with an intermediary's duties.
+//! Server and client state machines for HTTP/2 connections (RFC 9113), including the rules that an
+//! intermediary must apply to messages.
 //!
-//! Like [`http1`](crate::http1), a machine turns a byte stream into the parts of messages and back,
-//! and both speak of messages in the same types: whoever has taken a request apart need not know
-//! by which version it came. What is different is said by a stream's number.
+//! As in [`http1`](crate::http1), a state machine converts between a byte stream and message parts.
+//! Both modules use the same message types, so code that handles a request does not depend on its
+//! HTTP version. HTTP/2 adds a stream ID to each part.
 //!
-//! A connection holds at most a window of each stream's body, the head under way, two tables of
-//! HPACK, and what its outbox carries: `spec/http2.md` has the numbers.
+//! A connection buffers at most one flow-control window of body data per stream, one incomplete
+//! header block, two HPACK tables, and its outbox. See `spec/http2.md` for the limits.
 
 mod actions;
 mod budget;
@@ -30,14 +31,16 @@ mod tests;
 
 use crate::head::Fields;
 
-/// The number of a stream, which is one request and its response.
+/// The identifier of an HTTP/2 stream, which carries one request and its response.
 pub type StreamId = u32;
 
-/// What a client says first (RFC 9113, section 3.4). No request of HTTP/1 begins so, which is how a
-/// port that serves both tells them apart: the first bytes that differ decide.
+/// The client connection preface (RFC 9113, section 3.4).
+///
+/// No HTTP/1 request starts with these bytes, so a port that serves both versions selects HTTP/1 at
+/// the first byte that differs.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Whether a head is of a call by gRPC, whatever its messages are written in.
+/// Returns whether the headers have a gRPC content type, with any message encoding.
 pub(crate) fn is_grpc(fields: &Fields) -> bool {
     let rest = fields.get("content-type").and_then(|kind| kind.strip_prefix(b"application/grpc"));
     matches!(rest, Some([] | [b'+' | b';', ..]))

@@ -1,21 +1,22 @@
-//! Requests that were given up before their answer, and how a server hears of that.
+//! Pacing of `RST_STREAM` frames for requests that were canceled before their response.
 //!
-//! Others may share the connection. Some servers end it for all when they read many resets at once of
-//! requests that they have not looked at: they take it for an attack (CVE-2023-44487). Nobody can be
-//! kept from giving requests up, so the server hears of a few at a time, and of more when it has shown
-//! that it has read those.
+//! Some servers treat a burst of resets for unprocessed requests as a Rapid Reset attack
+//! (CVE-2023-44487) and close the connection, which other requests may share. Pico cannot stop
+//! clients from canceling requests, so it sends resets in small batches, and waits for the server
+//! to acknowledge each batch.
 
 use super::StreamId;
 use super::budget::Budget;
 use crate::time::Instant;
 use alloc::collections::VecDeque;
 
-/// Those of one connection.
+/// The queue of unsent resets on one connection.
 #[derive(Debug)]
 pub(super) struct PendingResets {
-    /// Of which the server has yet to hear. Until then they take up room there.
+    /// Canceled streams whose reset has not been sent. They still count toward the server's stream
+    /// limit.
     waiting: VecDeque<StreamId>,
-    /// Of how many it has heard since it last showed that it has read everything.
+    /// The number of resets sent since the server last acknowledged a batch.
     told: usize,
     budget: Budget,
 }
@@ -25,43 +26,45 @@ impl PendingResets {
         Self { waiting: VecDeque::new(), told: 0, budget: Budget::of_own_resets(now) }
     }
 
-    /// A request is given up.
+    /// Queues the reset for a canceled request.
     pub(super) fn add(&mut self, stream: StreamId) {
         self.waiting.push_back(stream);
     }
 
-    /// The server has ended its stream by itself.
+    /// Drops the queued reset of a stream that the server has ended itself.
     pub(super) fn forget(&mut self, stream: StreamId) {
         self.waiting.retain(|other| *other != stream);
     }
 
-    /// The server is told that a stream is over. Returns whether others may follow on the connection.
+    /// Charges one sent reset to the token bucket. Returns whether new requests may still use the
+    /// connection.
     pub(super) fn spend(&mut self, now: Instant) -> bool {
         self.budget.spend(now)
     }
 
-    /// The next one of which the server may hear now.
+    /// Returns the next stream to reset, unless the current batch is full.
     pub(super) fn next(&mut self) -> Option<StreamId> {
         let next = if self.is_full() { None } else { self.waiting.pop_front() };
         self.told += usize::from(next.is_some());
         next
     }
 
-    /// Whether the server has to show first that it has read what it was told.
+    /// Returns whether the server must acknowledge the current batch before more resets are sent.
     pub(super) const fn is_full(&self) -> bool {
         self.told >= TOLD_MAX
     }
 
-    /// It has.
+    /// Starts a new batch after the server has acknowledged the previous one.
     pub(super) const fn read(&mut self) {
         self.told = 0;
     }
 
-    /// How many take up room at the server.
+    /// Returns the number of canceled streams whose reset has not been sent.
     pub(super) fn len(&self) -> usize {
         self.waiting.len()
     }
 }
 
-/// Half of what the `h2` crate takes, which takes least.
+/// Maximum number of resets per batch: half the limit of the `h2` crate, which is the strictest
+/// server.
 const TOLD_MAX: usize = 10;

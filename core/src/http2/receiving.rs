@@ -1,4 +1,4 @@
-//! What comes from the peer, frame by frame (RFC 9113, sections 4 to 6).
+//! Parsing of incoming HTTP/2 frames (RFC 9113, sections 4 to 6).
 
 use super::StreamId;
 use super::actions::Common;
@@ -13,43 +13,43 @@ use crate::outbox::{cut_off, unpin};
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 
-/// What is due next.
+/// What the frame parser expects next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reading {
-    /// The client's preface.
+    /// The client connection preface.
     Preface,
-    /// The peer's SETTINGS, which come first.
+    /// The peer's initial SETTINGS frame.
     Settings,
     Frame,
     /// The payload of a DATA frame.
     Data(Data),
-    /// Nothing of interest: what is read is thrown away.
+    /// Nothing, because the connection is closing. All input is discarded.
     Discard,
 }
 
-/// What is left of a DATA frame.
+/// The unread remainder of a DATA frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Data {
-    /// Nobody's, if the stream is over.
+    /// The stream that receives the data, or `None` if the data is discarded.
     stream: Option<StreamId>,
     left: usize,
     padding: usize,
     end: bool,
 }
 
-/// A header block that goes on in the next frame.
+/// An incomplete header block that continues in a CONTINUATION frame.
 #[derive(Debug)]
 pub(super) struct Block {
     stream: StreamId,
     end: bool,
-    /// Whether the stream is to depend on itself.
+    /// Whether the HEADERS frame made the stream depend on itself, which is an error.
     loops: bool,
     text: BytesMut,
     frames: usize,
 }
 
-/// What the machine of one side has to decide about: a head or trailers. On a stream that is not
-/// known, the peer opens it.
+/// A decoded head or trailer section for the client or server to handle. If the stream is unknown,
+/// the peer is opening it.
 #[derive(Debug)]
 pub(super) struct Event {
     pub(super) stream: StreamId,
@@ -57,22 +57,23 @@ pub(super) struct Event {
     pub(super) end: bool,
 }
 
-/// What reading has come to.
+/// The outcome of one parsing step.
 enum Step {
-    /// There may be more.
+    /// The parser made progress and can continue.
     More,
-    /// More has to come.
+    /// The parser needs more input.
     Wait,
     Event(Event),
 }
 
 impl<A: Common> Connection<A> {
-    /// Takes bytes in. Call [`next_event`](Self::next_event) until there is none.
+    /// Buffers received bytes. Afterwards, call [`next_event`](Self::next_event) until it returns
+    /// `None`.
     pub(super) fn receive(&mut self, bytes: BytesMut) {
         self.input.unsplit(bytes);
     }
 
-    /// Reads on until there is something to decide.
+    /// Processes buffered frames until a header block is complete or the input runs out.
     pub(super) fn next_event(&mut self) -> Option<Event> {
         loop {
             if self.has_said_all() {
@@ -90,7 +91,8 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// Whether a frame or a header block has begun that is not complete.
+    /// Returns whether the connection is waiting for the preface, or for the rest of a frame or
+    /// header block. DATA payloads do not count.
     pub(super) fn is_amid_frame(&self) -> bool {
         match self.reading {
             Reading::Preface | Reading::Settings => true,
@@ -133,7 +135,7 @@ impl<A: Common> Connection<A> {
         if head.len > PAYLOAD_MAX {
             return Err(Code::FrameSize);
         }
-        // Nothing may come between the frames of a header block (section 4.3).
+        // No other frame may appear between the frames of a header block (RFC 9113, section 4.3).
         let due = self.block.as_ref().map(|block| block.stream);
         let continues = head.kind == Kind::Continuation;
         if due.is_some() != continues || due.is_some_and(|stream| stream != head.stream) {
@@ -165,7 +167,7 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// The head of a DATA frame is there: its payload is passed on as it comes.
+    /// Handles the header of a DATA frame. The payload is then passed on as it arrives.
     fn begin_data(&mut self, head: Head) -> Result<Step, Code> {
         let padded = usize::from(head.has(PADDED));
         let Some(rest) = self.input.get(HEAD_BYTES..HEAD_BYTES + padded) else {
@@ -188,7 +190,7 @@ impl<A: Common> Connection<A> {
         Ok(Step::More)
     }
 
-    /// Which stream takes the payload of a DATA frame, if any.
+    /// Returns the stream that receives a DATA frame's payload, or `None` to discard the payload.
     fn data_stream(&mut self, head: Head, padding: usize) -> Result<Option<StreamId>, Code> {
         let id = head.stream;
         if self.ignored.contains(&id) {
@@ -210,7 +212,8 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// A server goes on with a stream that we have given up, of which it may not have heard.
+    /// Ignores a frame on a stream that this client has abandoned. The server may not have received
+    /// the reset yet.
     fn overhear(&mut self, id: StreamId, end: bool) -> Result<(), Code> {
         if end {
             self.pending_resets.forget(id);
@@ -218,15 +221,15 @@ impl<A: Common> Connection<A> {
         self.spend_frame()
     }
 
-    /// The peer has used so much of the connection's window. It gets that back at once, whatever
-    /// becomes of the stream: one that stalls must not hold up the others.
+    /// Charges `count` bytes to the connection's receive window. The window is replenished
+    /// regardless of the stream's state, so that a stalled stream cannot block the others.
     fn take_window(&mut self, count: usize) -> Result<(), Code> {
         self.window = self.window.checked_sub(count).ok_or(Code::FlowControl)?;
         self.widen();
         Ok(())
     }
 
-    /// Says that the peer may send more on all streams together, once that is much.
+    /// Sends `WINDOW_UPDATE` for the connection once more than half of its receive window is used.
     pub(super) fn widen(&mut self) {
         let most = usize::try_from(MAX_31).unwrap_or(usize::MAX);
         let most = self.limits.window_bytes_max.clamp(WINDOW, most);
@@ -239,7 +242,7 @@ impl<A: Common> Connection<A> {
         }
     }
 
-    /// Passes on what is there of a DATA frame.
+    /// Passes on the available part of a DATA frame's payload, and skips its padding.
     fn read_data(&mut self, mut data: Data) -> Result<Step, Code> {
         if data.left > 0 {
             let count = data.left.min(self.input.len());
@@ -270,7 +273,7 @@ impl<A: Common> Connection<A> {
         Ok(Step::More)
     }
 
-    /// A DATA frame is complete.
+    /// Handles the end of a DATA frame.
     fn end_data(&mut self, data: Data) -> Result<(), Code> {
         let Some(id) = data.stream else { return Ok(()) };
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
@@ -288,7 +291,7 @@ impl<A: Common> Connection<A> {
         Ok(())
     }
 
-    /// Takes HEADERS.
+    /// Handles a HEADERS frame.
     fn headers(&mut self, head: Head, mut payload: BytesMut) -> Result<Step, Code> {
         if head.stream == 0 {
             return Err(Code::Protocol);
@@ -299,8 +302,8 @@ impl<A: Common> Connection<A> {
             payload.advance(1);
         }
         if head.has(PRIORITY) {
-            // It says which streams matter more, which no one heeds any more (section 5.3), but one
-            // cannot matter more than itself (RFC 7540, section 5.3.1).
+            // Priorities are deprecated and ignored (RFC 9113, section 5.3), but a stream must not
+            // depend on itself (RFC 7540, section 5.3.1).
             let priority = payload.get(..5).ok_or(Code::FrameSize)?;
             loops = frame::number(priority) == head.stream;
             payload.advance(5);
@@ -315,7 +318,8 @@ impl<A: Common> Connection<A> {
         Ok(Step::More)
     }
 
-    /// Takes CONTINUATION, of which there may be some, but not any number (CVE-2024-27316).
+    /// Handles a CONTINUATION frame. Their number and total size are limited to prevent a
+    /// CONTINUATION flood (CVE-2024-27316).
     fn continuation(&mut self, head: Head, payload: &[u8]) -> Result<Step, Code> {
         let Some(block) = &mut self.block else { return Err(Code::Protocol) };
         block.text.extend_from_slice(payload);
@@ -332,8 +336,9 @@ impl<A: Common> Connection<A> {
         self.section(block.stream, block.end, block.loops, &block.text)
     }
 
-    /// Reads a header block, whoever it is for: the next one builds on it. One whose stream `loops` is
-    /// malformed, whatever it says.
+    /// Decodes a complete header block. Blocks of ignored streams are decoded too, because later
+    /// blocks depend on the HPACK state. A block whose stream depends on itself is always
+    /// malformed.
     fn section(
         &mut self,
         stream: StreamId,
@@ -360,7 +365,8 @@ impl<A: Common> Connection<A> {
                 return Err(Code::Protocol);
             }
             if self.life == Life::Leaving {
-                // The client knows that it came too late.
+                // The final GOAWAY already informs the client that this stream will not be
+                // processed.
                 self.ignore(stream);
                 return Ok(Step::More);
             }
@@ -373,12 +379,13 @@ impl<A: Common> Connection<A> {
     }
 }
 
-/// Frames of one header block.
+/// Maximum number of frames in one header block.
 const FRAMES_MAX: usize = 64;
 
-/// What an intermediary will probably add to a head, and what the next one may have more.
+/// Spare capacity for the headers that a proxy is likely to add, and for a head that is larger than
+/// the previous one.
 const SPARE_FIELDS: usize = 8;
 const SPARE_BYTES: usize = 384;
 
-/// Fields and bytes for which there is room beforehand.
+/// Upper bounds for the field count and byte size that are used to preallocate a head.
 const EXTENT_MAX: (usize, usize) = (100, 4096);

@@ -1,4 +1,5 @@
-//! Header blocks as heads and trailers, and what is malformed in them (RFC 9113, section 8).
+//! Validation of decoded header blocks, and their conversion to heads and trailers (RFC 9113,
+//! section 8).
 
 use super::connection::Side;
 use crate::head::{
@@ -12,53 +13,54 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use http::{Method, StatusCode, Version};
 
-/// The fields of one block, as they are read.
+/// A field section that is being collected from one header block.
 #[derive(Debug)]
 pub(super) struct Section {
     fields: Fields,
-    /// What each pseudo field says.
+    /// The value of each pseudo-header, in the order of [`PSEUDO`].
     pseudo: [Option<Span>; PSEUDO.len()],
-    /// Bytes so far, as the protocol counts them (section 6.5.2).
+    /// The section's size so far, as defined in RFC 9113, section 6.5.2.
     size: usize,
     flaw: Option<Flaw>,
-    /// Whether blanks were taken off the ends of a value. Only gRPC has a use for them.
+    /// Whether leading or trailing whitespace was removed from a value. In a request, only gRPC may
+    /// have such whitespace.
     trimmed: bool,
 }
 
-/// Why a section cannot be taken.
+/// The reason why a field section was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Flaw {
-    /// It breaks the protocol's rules: the stream is reset.
+    /// The section is malformed, so the stream is reset.
     Malformed,
-    /// It comes when nothing may come any more.
+    /// The section arrived after the peer had ended the stream.
     Late,
-    /// It can be answered.
+    /// The message is well-formed but unacceptable. A server can send an error response.
     Refused(Reason),
 }
 
-/// A request, as its head says it is.
+/// A validated request head and the properties derived from it.
 #[derive(Debug)]
 pub(super) struct Asked {
     pub(super) head: RequestHead,
-    /// How long the body is, if that is said.
+    /// The declared length of the body, if any.
     pub(super) length: Option<u64>,
-    /// Whether it asks for a WebSocket.
+    /// Whether the request opens a WebSocket.
     pub(super) upgrade: bool,
 }
 
 impl Section {
-    /// A section for which there is room for so many fields and bytes.
+    /// Creates an empty section with capacity for `count` fields and `bytes` bytes.
     pub(super) fn with_capacity(count: usize, bytes: usize) -> Self {
         let fields = Fields::with_capacity(count, bytes);
         Self { fields, pseudo: [None; PSEUDO.len()], size: 0, flaw: None, trimmed: false }
     }
 
-    /// Makes it malformed, whatever it will say.
+    /// Marks the section as malformed, regardless of its fields.
     pub(super) const fn spoil(&mut self) {
         self.flaw = Some(Flaw::Malformed);
     }
 
-    /// Takes the next field. After the first flaw nothing is kept any more.
+    /// Adds a decoded field. After the first error, further fields are ignored.
     pub(super) fn add(&mut self, name: &[u8], value: &[u8], limits: &Limits) {
         if self.flaw.is_some() {
             return;
@@ -73,7 +75,8 @@ impl Section {
         }
     }
 
-    /// Keeps a field, if it is as it must be (sections 8.2 and 8.3).
+    /// Validates and stores a field. Returns `false` if it is malformed (RFC 9113, sections 8.2 and
+    /// 8.3).
     fn keep(&mut self, name: &[u8], value: &[u8]) -> bool {
         if !valid_phrase(value) {
             return false;
@@ -99,24 +102,24 @@ impl Section {
         true
     }
 
-    /// Whether it is a request whose answer has no body.
+    /// Returns whether the section is a HEAD request, whose response has no body.
     pub(super) fn is_head(&self) -> bool {
         let [method, ..] = self.pseudo;
         self.said(method) == Some(b"HEAD")
     }
 
-    /// Whether it is the head of a call by gRPC, as far as it was kept.
+    /// Returns whether the fields stored so far have a gRPC content type.
     pub(super) fn is_grpc(&self) -> bool {
         super::is_grpc(&self.fields)
     }
 
-    /// How much there was, for the next one of its kind.
+    /// Returns the section's field count and byte size, for preallocating the next section.
     pub(super) fn extent(&self) -> (usize, usize) {
         (self.fields.len(), self.size.saturating_sub(self.fields.len() * FIELD_BYTES))
     }
 
-    /// Reads it as a request (section 8.3.1), which looks as from HTTP/1 afterwards. A WebSocket is
-    /// asked for with `key`.
+    /// Converts the section to a request head in HTTP/1 form (RFC 9113, section 8.3.1). `key`
+    /// generates the `Sec-WebSocket-Key` for a WebSocket request.
     pub(super) fn into_request(
         mut self,
         end: bool,
@@ -172,21 +175,22 @@ impl Section {
         Ok(Asked { head, length, upgrade })
     }
 
-    /// Reads it as a response (section 8.3.2).
+    /// Converts the section to a response head (RFC 9113, section 8.3.2).
     pub(super) fn into_response(self) -> Result<ResponseHead, Flaw> {
         self.check()?;
         let [method, scheme, authority, path, protocol, status] = self.pseudo;
         let asks = [method, scheme, authority, path, protocol].iter().any(Option::is_some);
         let status = self.said(status).filter(|status| status.len() == 3 && !asks);
         let status = status.and_then(|status| StatusCode::from_bytes(status).ok());
-        // There is nothing to switch to (section 8.6).
+        // HTTP/2 does not support 101 Switching Protocols (RFC 9113, section 8.6).
         let status = status.filter(|status| *status != StatusCode::SWITCHING_PROTOCOLS);
         let status = status.ok_or(Flaw::Malformed)?;
         let phrase = status.canonical_reason().unwrap_or_default();
         Ok(ResponseHead::new(status, phrase.as_bytes(), self.fields))
     }
 
-    /// Reads it as a trailer section (section 8.1), without what belongs into a head.
+    /// Converts the section to trailers (RFC 9113, section 8.1), and removes fields that are only
+    /// valid in a head.
     pub(super) fn into_trailers(mut self, reader: Side) -> Result<Fields, Flaw> {
         self.check()?;
         if self.pseudo.iter().any(Option::is_some) {
@@ -208,8 +212,8 @@ impl Section {
         pseudo.map(|span| self.fields.at(span))
     }
 
-    /// The target that a path is: in origin form, or the `*` of OPTIONS. Some send what is not
-    /// ASCII as it is, as in HTTP/1.
+    /// Converts `:path` to a request target in origin form, or `*` for OPTIONS. As in HTTP/1,
+    /// non-ASCII characters that a client sent unescaped are percent-encoded.
     fn target(&mut self, path: Span) -> Result<Span, Flaw> {
         let text = self.fields.at(path);
         if !matches!(text, [b'/', ..] | b"*") {
@@ -225,8 +229,8 @@ impl Section {
         Ok(self.fields.append(&escaped))
     }
 
-    /// Puts the authority in front, as `host`. If both are there they must be the same: who reads
-    /// one and who reads the other would answer for different hosts.
+    /// Inserts `:authority` as the first header, `host`. If the request has both, they must match,
+    /// or different recipients could route it to different hosts.
     fn take_host(&mut self, authority: Option<Span>) -> Result<(), Flaw> {
         let Some(authority) = authority else { return Ok(()) };
         let named = self.fields.at(authority);
@@ -241,10 +245,11 @@ impl Section {
         Ok(())
     }
 
-    /// Makes one field of all cookies, which HTTP/2 may send one by one (section 8.2.3).
+    /// Combines all `cookie` fields into one, because HTTP/2 allows sending them separately (RFC
+    /// 9113, section 8.2.3).
     fn join_cookies(&mut self) {
         if self.fields.all("cookie").nth(1).is_some() {
-            // An empty one would leave a blank at the end, which no field may have.
+            // Skip empty cookies, which could leave invalid trailing whitespace in the value.
             let cookies = self.fields.all("cookie").filter(|cookie| !cookie.is_empty());
             let cookies: Vec<&[u8]> = cookies.collect();
             let joined = cookies.join(&b"; "[..]);
@@ -253,7 +258,7 @@ impl Section {
     }
 }
 
-/// Whether a field is of one connection of HTTP/1 (section 8.2.2).
+/// Returns whether a field is connection-specific, which HTTP/2 forbids (RFC 9113, section 8.2.2).
 fn is_of_connection(name: &[u8]) -> bool {
     const NAMES: [&[u8]; 5] =
         [b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"];
@@ -262,9 +267,9 @@ fn is_of_connection(name: &[u8]) -> bool {
 
 const NOT_IMPLEMENTED: Flaw = Flaw::Refused(Reason::NotImplemented);
 
-/// The pseudo fields that there are (sections 8.3.1 and 8.3.2; RFC 8441, section 4).
+/// The known pseudo-headers (RFC 9113, sections 8.3.1 and 8.3.2; RFC 8441, section 4).
 const PSEUDO: [&[u8]; 6] =
     [b":method", b":scheme", b":authority", b":path", b":protocol", b":status"];
 
-/// What a field counts beside its text.
+/// The overhead in bytes that each field adds to the size of a section.
 const FIELD_BYTES: usize = 32;

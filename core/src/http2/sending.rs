@@ -1,4 +1,5 @@
-//! What goes to the peer: heads at once, bodies in turn, and what has become of them.
+//! Sending of HTTP/2 frames. Header blocks are written immediately, and bodies are scheduled
+//! round-robin.
 
 use super::StreamId;
 use super::flow::Outgoing;
@@ -9,34 +10,36 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use bytes::Buf as _;
 
-/// The outgoing half of a connection.
+/// The sending half of an HTTP/2 connection.
 #[derive(Debug)]
 pub(super) struct Sender {
     pub(super) outbox: Outbox,
-    /// Bytes that have gone to the socket.
+    /// The total number of bytes that the socket has accepted.
     gone: u64,
-    /// What lies in the outbox, oldest first.
+    /// Markers for the stream frames in the outbox, oldest first.
     marks: VecDeque<Mark>,
     encoder: Encoder,
-    /// The header block under way.
+    /// The header block that is being encoded.
     block: Vec<u8>,
-    /// Bytes that the peer takes on all streams together, and on a new one.
+    /// The connection's send window: the number of bytes that the peer accepts across all streams.
     pub(super) window: i64,
+    /// The initial send window of a new stream.
     pub(super) stream_window: i64,
-    /// Streams that may have something to send.
+    /// The streams that may have data to send.
     ready: BTreeSet<StreamId>,
-    /// Whose turn it was.
+    /// The stream that sent most recently, which is the position of the round-robin scheduler.
     pub(super) turn: StreamId,
 }
 
-/// The end of a frame in the outbox of which somebody wants to hear.
+/// Marks the end of a frame in the outbox, so that its stream can be updated once the socket
+/// accepts the frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Mark {
     at: u64,
     pub(super) stream: StreamId,
-    /// Bytes of the body in it.
+    /// The number of body bytes in the frame.
     pub(super) taken: usize,
-    /// Whether the stream's outgoing half ends with it.
+    /// Whether the frame ends the outgoing side of the stream.
     pub(super) last: bool,
 }
 
@@ -55,13 +58,13 @@ impl Sender {
         }
     }
 
-    /// Begins a head or a trailer section.
+    /// Starts a header block for a head or trailer section.
     pub(super) fn begin(&mut self) {
         self.block.clear();
         self.encoder.begin(&mut self.block);
     }
 
-    /// Adds a field to it. The name may have capitals, which HTTP/2 does not.
+    /// Adds a field to the header block. Converts the name to lowercase, as HTTP/2 requires.
     pub(super) fn field(&mut self, name: &[u8], value: &[u8]) {
         if name.iter().any(u8::is_ascii_uppercase) {
             self.encoder.field(&name.to_ascii_lowercase(), value, &mut self.block);
@@ -70,7 +73,7 @@ impl Sender {
         }
     }
 
-    /// Sends it, in as many frames as it takes.
+    /// Writes the header block as a HEADERS frame and as many CONTINUATION frames as needed.
     pub(super) fn put_block(&mut self, stream: StreamId, end: bool) {
         let mut kind = Kind::Headers;
         let mut flags = if end { END_STREAM } else { 0 };
@@ -86,8 +89,8 @@ impl Sender {
         }
     }
 
-    /// Sends the next frame of a body, if it may: returns its length, and whether it was the stream's
-    /// last.
+    /// Writes a body's next DATA frame if flow control allows. Returns the frame's length and
+    /// whether it ends the stream.
     pub(super) fn put_data(
         &mut self,
         stream: StreamId,
@@ -106,33 +109,34 @@ impl Sender {
         frame::put_reset(&mut self.outbox, stream, code);
     }
 
-    /// A stream may have something to send.
+    /// Marks a stream as ready to send.
     pub(super) fn wake(&mut self, stream: StreamId) {
         self.ready.insert(stream);
     }
 
-    /// Whether a stream waits for its turn only.
+    /// Returns whether a stream is ready to send and only waiting for the scheduler.
     pub(super) fn is_ready(&self, stream: StreamId) -> bool {
         self.ready.contains(&stream)
     }
 
-    /// Whether some of a stream's body waits for the socket.
+    /// Returns whether the outbox contains body data of a stream.
     pub(super) fn holds(&self, stream: StreamId) -> bool {
         self.marks.iter().any(|mark| mark.stream == stream && mark.taken > 0)
     }
 
-    /// A stream has nothing to send that could go now.
+    /// Removes a stream that cannot send now from the ready set.
     pub(super) fn rest(&mut self, stream: StreamId) {
         self.ready.remove(&stream);
     }
 
-    /// Whose turn it is to send: they take turns by their numbers.
+    /// Returns the next stream to send, round-robin in order of stream ID.
     pub(super) fn next_turn(&self) -> Option<StreamId> {
         let behind = self.ready.range(self.turn.saturating_add(1)..).next();
         behind.or_else(|| self.ready.first()).copied()
     }
 
-    /// The socket took so many bytes. Says whether it took any.
+    /// Removes `count` bytes that the socket has accepted from the outbox. Returns whether there
+    /// were any.
     pub(super) fn sent(&mut self, count: usize) -> bool {
         let count = count.min(self.outbox.len());
         self.outbox.advance(count);
@@ -140,25 +144,26 @@ impl Sender {
         count > 0
     }
 
-    /// The next frame that has gone to the socket.
+    /// Removes and returns the marker of the next frame that the socket has accepted completely.
     pub(super) fn next_gone(&mut self) -> Option<Mark> {
         self.marks.pop_front_if(|mark| mark.at <= self.gone)
     }
 
-    /// The streams of which frames may have gone, though the socket has yet to say so.
+    /// Returns the streams with frames in the committed part of the outbox. Those frames may have
+    /// been sent, although the driver has not reported it yet.
     pub(super) fn sealed(&self) -> BTreeSet<StreamId> {
         let until = self.gone + u64::try_from(self.outbox.committed()).unwrap_or_default();
         self.marks.iter().take_while(|mark| mark.at <= until).map(|mark| mark.stream).collect()
     }
 
-    /// Forgets everything, and says how much that was.
+    /// Resets the sender and returns the number of unsent bytes that were discarded.
     pub(super) fn clear(&mut self) -> usize {
         let lost = self.outbox.len();
         *self = Self::new();
         lost
     }
 
-    /// Sets how many bytes the peer's tables take.
+    /// Applies the peer's limit on the size of the HPACK dynamic table.
     pub(super) fn resize_table(&mut self, size: usize) {
         self.encoder.resize(size);
     }
@@ -169,8 +174,8 @@ impl Sender {
     }
 }
 
-/// The window of connections and streams if nobody has said otherwise (RFC 9113, section 6.9.2).
+/// The initial flow-control window of connections and streams (RFC 9113, section 6.9.2).
 pub(super) const WINDOW: i64 = 65_535;
 
-/// What is kept for the next block is no more than usual ones need.
+/// The header block buffer is deallocated after use if its capacity exceeds this size.
 const BLOCK_KEPT: usize = 4096;

@@ -1,24 +1,24 @@
 //! The server side of one HTTP/2 connection.
 //!
-//! Its words are those of [`http1::server`], with the number of the stream that is meant. Four
-//! things are other than there:
+//! The inputs and actions match those of [`http1::server`], with a stream ID added. There are four
+//! differences:
 //!
-//! - Each stream that [`Action::Request`] or [`Action::Malformed`] has named ends with exactly one
-//!   [`Action::Finished`] or [`Action::Canceled`], also when the connection ends, unless the parent
-//!   has said [`Input::Abort`]. After either nothing more is said of it.
-//! - A stream that was canceled counts among those that a client may have at once until the parent
-//!   has said [`Input::Abort`] for it: whoever resets requests as fast as it makes them must not
-//!   have more work done for it than others (CVE-2023-44487). So answer each `Canceled` with an
-//!   `Abort` as soon as the call is over, or the client will find its requests refused.
-//! - The whole connection must be handed over from the [`PREFACE`](super::PREFACE) on.
-//! - [`Input::Drain`] is right for a node that will stop and for one that stops: a client loses
-//!   nothing by it, since it hears which requests were not taken. There is no `Last`.
+//! - Every stream that [`Action::Request`] or [`Action::Malformed`] announces ends with exactly one
+//!   [`Action::Finished`] or [`Action::Canceled`], even if the connection closes, unless the parent
+//!   sends [`Input::Abort`] first. No further action refers to the stream.
+//! - A canceled stream counts toward the client's stream limit until the parent sends
+//!   [`Input::Abort`] for it. This stops a client from causing extra work by resetting requests as
+//!   fast as it opens them (Rapid Reset, CVE-2023-44487). Send `Abort` for each `Canceled` as soon
+//!   as the call has ended, or the client's new requests will be refused.
+//! - The state machine must receive all of the connection's bytes, starting with the
+//!   [`PREFACE`](super::PREFACE).
+//! - There is no `Last` input. Use [`Input::Drain`] both before and during a node's shutdown. The
+//!   client loses nothing, because GOAWAY identifies the requests that were not processed.
 //!
-//! A request that takes trailers has `te: trailers` and the `connection` that names it, which
-//! HTTP/2 does without. An extended CONNECT for a WebSocket (RFC 8441) is a request to upgrade
-//! here, as from HTTP/1: GET with `Upgrade`, `Sec-WebSocket-Version` and a `Sec-WebSocket-Key` that
-//! this machine makes. Its 101 goes out as a 200. Then data is raw, and `end` is what FIN is
-//! elsewhere.
+//! Requests are converted to their HTTP/1 form. A request with `te: trailers` also gets
+//! `connection: te`, which HTTP/2 omits. An extended CONNECT for a WebSocket (RFC 8441) becomes a
+//! GET with `Upgrade`, `Sec-WebSocket-Version` and a generated `Sec-WebSocket-Key`. The 101
+//! response is sent as a 200. After that, data is raw, and `end` takes the place of FIN.
 //!
 //! [`http1::server`]: crate::http1::server
 
@@ -46,101 +46,102 @@ use bytes::BytesMut;
 use core::time::Duration;
 use http::{Method, StatusCode, Version};
 
-/// What the server machine is told.
+/// An input to the HTTP/2 server state machine.
 #[derive(Debug)]
 pub enum Input {
-    /// Bytes from the client, the preface included.
+    /// Bytes received from the client, including the connection preface.
     Received(BytesMut),
-    /// The client's FIN: it has given up what is not answered.
+    /// The client sent FIN, which cancels its incomplete requests.
     Eof,
-    /// The client's FIN, which anybody on the way may have made up. Frames say themselves where
-    /// they end, so this is the same.
+    /// The client's stream ended with an unauthenticated FIN (no TLS `close_notify`). This is
+    /// handled like `Eof`, because HTTP/2 framing reveals any truncation.
     Truncated,
-    /// The socket broke.
+    /// The socket failed.
     Lost,
-    /// The socket took so many bytes of the outbox.
+    /// The socket accepted this many bytes from the outbox.
     Sent(usize),
-    /// The head of a response, interim (1xx) or final. The machine leaves out what concerns one hop
-    /// of HTTP/1, and dates it.
+    /// Sends an interim (1xx) or final response head. The state machine removes hop-by-hop headers,
+    /// and adds `Date` to a final response that has none.
     Respond {
-        /// To which request.
+        /// The stream of the request to respond to.
         stream: StreamId,
-        /// The head.
+        /// The response head.
         head: ResponseHead,
-        /// Whether no body follows.
+        /// Whether the response has no body.
         end: bool,
     },
-    /// Some of a response's body, or raw bytes after a 101.
+    /// Sends a piece of a response body, or raw bytes after a 101.
     Data {
-        /// Of which response.
+        /// The stream of the response.
         stream: StreamId,
-        /// The bytes.
+        /// The bytes to send.
         bytes: BytesMut,
-        /// Whether these are the last.
+        /// Whether this is the last piece.
         end: bool,
     },
-    /// The trailer section, which ends a response.
+    /// Sends the trailers, which end a response.
     Trailers(StreamId, Fields),
-    /// Break off: what was begun must not look complete. Nothing more is said of the stream. After
-    /// [`Action::Canceled`]: the work for it has ended.
+    /// Resets a stream, so that a partial response does not appear complete. No further action
+    /// refers to the stream. After [`Action::Canceled`], this input confirms that work on the
+    /// request has ended.
     Abort(StreamId),
-    /// So many more bytes of a request's body (or raw bytes) are welcome; none are at first. What
-    /// the client may send ahead of that is held here.
+    /// Grants credit for this many more bytes of request body or raw data. Each stream starts with
+    /// no credit. The state machine buffers data that the client sends ahead of the credit.
     Credit(StreamId, usize),
-    /// What time of day it is: a response without `Date` is dated so. Before the first of these
-    /// none is.
+    /// Sets the wall-clock time, which is used for responses without a `Date` header. No `Date` is
+    /// added before the first such input.
     Wall(Wall),
-    /// Take no new requests, finish those under way, and close.
+    /// Stops accepting requests, completes the open ones, and then closes the connection.
     Drain,
 }
 
-/// What the server machine asks for.
+/// An action that the HTTP/2 server state machine emits.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Action {
-    /// A request's head is complete. Its version is HTTP/2, and its first field `host`, by which
-    /// the client has named the authority.
+    /// A complete request head was received. Its version is HTTP/2, and `:authority` has become its
+    /// first header, `host`.
     Request(StreamId, Request),
-    /// A request that is refused, but may have an answer that says why. Answer it with
-    /// [`Input::Respond`]; nothing more comes of it.
+    /// A request was rejected or timed out. The parent must send an error response with
+    /// [`Input::Respond`]. The rest of the request is not delivered.
     Malformed(StreamId, Reason),
-    /// Some of a request's body, within credit, or raw bytes after a 101.
+    /// A piece of a request body, within credit, or raw bytes after a 101.
     Data {
-        /// Of which request.
+        /// The stream of the request.
         stream: StreamId,
-        /// The bytes; empty only with `end`.
+        /// The received bytes. Empty only if `end` is set.
         bytes: BytesMut,
-        /// Whether these are the last.
+        /// Whether this is the last piece.
         end: bool,
     },
-    /// A request's trailer section, which ends it.
+    /// A request's trailers, which end the request.
     Trailers(StreamId, Fields),
-    /// So many bytes of a response's body have gone to the socket.
+    /// This many bytes of a response body have been written to the socket.
     Taken(StreamId, usize),
-    /// The response is complete and sent, and with it the exchange. What may still come of the
-    /// request is dropped.
+    /// The whole response has been sent, which completes the exchange. Any remaining request data
+    /// is discarded.
     Finished(StreamId),
-    /// The client has reset the stream or is gone ([`Reason::Canceled`]), is too slow, or has
-    /// broken the rules in it: reset the call, and say [`Input::Abort`] once that is done.
+    /// The client reset the stream or disconnected ([`Reason::Canceled`]), timed out, or caused a
+    /// stream error. The parent must reset the call and then send [`Input::Abort`].
     Canceled(StreamId, Reason),
-    /// Send FIN when the outbox is empty.
+    /// The driver must send FIN once the outbox is empty.
     Finish,
-    /// The connection is over: drop it. The last action.
+    /// The connection is closed and can be dropped. This is the last action.
     Closed(Reason),
 }
 
-/// The server side of one HTTP/2 connection.
+/// The state machine for the server side of one HTTP/2 connection.
 #[derive(Debug)]
 pub struct Machine {
     conn: Connection<Action>,
-    /// Draws the keys of new `WebSocket`s.
+    /// The RNG that generates `Sec-WebSocket-Key` values.
     keys: Dice,
-    /// What time of day it is, as far as anybody has said.
+    /// The most recent wall-clock time from the parent, for the `Date` header.
     wall: Option<Wall>,
 }
 
 impl Machine {
-    /// A connection on which a client has begun to speak HTTP/2. From `seed` come the keys with
-    /// which a `WebSocket` is asked for.
+    /// Creates the state machine for a connection on which a client has started HTTP/2. `seed` is
+    /// used to generate `Sec-WebSocket-Key` values.
     pub fn new(now: Instant, limits: Arc<Limits>, seed: Seed) -> Self {
         let mut conn = Connection::new(now, limits, Side::Server);
         conn.set(&[
@@ -153,30 +154,31 @@ impl Machine {
         Self { conn, keys: seed.roll(), wall: None }
     }
 
-    /// What waits to be written.
+    /// Returns the data that is waiting to be written to the socket.
     pub fn outbox(&self) -> &Outbox {
         &self.conn.sender.outbox
     }
 
-    /// How many bytes would be taken now.
+    /// Returns the read capacity: the number of bytes that the state machine can accept now.
     pub fn room(&self) -> usize {
         self.conn.room()
     }
 
-    /// Whether no request is under way and nothing waits.
+    /// Returns whether no request is in progress and the outbox is empty.
     pub fn is_idle(&self) -> bool {
         self.conn.is_idle()
     }
 
-    /// Whether the client is the one that has to go on with this request's body, for which it waits
-    /// for no permission (`Expect`). It has `body_timeout` for that.
+    /// Returns whether the server is waiting for body data on this stream, and the client is not
+    /// waiting for `100 Continue`. `body_timeout` limits this wait.
     pub fn owes_body(&self, stream: StreamId) -> bool {
         let stream = self.conn.streams.get(&stream);
         stream.is_some_and(|stream| stream.incoming.is_wanted() && stream.permission.is_zero())
     }
 
-    /// Whether all waits for the client: to read, or to go on with each of its requests. A call by gRPC
-    /// may be silent for as long as it likes.
+    /// Returns whether all progress depends on the client, which has to read output or continue
+    /// each of its requests. An idle gRPC call or WebSocket does not count, because it may pause
+    /// indefinitely.
     pub(crate) fn waits_for_client(&self) -> bool {
         let mut streams = self.conn.streams.iter();
         !self.outbox().is_empty()
@@ -186,13 +188,14 @@ impl Machine {
             })
     }
 
-    /// Whether a request is a call by gRPC, and wants such an answer also if its head was refused.
+    /// Returns whether a request is a gRPC call. Such a request needs a gRPC response even if its
+    /// headers were rejected.
     pub fn is_grpc(&self, stream: StreamId) -> bool {
         self.conn.streams.get(&stream).is_some_and(|stream| stream.is_grpc)
     }
 
-    /// Whether it was closed before all was written that had been said. Whoever has passed on an
-    /// [`Action::Finish`] that the driver has not seen yet is to take it back.
+    /// Returns whether the connection was closed with unsent data. If so, the parent must withdraw
+    /// any [`Action::Finish`] that it has queued and the driver has not yet processed.
     pub fn was_cut(&self) -> bool {
         self.conn.was_cut()
     }
@@ -219,7 +222,8 @@ impl Machine {
                     }
                     self.refuse(stream, reason);
                     if self.conn.spend_reset().is_err() {
-                        // Others may share the connection, by a proxy that sees nothing wrong.
+                        // Drain instead of failing the connection: other clients may share it
+                        // through a proxy that considers these requests valid.
                         self.conn.drain();
                     }
                     continue;
@@ -231,7 +235,7 @@ impl Machine {
         }
     }
 
-    /// A client opens a stream.
+    /// Validates a request head and opens its stream.
     fn begin(&mut self, id: StreamId, section: Section, end: bool) -> Result<(), Flaw> {
         let conn = &mut self.conn;
         let limits = Arc::clone(&conn.limits);
@@ -256,8 +260,8 @@ impl Machine {
         Ok(())
     }
 
-    /// What a client sends in a stream cannot be taken: asks the parent for an answer, or breaks
-    /// off the one that has begun.
+    /// Rejects the request on a stream. Asks the parent for an error response, or resets the stream
+    /// if the response has already started.
     fn refuse(&mut self, id: StreamId, reason: Reason) {
         let Some(stream) = self.conn.streams.get_mut(&id) else { return };
         if stream.answered {
@@ -268,14 +272,14 @@ impl Machine {
         self.conn.actions.push_back(Action::Malformed(id, reason));
     }
 
-    /// Takes a response head, interim or final.
+    /// Handles an interim or final response head from the parent.
     fn respond(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
         let Some(stream) = self.conn.streams.get_mut(&id).filter(|stream| !stream.answered) else {
             return;
         };
         let switches = head.status == StatusCode::SWITCHING_PROTOCOLS;
         if stream.permission > Duration::ZERO {
-            // The client waits for no 100 any more: its time for the body begins.
+            // The client no longer waits for `100 Continue`, so the body timeout starts now.
             stream.permission = Duration::ZERO;
             stream.waits_in = self.conn.clock.now();
         }
@@ -289,14 +293,15 @@ impl Machine {
                 return self.conn.fail(id, Reason::BadResponse, true);
             }
             stream.upgrade = Upgrade::Granted;
-            // Whoever only listens from now on is as good as any.
+            // Disable the body timeout, because a WebSocket client may only listen.
             stream.patience = Duration::MAX;
             stream.incoming.pause(false);
             let _ = stream.outgoing.begin(None, false);
             self.put_head(id, head, StatusCode::OK, false);
             return self.conn.deliver(id);
         }
-        // A call that both sides may go on with for long is answered before the client has said all.
+        // A long-lived bidirectional call gets its response before the request ends, so allow
+        // longer pauses in the request body from now on.
         stream.patience = stream.patience.max(self.conn.limits.stall_timeout);
         let method = if stream.is_head { Method::HEAD } else { Method::GET };
         stream.outgoing.bodiless = framing::is_bodiless(head.status, &method);
@@ -315,7 +320,7 @@ impl Machine {
         }
     }
 
-    /// Writes a response head, without what concerns one hop of HTTP/1.
+    /// Writes a response head without its hop-by-hop headers.
     fn put_head(&mut self, id: StreamId, head: &ResponseHead, status: StatusCode, end: bool) {
         let sender = &mut self.conn.sender;
         let named = Named::by(&head.fields);
@@ -338,7 +343,7 @@ impl Machine {
         sender.put_block(id, end);
     }
 
-    /// The parent gives a stream up, or has done with one that was given up.
+    /// Resets an open stream for the parent, or releases a stream that was already canceled.
     fn abort(&mut self, id: StreamId) {
         if !self.conn.canceled.remove(&id) && self.conn.forget(id).is_some() {
             self.conn.reset(id, Code::Internal);
@@ -438,7 +443,7 @@ impl crate::Machine for Machine {
     }
 }
 
-/// How many streams a client may have at once.
+/// Returns the maximum number of concurrent streams per client connection.
 fn streams_max(limits: &Limits) -> usize {
     limits.streams.min(limits.client_streams)
 }

@@ -1,4 +1,4 @@
-//! Settings (RFC 9113, section 6.5).
+//! The SETTINGS frame and its parameters (RFC 9113, section 6.5).
 
 use super::frame::{self, Kind};
 use super::hpack;
@@ -11,17 +11,17 @@ pub(super) const MAX_CONCURRENT_STREAMS: u16 = 0x3;
 pub(super) const INITIAL_WINDOW_SIZE: u16 = 0x4;
 pub(super) const MAX_FRAME_SIZE: u16 = 0x5;
 pub(super) const MAX_HEADER_LIST_SIZE: u16 = 0x6;
-/// Whether a server takes an extended CONNECT (RFC 8441, section 3).
+/// The setting by which a server enables extended CONNECT (RFC 8441, section 3).
 pub(super) const ENABLE_CONNECT_PROTOCOL: u16 = 0x8;
 
-/// The settings in a payload, in their order.
+/// Iterates over the identifiers and values in a SETTINGS payload, in order.
 pub(super) fn parse(payload: &[u8]) -> impl Iterator<Item = (u16, u32)> {
     payload.as_chunks().0.iter().map(|[a, b, c, d, e, f]| {
         (u16::from_be_bytes([*a, *b]), u32::from_be_bytes([*c, *d, *e, *f]))
     })
 }
 
-/// Says these. What is as everybody expects is left out.
+/// Writes a SETTINGS frame. Callers omit settings that have their default value.
 pub(super) fn put(out: &mut Outbox, settings: &[(u16, usize)]) {
     let mut payload = Vec::with_capacity(settings.len() * 6);
     for (setting, value) in settings {
@@ -32,4 +32,4 @@ pub(super) fn put(out: &mut Outbox, settings: &[(u16, usize)]) {
     frame::put(out, Kind::Settings, 0, 0, &payload);
 }
 
-const _: () = assert!(hpack::TABLE_BYTES == 4096, "another size has to be said");
+const _: () = assert!(hpack::TABLE_BYTES == 4096, "SETTINGS must announce a non-default size");

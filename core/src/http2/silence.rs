@@ -1,39 +1,41 @@
-//! Whether a server is there that has yet to say anything.
+//! Detection of an unresponsive HTTP/2 server.
 //!
-//! One whose machine is gone says nothing, and a socket takes requests for it for many minutes. One
-//! that is busy says nothing either. So a request that waits has the server asked, by SETTINGS, which
-//! every server acknowledges as soon as it reads: servers of gRPC end connections for a few PINGs.
+//! If the server's machine disappears, the socket keeps accepting requests for many minutes. A busy
+//! server is silent too, so after a request has waited, the client sends a liveness probe. The
+//! probe is an empty SETTINGS frame, which every server acknowledges as soon as it reads it. PING
+//! is unsuitable because gRPC servers close the connection after a few of them.
 
 use super::actions::Common;
 use super::connection::Connection;
 use super::ending::{Life, Timer};
 
-/// What a server has made of the last request, as far as that is known.
+/// The state of the liveness check that follows a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Silence {
-    /// It has said something since, or may be about to.
+    /// The server has sent data since the last request, or still has time to do so.
     None,
-    /// It was asked whether it is there.
+    /// A liveness probe was sent.
     Asked,
-    /// It has not answered that.
+    /// The server did not answer the probe in time.
     Kept,
 }
 
 impl<A: Common> Connection<A> {
-    /// A request was made, so the server has something to say.
+    /// Starts the silence timer after a request, unless a liveness check is already in progress.
     pub(super) fn expect_word(&mut self) {
         if self.silence == Silence::None && self.timers.get(Timer::Silence).is_none() {
             self.timers.set(Timer::Silence, self.clock.now() + self.limits.silence_timeout);
         }
     }
 
-    /// The server has said something.
+    /// Ends the liveness check because data has arrived from the server.
     pub(super) fn end_silence(&mut self) {
         self.silence = Silence::None;
         self.timers.clear(Timer::Silence);
     }
 
-    /// The server has been silent for a while.
+    /// Handles the silence timer: sends a probe the first time, and marks the server as
+    /// unresponsive the second time.
     pub(super) fn doubt(&mut self) {
         if self.life != Life::Open {
             return;

@@ -1,40 +1,42 @@
-//! One stream: a request and its response.
+//! The state of one HTTP/2 stream, which carries a request and its response.
 
 use super::flow::{Incoming, Outgoing};
 use crate::limits::Limits;
 use crate::time::Instant;
 use core::time::Duration;
 
-/// What is known of a stream, on either side.
+/// The state of a stream, on either the client or the server side.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Stream {
     pub(super) incoming: Incoming,
     pub(super) outgoing: Outgoing,
     /// Whether the request's method is HEAD.
     pub(super) is_head: bool,
-    /// Whether a client calls by gRPC.
+    /// Whether the request is a gRPC call.
     pub(super) is_grpc: bool,
-    /// Whether the request was refused for its head.
+    /// Whether the request was rejected because of its headers.
     pub(super) refused: bool,
-    /// Whether the final response has begun.
+    /// Whether the final response has started.
     pub(super) answered: bool,
-    /// Interim responses so far.
+    /// The number of interim responses received so far.
     pub(super) interim: usize,
     pub(super) upgrade: Upgrade,
     pub(super) progress: Progress,
-    /// How long the peer may take to go on, and how much longer if it waits for permission.
+    /// Maximum wait for the peer to send more on this stream.
     pub(super) patience: Duration,
+    /// Extra time for a client that may be waiting for `100 Continue`.
     pub(super) permission: Duration,
-    /// If the response is complete and the request is not: how long that is waited for, behind the
-    /// last that went out.
+    /// If the response is complete and the request is not: how long to wait for the request to end,
+    /// measured from the last data sent.
     pub(super) lingers: Option<Duration>,
-    /// Since when the peer is waited for, to send something or to take something.
+    /// When the wait for the peer to send more started.
     pub(super) waits_in: Instant,
+    /// When the wait for the peer to accept more data started.
     pub(super) waits_out: Instant,
 }
 
-/// How much of what goes out on a stream has gone to the socket.
+/// How much of a stream's outgoing message has been written to the socket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Progress {
     Unsent,
@@ -42,12 +44,12 @@ pub(super) enum Progress {
     Gone,
 }
 
-/// Whether a stream carries another protocol (RFC 8441).
+/// Whether a stream carries another protocol through extended CONNECT (RFC 8441).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Upgrade {
     No,
     Offered,
-    /// Each direction ends for itself.
+    /// The upgrade was accepted. Each direction now closes independently.
     Granted,
 }
 
@@ -71,20 +73,21 @@ impl Stream {
         }
     }
 
-    /// Whether the protocol knows it no more: both have said all, though some of that may still
-    /// wait here.
+    /// Returns whether the stream is closed at the protocol level. Received data may still be
+    /// buffered for the parent.
     pub(super) fn is_over(&self) -> bool {
         self.is_told() || self.outgoing.is_told() && self.incoming.has_ended()
     }
 
-    /// Whether all was passed on, both ways, and nothing more is waited for.
+    /// Returns whether both directions have been passed on completely and the stream is not
+    /// lingering.
     pub(super) fn is_told(&self) -> bool {
         self.outgoing.is_told() && self.incoming.is_told() && self.lingers.is_none()
     }
 
-    /// When the peer will have been waited for too long, if it is waited for, and for what.
+    /// Returns the stream's earliest timeout and its kind, if the stream is waiting for the peer.
     pub(super) fn deadline(&self, limits: &Limits) -> Option<(Instant, Late)> {
-        // A response is due once its request has gone.
+        // The response timeout starts once the whole request has been written to the socket.
         let due = self.incoming.is_expected() && self.progress == Progress::Gone;
         let wanted = self.incoming.is_wanted() || due;
         let patience = self.patience.saturating_add(self.permission);
@@ -98,11 +101,11 @@ impl Stream {
     }
 }
 
-/// What a peer was too slow at.
+/// The kind of timeout that expired on a stream.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Late {
     Sending,
     Taking,
-    /// To end a request that is answered.
+    /// The request did not end in time after its response was complete.
     Ending,
 }

@@ -1,8 +1,8 @@
-//! Responses that come before the end of their request.
+//! Handling of responses that complete before their request.
 //!
-//! A server that says it has accepted a request, and keeps its connection, may well read the body
-//! afterwards (RFC 9110, section 7.5). For all others on the way the end of a response is the end of
-//! its exchange, so they hear of it only when the body is through.
+//! A server that accepts a request and keeps the connection alive may read the body after
+//! responding (RFC 9110, section 7.5). Every other hop treats the end of the response as the end of
+//! the exchange, so that end is held back until the request body has been sent.
 
 use super::{Action, Machine};
 use crate::http1::connection::{Moved, Reading, Timer, Writing};
@@ -12,30 +12,35 @@ use crate::time::Instant;
 use alloc::boxed::Box;
 use bytes::BytesMut;
 
-/// The end of a response, which waits for that of its request.
+/// The end of a response, held back until the request ends.
 #[derive(Debug)]
 pub(super) struct HeldEnd {
     action: Action,
     since: Instant,
-    /// Whether the request has gone on for longer than was on its way: its client does not wait for this.
+    /// Whether request data kept arriving for longer than data in flight can explain. If so, the
+    /// client is not waiting for the end of the response.
     sends_on: bool,
-    /// Bytes that the socket has taken since.
+    /// The number of bytes that the socket has accepted since the response ended.
     pub(super) taken: usize,
 }
 
-/// More than the sockets between us and a server usually hold if it does not read.
+/// More bytes than the socket buffers on the path to a server usually hold. If the socket accepts
+/// more, the server is probably reading.
 const BUFFERED_MAX: usize = 4 * 1024 * 1024;
 
 impl Machine {
-    /// Takes back the last action, if that has just ended a response to a body that is still welcome.
+    /// Holds back the last action if it ends a response while the server still accepts the request
+    /// body.
     pub(super) fn hold_end(&mut self) {
         let conn = &mut self.conn;
         let (Reading::Done, Writing::Body(_)) = (&conn.reading, conn.writing) else { return };
         let Some(body) = self.exchange.accepted.take() else { return };
-        // Had it left the body unread, it would take that for the next request. That of who signs in is
-        // his own, and he needs the connection.
+        // Do not reuse the connection: if the server left the body unread, it would parse it as the
+        // next request. An NTLM or Negotiate challenge is the exception, because the connection
+        // belongs to one client, which needs it to authenticate.
         self.exchange.persist = self.exchange.refused;
-        // Some clients stop sending when they have as many bytes as were announced.
+        // Also withhold the last byte, because some clients stop sending once they have received
+        // the declared length.
         let held = usize::from(body != Body::Chunked);
         let action = match conn.actions.back_mut() {
             Some(Action::Data { bytes, end }) if bytes.len() > held => {
@@ -50,7 +55,8 @@ impl Machine {
             action.map(|action| Box::new(HeldEnd { action, since, sends_on: false, taken: 0 }));
     }
 
-    /// Whether an end goes on waiting, which it does while the server only listens.
+    /// Returns whether the end of the response is still held back. Releases it once the request
+    /// body ends, or the server sends data or FIN.
     pub(super) fn keep_holding(&mut self, moved: Moved) -> bool {
         let (Some(held), conn) = (&mut self.held_end, &mut self.conn) else { return false };
         if !matches!(conn.writing, Writing::Body(_)) || conn.eof || !conn.input.is_empty() {
@@ -62,13 +68,15 @@ impl Machine {
             moved == Moved::Said && conn.clock.now() >= held.since + linger_timeout / 2;
         let pauses = conn.outbox.is_empty();
         let patience = if pauses && held.sends_on { discard_timeout } else { linger_timeout };
-        // A server that has read on has as long as one that has yet to answer.
+        // A server that is evidently reading gets `write_timeout`, like one that has not responded
+        // yet.
         let doubtful = pauses || held.taken <= BUFFERED_MAX;
         conn.time(Timer::Linger, doubtful, matches!(moved, Moved::Out | Moved::Said), patience);
         true
     }
 
-    /// Tells of an end that waited: a response is whole, whatever becomes of its request.
+    /// Emits the end of the response if it was held back. The response is complete, regardless of
+    /// what happens to the request.
     pub(crate) fn release_end(&mut self) {
         if let Some(held) = self.held_end.take().filter(|_| !self.conn.is_closed()) {
             self.conn.timers.clear(Timer::Linger);
@@ -76,8 +84,8 @@ impl Machine {
         }
     }
 
-    /// The server has reset the connection. So does each that closes without reading the body which it
-    /// has refused: if nothing but the close ends that answer, this does.
+    /// Treats a TCP reset as the end of a close-delimited, non-2xx response to a request with a
+    /// body. Any server that closes without reading a rejected body causes such a reset.
     pub(crate) fn end_refusal(&mut self) {
         let conn = &mut self.conn;
         let open = matches!(&conn.reading, Reading::Body(decoder) if decoder.ends_at_close());
@@ -87,7 +95,8 @@ impl Machine {
         }
     }
 
-    /// Whether a 101 has come before the body is out behind which the new protocol begins.
+    /// Returns whether a 101 has arrived while the body of the upgrade request is still being sent.
+    /// The 101 must wait, because the new protocol starts after that body.
     pub(super) fn switches_early(&self) -> bool {
         let conn = &self.conn;
         let owes = !self.exchange.offered.is_empty() && matches!(conn.writing, Writing::Body(_));

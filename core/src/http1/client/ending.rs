@@ -1,4 +1,4 @@
-//! How exchanges and connections end, in good time or by the clock.
+//! Completion, errors and timeouts for the HTTP/1 client.
 
 use super::{Action, Machine};
 use crate::http1::connection::{Moved, Reading, Timer, Writing};
@@ -7,8 +7,8 @@ use crate::reason::Reason;
 use alloc::boxed::Box;
 
 impl Machine {
-    /// If the response is complete, ends the exchange: well, if the request is out too, and with
-    /// the connection, if it cannot carry another.
+    /// Ends the exchange if the response is complete. The connection becomes idle if the request
+    /// was fully sent and keep-alive applies. Otherwise it is closed.
     pub(super) fn end_exchange(&mut self) {
         let sent = self.conn.outbox.is_empty();
         match (&self.conn.reading, self.conn.writing) {
@@ -27,13 +27,16 @@ impl Machine {
         }
     }
 
-    /// The exchange cannot go on, and the connection with it.
+    /// Fails the exchange and closes the connection.
     pub(super) fn fail(&mut self, reason: Reason) {
         self.fail_as(reason, self.exchange.sent || self.exchange.answered);
     }
 
-    /// The parent wants no more. A body that has gone out in full may still wait in the system for a
-    /// busy server, and a reset would destroy it: so its last chunk follows it, and a FIN.
+    /// Aborts the exchange for the parent.
+    ///
+    /// A fully sent request body may still be in kernel buffers if the server is busy, and a TCP
+    /// reset would destroy it. In that case the last chunk is flushed and the connection is closed
+    /// with FIN.
     pub(super) fn abort(&mut self) {
         let uploaded = self.exchange.has_body && self.exchange.sent;
         let whole = self.conn.writing == Writing::Done && self.conn.untaken == 0;
@@ -47,21 +50,22 @@ impl Machine {
         }
     }
 
-    /// The response cannot be taken.
+    /// Fails the exchange because the response is invalid.
     pub(super) fn refuse(&mut self, defect: Defect) {
         self.defect = Some(Box::new(defect));
         self.fail(Reason::BadResponse);
     }
 
-    /// The connection ended under us. If it had been used before and not a byte of this response
-    /// came, the server closed it before it saw the request (RFC 9112, section 9.3.1).
+    /// Handles an unexpected end of the connection. If the connection was reused and no response
+    /// byte arrived, the server is assumed to have closed it before it saw the request (RFC 9112,
+    /// section 9.3.1).
     pub(super) fn lose(&mut self) {
         let started = self.exchange.answered || self.exchange.sent && !self.reused;
         self.defect = self.broke_off().filter(|_| started).map(Defect::of_all).map(Box::new);
         self.fail_as(Reason::ConnectionLost, started);
     }
 
-    /// What is missing of the response where the connection ends.
+    /// Returns which part of the response is missing when the connection ends.
     fn broke_off(&self) -> Option<Cause> {
         match self.conn.reading {
             Reading::Head(_) if self.conn.input.is_empty() => Some(Cause::Silence),
@@ -77,7 +81,7 @@ impl Machine {
         }
     }
 
-    /// A timer has run out.
+    /// Handles an expired timer.
     pub(super) fn fire(&mut self, timer: Timer) {
         match timer {
             Timer::Head => self.fail(Reason::UpstreamTimeout),
@@ -88,7 +92,7 @@ impl Machine {
         }
     }
 
-    /// Sets or clears the timers that depend on what is waited for.
+    /// Starts, restarts or stops the write, response and body timers.
     pub(super) fn set_timers(&mut self, moved: Moved) {
         let conn = &mut self.conn;
         if conn.is_closed() {

@@ -1,7 +1,10 @@
 //! The client side of one HTTP/1 connection.
 //!
-//! Exchanges follow one another; the next begins when the machine says [`Action::Idle`]. The
-//! state table is in `spec/http.md`. Inputs that do not fit the state are ignored.
+//! The state machine handles one exchange (a request and its response) at a time. The next exchange
+//! can start after [`Action::Idle`]. Inputs that are invalid in the current state are ignored. See
+//! `spec/http.md` for the state table.
+//!
+//! The *parent* is the component that owns the state machine.
 
 mod early_response;
 mod ending;
@@ -24,166 +27,173 @@ use bytes::BytesMut;
 use early_response::HeldEnd;
 use http::Method;
 
-/// What the client machine is told.
+/// An input to the HTTP/1 client state machine.
 #[derive(Debug)]
 pub enum Input {
-    /// Bytes from the server.
+    /// Bytes received from the server.
     Received(BytesMut),
-    /// The server's FIN.
+    /// The server sent FIN.
     Eof,
-    /// The socket broke.
+    /// The socket failed.
     Lost,
-    /// The socket took so many bytes of the outbox.
+    /// The socket accepted this many bytes from the outbox.
     Sent(usize),
-    /// Begin an exchange; only when [`Machine::is_idle`]. The machine adds what concerns this
-    /// hop: framing fields where `Content-Length` does not say, `Connection` for an upgrade and for
-    /// `TE`, an empty `Host` where there is none.
+    /// Starts an exchange. Only valid while [`Machine::is_idle`] returns `true`.
+    ///
+    /// The state machine adds a framing header if there is no `Content-Length`, `Connection` for an
+    /// upgrade or `TE`, and an empty `Host` if that header is missing.
     Request {
-        /// The head, without hop-by-hop fields but for `Upgrade`, and `TE` if it says `trailers`
-        /// and no more.
+        /// The request head. It must have no hop-by-hop headers, except `Upgrade` and exactly `TE:
+        /// trailers`.
         head: RequestHead,
-        /// Whether no body follows. Never with an upgrade.
+        /// Whether the request has no body. Must be `false` for an upgrade.
         end: bool,
-        /// Whether `Upgrade` is asked for. Only with a `Content-Length` is there a body, which is
-        /// said to its end before the 101.
+        /// Whether the request offers an upgrade. Such a request has a body only if it has a
+        /// `Content-Length`, and the body must end before the 101 is delivered.
         upgrade: bool,
     },
-    /// Some of the request's body, or raw bytes after a 101, where `end` is our FIN.
+    /// Sends a piece of the request body, or raw bytes after a 101, where `end` sends FIN.
     Data {
-        /// The bytes.
+        /// The bytes to send.
         bytes: BytesMut,
-        /// Whether these are the last.
+        /// Whether this is the last piece.
         end: bool,
     },
-    /// The trailer section, which ends the request.
+    /// Sends the trailers, which end the request.
     Trailers(Fields),
-    /// Break off: what was begun must not look complete. Closes the connection, by a FIN behind a
-    /// body that was all taken and is not answered.
+    /// Aborts the exchange and closes the connection, so that a partial request does not appear
+    /// complete. If the whole body was sent and no response has arrived, the connection is closed
+    /// with FIN.
     Abort,
-    /// So many more bytes of the response's body (or raw bytes) are welcome; none are at first
-    /// in each exchange.
+    /// Grants credit for this many more bytes of response body or raw data. Each exchange starts
+    /// with no credit.
     Credit(usize),
 }
 
-/// What the client machine asks for.
+/// An action that the HTTP/1 client state machine emits.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Action {
-    /// A response head, interim or final.
+    /// An interim or final response head was received.
     Response {
-        /// The head as it was sent.
+        /// The response head as it was sent.
         head: ResponseHead,
-        /// Whether no body follows.
+        /// Whether the response has no body.
         end: bool,
     },
-    /// Some of the response's body, within credit, or raw bytes after a 101, where `end` is FIN.
+    /// A piece of the response body, within credit, or raw bytes after a 101, where `end` means
+    /// FIN.
     Data {
-        /// The bytes; empty only with `end`.
+        /// The received bytes. Empty only if `end` is set.
         bytes: BytesMut,
-        /// Whether these are the last.
+        /// Whether this is the last piece.
         end: bool,
     },
-    /// The response's trailer section, which ends it.
+    /// The response's trailers, which end the response.
     Trailers(Fields),
-    /// So many bytes of the request's body have gone to the socket.
+    /// This many bytes of the request body have been written to the socket.
     Taken(usize),
-    /// The exchange is over, both ways, and the connection may carry another.
+    /// The exchange is complete in both directions, and the connection can be reused.
     Idle,
-    /// The exchange failed. `started` is false only if no byte of the request left the outbox or
-    /// the connection was reused and closed without any byte of a response.
+    /// The exchange failed.
     Failed {
-        /// Why.
+        /// The cause of the failure.
         reason: Reason,
-        /// Whether the service may have seen any of the request.
+        /// Whether the service may have received part of the request. This is `false` only if no
+        /// byte of the request left the outbox, or if a reused connection closed before any byte of
+        /// the response arrived.
         started: bool,
     },
-    /// Send FIN when the outbox is empty.
+    /// The driver must send FIN once the outbox is empty.
     Finish,
-    /// The connection is over: drop it. The last action.
+    /// The connection is closed and can be dropped. This is the last action.
     Closed(Reason),
 }
 
-/// The client side of one HTTP/1 connection.
+/// The state machine for the client side of one HTTP/1 connection.
 #[derive(Debug)]
 pub struct Machine {
     conn: Connection<Action>,
     exchange: Exchange,
-    /// Whether an exchange has ended well on this connection.
+    /// Whether an earlier exchange completed on this connection.
     reused: bool,
-    /// What was wrong with the response.
+    /// The diagnosis of an invalid response.
     defect: Option<Box<Defect>>,
     held_end: Option<Box<HeldEnd>>,
 }
 
-/// What is known about the exchange under way.
+/// The state of the current exchange.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Exchange {
     method: Method,
-    /// Whether any byte of the request may have left, and whether any of a response has come.
+    /// Whether any byte of the request may have been sent.
     sent: bool,
+    /// Whether any byte of a response has arrived.
     answered: bool,
-    /// Interim responses so far.
+    /// The number of interim responses received so far.
     interim: usize,
-    /// The protocols that were offered.
+    /// The upgrade protocols that the request offered.
     offered: Vec<Vec<u8>>,
-    /// Whether the connection may carry another.
+    /// Whether the connection can be reused for another request.
     persist: bool,
-    /// Whether the request says `Expect: 100-continue` and no 100 has come. A server that answers
-    /// without may take the body for the next request (RFC 9110, section 10.1.1).
+    /// Whether the request has `Expect: 100-continue` and no 100 has arrived. A server that sends
+    /// its final response without a 100 may treat the body as the next request (RFC 9110, section
+    /// 10.1.1).
     awaits_continue: bool,
     /// Whether the request has a body.
     has_body: bool,
-    /// Whether it has one, and the response is no success.
+    /// Whether the request has a body and the response status is not 2xx.
     refused: bool,
-    /// How the response ends, if it says that what is left of the request is welcome.
+    /// The framing of the response, if the response indicates that the server will read the rest of
+    /// the request.
     accepted: Option<Body>,
 }
 
 impl Machine {
-    /// A connection that was just opened.
+    /// Creates the state machine for a newly opened connection.
     pub fn new(now: Instant, limits: Arc<Limits>) -> Self {
         let conn = Connection::new(now, limits, Reading::Idle);
         Self { conn, exchange: Exchange::default(), reused: false, defect: None, held_end: None }
     }
 
-    /// Whether it was closed before all was written that had been said. Whoever has passed on an
-    /// [`Action::Finish`] that the driver has not seen yet is to take it back.
+    /// Returns whether the connection was closed with unsent data. If so, the parent must withdraw
+    /// any [`Action::Finish`] that it has queued and the driver has not yet processed.
     pub fn was_cut(&self) -> bool {
         self.conn.was_cut()
     }
 
-    /// What waits to be written.
+    /// Returns the data that is waiting to be written to the socket.
     pub fn outbox(&self) -> &Outbox {
         &self.conn.outbox
     }
 
-    /// How many bytes would be taken now.
+    /// Returns the read capacity: the number of bytes that the state machine can accept now.
     pub fn room(&self) -> usize {
         self.conn.room()
     }
 
-    /// What was wrong with the response, if an exchange failed by that: more than the reason says.
+    /// Returns a detailed diagnosis if the exchange failed because of an invalid response.
     pub fn defect(&self) -> Option<&Defect> {
         self.defect.as_deref()
     }
 
-    /// Whether a request may begin.
+    /// Returns whether a new request can start.
     pub fn is_idle(&self) -> bool {
         matches!(self.conn.reading, Reading::Idle)
     }
 
-    /// Whether any byte of the last request may have reached the server.
+    /// Returns whether any byte of the latest request may have reached the server.
     pub(crate) fn has_sent(&self) -> bool {
         self.exchange.sent || self.conn.outbox.committed() > 0
     }
 
-    /// Whether a response has yet to come, or some of it.
+    /// Returns whether all or part of the response is still outstanding.
     pub(crate) fn awaits_response(&self) -> bool {
         matches!(self.conn.reading, Reading::Head(_) | Reading::Body(_))
     }
 
-    /// Takes the connection over after a 101: what has arrived beyond the response, and what
-    /// still waits to be sent. For a parent that speaks the new protocol itself.
+    /// Takes over the connection after a 101, for a parent that implements the new protocol itself.
+    /// Returns the bytes received after the response, and the unsent output.
     pub fn into_raw(self) -> (BytesMut, Outbox) {
         (self.conn.input, self.conn.outbox)
     }
@@ -198,7 +208,7 @@ impl crate::Machine for Machine {
         if self.conn.is_closed() {
             return;
         }
-        // To close is to forget the outbox.
+        // Record this first, because closing the connection discards the outbox.
         self.exchange.sent = self.has_sent();
         let moved = match input {
             Input::Received(bytes) if bytes.is_empty() => Moved::Neither,
@@ -262,7 +272,7 @@ impl crate::Machine for Machine {
 }
 
 impl Machine {
-    /// Reads on, tells what became of it, and sets the timers right.
+    /// Parses buffered input, emits the resulting actions and updates the timers.
     fn settle(&mut self, moved: Moved) {
         self.read();
         self.hold_end();

@@ -1,4 +1,4 @@
-//! What comes from the server.
+//! Reading responses from an HTTP/1 server.
 
 use super::{Action, Machine};
 use crate::head::ResponseHead;
@@ -11,10 +11,11 @@ use bytes::BytesMut;
 use http::{StatusCode, Version};
 
 impl Machine {
-    /// Takes bytes in.
+    /// Buffers bytes from the server.
     ///
-    /// What comes on a connection that was used before, ahead of any byte of the request, does not
-    /// answer it: such as a 408 with which a server ends an idle connection.
+    /// Data that arrives on a reused connection before any of the request was sent is not a
+    /// response to that request. For example, it may be a 408 with which the server closes an idle
+    /// connection.
     pub(super) fn receive(&mut self, bytes: BytesMut) {
         if self.reused && !self.exchange.sent {
             return self.lose();
@@ -23,7 +24,7 @@ impl Machine {
         self.conn.input.unsplit(bytes);
     }
 
-    /// Takes as much of the input as can be taken now.
+    /// Processes as much buffered input as the current state and credit allow.
     pub(super) fn read(&mut self) {
         while match self.conn.reading {
             Reading::Idle => self.read_idle(),
@@ -47,7 +48,7 @@ impl Machine {
         } {}
     }
 
-    /// Nothing may come while no response is due.
+    /// Closes an idle connection if the server sends data or FIN.
     fn read_idle(&mut self) -> bool {
         if !self.conn.input.is_empty() {
             self.conn.close(Reason::BadResponse);
@@ -96,7 +97,7 @@ impl Machine {
         true
     }
 
-    /// A response head is complete.
+    /// Handles a complete response head.
     fn respond(&mut self, head: ResponseHead, version: Version) {
         if !rules::has_few_options(&head.fields) {
             self.refuse(Defect::of_field("Connection", Cause::Options));
@@ -119,7 +120,8 @@ impl Machine {
         self.conn.actions.push_back(Action::Response { head, end: false });
     }
 
-    /// Turns both directions raw, if we asked for it.
+    /// Handles a 101 response: switches both directions to raw bytes if the request offered that
+    /// upgrade.
     fn switch(&mut self, head: ResponseHead) {
         let granted = framing::grants(&head.fields, &self.exchange.offered);
         if self.conn.writing != Writing::Awaiting || !granted {
@@ -157,6 +159,6 @@ impl Machine {
     }
 }
 
-/// Interim responses to one request: far more than any service means to send, so that none can put
-/// off its answer for ever.
+/// Maximum number of interim responses per request. It is far above any legitimate use, and stops a
+/// service from delaying its final response forever.
 const INTERIM_MAX: usize = 1000;

@@ -1,4 +1,4 @@
-//! What goes to the server.
+//! Writing requests to an HTTP/1 server.
 
 use super::{Exchange, Machine};
 use crate::head::{RequestHead, elements};
@@ -10,7 +10,7 @@ use crate::http1::rules;
 use crate::reason::Reason;
 
 impl Machine {
-    /// Begins an exchange.
+    /// Starts an exchange by writing the request head.
     pub(super) fn request(&mut self, head: &RequestHead, end: bool, upgrade: bool) {
         if !self.is_idle() {
             return;
@@ -36,7 +36,7 @@ impl Machine {
         self.exchange.has_body = !body.is_empty();
         let framing: &[u8] =
             if body == Body::Chunked { b"Transfer-Encoding: chunked\r\n" } else { b"" };
-        // A request of HTTP/1.0 may have come without (RFC 9112, section 3.2).
+        // HTTP/1.1 requires `Host`, which an HTTP/1.0 request may lack (RFC 9112, section 3.2).
         let hosted = head.fields.get("host").is_some();
         let host: &[u8] = if hosted { b"" } else { b"Host:\r\n" };
         let connection: &[u8] = match (upgrade, rules::keeps_trailers(&head.fields)) {
@@ -45,7 +45,8 @@ impl Machine {
             (false, true) => b"Connection: TE\r\nTE: trailers\r\n",
             (true, true) => b"Connection: Upgrade, TE\r\nTE: trailers\r\n",
         };
-        // With a body, an early answer that repeats it would say that the rest is not wanted.
+        // Omit `Connection: close` if the request has a body. An early response that echoes the
+        // header would signal that the server does not want the rest of the body.
         let is_last = self.conn.limits.pool_idle == 0 && end;
         let close: &[u8] = if is_last { b"Connection: close\r\n" } else { b"" };
         let keep = |name: &[u8]| {
@@ -62,10 +63,11 @@ impl Machine {
         };
     }
 
-    /// A body that is not as long as was announced cannot go out.
+    /// Handles the result of writing request data. Fails the exchange if the body's length differs
+    /// from the declared length.
     pub(super) fn check_length(&mut self, written: Result<bool, Mismatch>) {
         match written {
-            // Raw bytes may follow, if the server grants that.
+            // Raw bytes may follow the body if the server accepts the upgrade.
             Ok(true) if !self.exchange.offered.is_empty() && self.is_awaiting_head() => {
                 self.conn.writing = Writing::Awaiting;
             }

@@ -1,9 +1,13 @@
-//! How exchanges and connections end, in good time or by the clock.
+//! Completion, errors and timeouts for the HTTP/1 server.
 //!
-//! From the mildest to the hardest: [`finish`](Machine::finish) says all and lets the client hear
-//! it, [`refuse`](Machine::refuse) still answers, [`abort`](Machine::abort) shows that a response
-//! was cut, and [`Connection::close`](crate::http1::connection::Connection::close) ends the
-//! connection at once. [`cancel`](Machine::cancel) only tells the parent.
+//! These are the ways to end a connection, from the most to the least graceful:
+//!
+//! - [`finish`](Machine::finish) flushes the response, sends FIN and lingers.
+//! - [`refuse`](Machine::refuse) asks the parent for an error response first.
+//! - [`abort`](Machine::abort) truncates the response in a way that the client can detect.
+//! - [`Connection::close`](crate::http1::connection::Connection::close) closes immediately.
+//!
+//! [`cancel`](Machine::cancel) only notifies the parent.
 
 use super::{Action, Life, Machine};
 use crate::http1::body::Encoder;
@@ -15,7 +19,8 @@ use core::time::Duration;
 use http::Method;
 
 impl Machine {
-    /// If all of an exchange is sent, says so; true if another may begin.
+    /// Emits `Finished` if the exchange is complete and fully sent. Returns whether the next
+    /// exchange can start.
     pub(super) fn end_exchange(&mut self) -> bool {
         if self.conn.writing != Writing::Done || !self.conn.outbox.is_empty() {
             return false;
@@ -25,8 +30,8 @@ impl Machine {
             return false;
         }
         self.conn.actions.push_back(Action::Finished);
-        // The response did not say `Connection: close`, so the client may have sent another
-        // request already: that one is answered.
+        // If the response had no `Connection: close`, the client may already have sent another
+        // request. Serve that request even while draining.
         let asks = !matches!(&self.conn.input[..], [] | b"\r" | b"\r\n");
         if !self.exchange.persist || self.draining && !asks {
             self.finish(Reason::Closed);
@@ -38,8 +43,8 @@ impl Machine {
         true
     }
 
-    /// Nothing more will be said: FIN goes out behind what waits, and the connection lingers until
-    /// the client has heard it.
+    /// Starts a graceful close: FIN follows the queued data, and the connection lingers so that the
+    /// client can read the response.
     pub(super) fn finish(&mut self, reason: Reason) {
         match self.life {
             Life::Fresh | Life::Kept => {
@@ -50,15 +55,15 @@ impl Machine {
         }
     }
 
-    /// What the client sends cannot be taken: asks the parent for an answer, or cuts the one that
-    /// has begun.
+    /// Rejects the client's request. Asks the parent for an error response, or aborts the response
+    /// if it has already started.
     pub(super) fn refuse(&mut self, reason: Reason) {
         match self.conn.writing {
             Writing::Idle | Writing::Awaiting => {
                 if matches!(self.conn.reading, Reading::Head(_))
                     && self.conn.input.starts_with(b"HEAD ")
                 {
-                    // Its answer has no body, whatever is wrong with the rest.
+                    // A response to HEAD has no body, even if the rest of the request is malformed.
                     self.exchange.method = Method::HEAD;
                 }
                 self.exchange.persist = false;
@@ -74,9 +79,9 @@ impl Machine {
         }
     }
 
-    /// Breaks the response off, so that it does not look complete. A FIN behind a body with a
-    /// length or in chunks shows that it was cut, and what waits still goes out; behind any other
-    /// it would not, and the connection is closed.
+    /// Aborts the response so that it does not appear complete. With a fixed-length or chunked
+    /// body, an early FIN reveals the truncation, so queued data is still sent. In all other cases
+    /// the connection is closed immediately.
     pub(super) fn abort(&mut self, reason: Reason) {
         match self.conn.writing {
             Writing::Body(Encoder::Length { .. } | Encoder::Chunked { .. }) => {
@@ -93,8 +98,8 @@ impl Machine {
         }
     }
 
-    /// Tells the parent that the exchange under way, if any, has no end. A client that is gone has
-    /// given its request up, whatever became of the connection.
+    /// Notifies the parent that the current exchange, if any, will not complete. A lost connection
+    /// is reported as `Canceled`, because the client has abandoned its request.
     pub(super) fn cancel(&mut self, reason: Reason) {
         if self.conn.writing != Writing::Idle {
             let gone = reason == Reason::ConnectionLost;
@@ -103,18 +108,18 @@ impl Machine {
         }
     }
 
-    /// The connection is broken, or might as well be.
+    /// Cancels the exchange and closes a connection that has failed or is unusable.
     pub(super) fn lose(&mut self) {
         self.cancel(Reason::ConnectionLost);
         self.conn.close(Reason::ConnectionLost);
     }
 
-    /// The client sent FIN and, as far as one can tell, has given its request up. The response
-    /// before this one still reaches it.
+    /// Cancels the exchange of a client that sent FIN and appears to have abandoned its request.
+    /// The previous response still reaches the client.
     pub(super) fn client_left(&mut self) {
         self.cancel(Reason::ConnectionLost);
         if self.conn.writing == Writing::Awaiting {
-            // What waits are interim responses, which nobody reads any more.
+            // The outbox holds only interim responses, which the client will not read.
             self.conn.outbox = Outbox::new();
             self.conn.close_by_fin(Reason::ConnectionLost);
         } else {
@@ -122,8 +127,8 @@ impl Machine {
         }
     }
 
-    /// Waits for a client to hear that all is said: while it still sends it may not read, and would
-    /// lose the answer to a reset.
+    /// Starts or extends the lingering close. A client that is still sending may not be reading,
+    /// and a TCP reset would destroy the response.
     fn linger(&mut self, moved: Moved) {
         let (now, limits) = (self.conn.clock.now(), &self.conn.limits);
         let last = *self.discard_until.get_or_insert(now + limits.discard_timeout);
@@ -134,7 +139,8 @@ impl Machine {
         }
     }
 
-    /// Closes if all is said and sent, and the client has heard it.
+    /// Once the outbox of a closing connection is empty, closes it if the client has sent FIN, and
+    /// otherwise lingers.
     pub(super) fn check_closing(&mut self, moved: Moved) {
         if !self.conn.outbox.is_empty() {
             return;
@@ -149,13 +155,13 @@ impl Machine {
         }
     }
 
-    /// Finishes what is under way and begins nothing.
+    /// Starts draining: completes the current exchange and then closes the connection.
     pub(super) fn drain(&mut self) {
         self.draining = true;
         let soon = self.conn.clock.now() + self.conn.limits.linger_timeout;
         match (&self.conn.reading, self.life) {
-            // A client that has just connected is about to send a request, and may not send it
-            // again elsewhere if the connection closes.
+            // A client that has just connected is about to send a request, and might not retry it
+            // elsewhere if the connection closes.
             (Reading::Head(start), Life::Fresh) if !start.begun => {
                 let at = self.conn.timers.get(Timer::Head).unwrap_or(soon).min(soon);
                 self.conn.timers.set(Timer::Head, at);
@@ -172,7 +178,7 @@ impl Machine {
         }
     }
 
-    /// A timer has run out.
+    /// Handles an expired timer.
     pub(super) fn fire(&mut self, timer: Timer) {
         match (timer, &self.conn.reading, self.life) {
             (Timer::Head, Reading::Head(start), _) if start.begun => {
@@ -192,7 +198,7 @@ impl Machine {
         }
     }
 
-    /// Sets or clears the timers that depend on what is waited for.
+    /// Starts, restarts or stops the body, write and half-close timers.
     pub(super) fn set_timers(&mut self, moved: Moved) {
         if self.conn.is_closed() {
             return;
@@ -202,17 +208,18 @@ impl Machine {
         conn.time(Timer::Body, conn.wants_body(), moved == Moved::In, patience);
         let write = !conn.outbox.is_empty();
         conn.time(Timer::Write, write, moved == Moved::Out, conn.limits.write_timeout);
-        // Once the response is complete there is nothing to cancel. While some of it waits, the client
-        // is there, or it would have reset the connection: how long it may take to read is for the
-        // time-out of writing to say.
+        // The half-close timer runs only while the response is incomplete and the outbox is empty.
+        // A complete response leaves nothing to cancel. While data is queued, the write timeout
+        // applies instead: the client is still there, or it would have reset the connection.
         let open = matches!(conn.writing, Writing::Awaiting | Writing::Body(_));
         let half = conn.eof && open && !write;
         let any = matches!(moved, Moved::Out | Moved::Said);
         conn.time(Timer::HalfClose, half, any, conn.limits.half_close_timeout);
     }
 
-    /// How long a body may take to go on. A client that waits for a 100 also has the time that the
-    /// service has to answer; that may be without a bound, so `idle_timeout` bounds it here.
+    /// Returns the maximum wait for more of the request body. A client that is waiting for `100
+    /// Continue` also gets the service's response timeout, capped at `idle_timeout` because it may
+    /// be unlimited.
     fn patience(&self) -> Duration {
         let Limits { body_timeout, response_timeout, idle_timeout, .. } = *self.conn.limits;
         let continued_in =

@@ -1,8 +1,11 @@
 //! The server side of one HTTP/1 connection.
 //!
-//! One exchange at a time: what a client sends behind a request waits until its response has gone
-//! out. The state table is in `spec/http.md`. Inputs that do not fit the state (data without a
-//! response, a second response, anything after `Closed`) are ignored.
+//! The state machine handles one exchange (a request and its response) at a time. A pipelined
+//! request waits until the previous response has been sent. Inputs that are invalid in the current
+//! state are ignored, such as data before a response head, a second response, or anything after
+//! `Closed`. See `spec/http.md` for the state table.
+//!
+//! The *parent* is the component that owns the state machine.
 
 mod ending;
 mod reading;
@@ -21,146 +24,154 @@ use alloc::sync::Arc;
 use bytes::BytesMut;
 use http::{Method, Version};
 
-/// What the server machine is told.
+/// An input to the HTTP/1 server state machine.
 #[derive(Debug)]
 pub enum Input {
-    /// Bytes from the client.
+    /// Bytes received from the client.
     Received(BytesMut),
-    /// The client's FIN.
+    /// The client sent FIN.
     Eof,
-    /// The client's FIN, which anybody on the way may have made up. What was asked in full is
-    /// answered; raw bytes after a 101 are cut, unless the parent has ended its own.
+    /// The client's stream ended with an unauthenticated FIN (no TLS `close_notify`), which an
+    /// attacker could have forged. Complete requests are still answered. An upgraded connection is
+    /// aborted, unless the parent has already ended its direction.
     Truncated,
-    /// The socket broke.
+    /// The socket failed.
     Lost,
-    /// The socket took so many bytes of the outbox.
+    /// The socket accepted this many bytes from the outbox.
     Sent(usize),
-    /// The head of the response, interim (1xx) or final. The machine adds what concerns this hop:
-    /// framing fields where `Content-Length` does not say, `Connection`.
+    /// Sends an interim (1xx) or final response head. The state machine adds `Connection`, and a
+    /// framing header if there is no `Content-Length`.
     Respond {
-        /// The head, without hop-by-hop fields but for `Upgrade` with a 101.
+        /// The response head. It must have no hop-by-hop headers, except `Upgrade` in a 101 or 426.
         head: ResponseHead,
-        /// Whether no body follows.
+        /// Whether the response has no body.
         end: bool,
     },
-    /// Some of the response's body, or raw bytes after a 101, where `end` is our FIN.
+    /// Sends a piece of the response body, or raw bytes after a 101, where `end` sends FIN.
     Data {
-        /// The bytes.
+        /// The bytes to send.
         bytes: BytesMut,
-        /// Whether these are the last.
+        /// Whether this is the last piece.
         end: bool,
     },
-    /// The trailer section, which ends the response.
+    /// Sends the trailers, which end the response.
     Trailers(Fields),
-    /// Break off: what was begun must not look complete. What waits still goes out if its framing
-    /// shows that it was cut; else the connection is closed at once.
+    /// Aborts the response so that it does not appear complete. Queued data is still sent if the
+    /// framing reveals the truncation. Otherwise the connection is closed immediately.
     Abort,
-    /// What time of day it is: a response without `Date` is dated so. Before the first of these
-    /// none is.
+    /// Sets the wall-clock time, which is used for responses without a `Date` header. No `Date` is
+    /// added before the first such input.
     Wall(Wall),
-    /// So many more bytes of the request's body (or raw bytes) are welcome; none are at first.
+    /// Grants credit for this many more bytes of request body or raw data. Each request starts with
+    /// no credit.
     Credit(usize),
-    /// The next response that begins is the last: it says `Connection: close`. Who is idle is
-    /// left alone, and who is signing in on this connection may finish that.
+    /// Adds `Connection: close` to the next response that starts. An idle connection stays open,
+    /// and connection-bound authentication that is in progress can complete.
     Last,
-    /// Finish the exchange under way, if any, with `Connection: close`, and close.
+    /// Completes the current exchange, if any, with `Connection: close`, and then closes the
+    /// connection.
     Drain,
 }
 
-/// What the server machine asks for.
+/// An action that the HTTP/1 server state machine emits.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Action {
-    /// A request's head is complete.
+    /// A complete request head was received.
     Request(Request),
-    /// What the client sends cannot be taken. Answer with [`Input::Respond`]; then the machine
-    /// closes, whatever else arrives. If a request is under way its call must be reset.
-    /// The answer's body is best said at once: nothing guards against an answer that never comes.
+    /// The client's request is invalid or timed out.
+    ///
+    /// The parent must send an error response with [`Input::Respond`], and reset the request's call
+    /// if it has one. The state machine ignores further data from the client and closes the
+    /// connection after the response. Submit the whole response immediately, because no timeout
+    /// covers a response that never arrives.
     Malformed(Reason),
-    /// Some of the request's body, within credit, or raw bytes after a 101, where `end` is FIN.
+    /// A piece of the request body, within credit, or raw bytes after a 101, where `end` means FIN.
     Data {
-        /// The bytes; empty only with `end`.
+        /// The received bytes. Empty only if `end` is set.
         bytes: BytesMut,
-        /// Whether these are the last.
+        /// Whether this is the last piece.
         end: bool,
     },
-    /// The request's trailer section, which ends it.
+    /// The request's trailers, which end the request.
     Trailers(Fields),
-    /// So many bytes of the response's body have gone to the socket.
+    /// This many bytes of the response body have been written to the socket.
     Taken(usize),
-    /// Request and response are complete and sent; the next request may begin. Does not come for
-    /// an answer that was complete before its request, nor for an upgraded connection: those end
-    /// with `Closed`, and no more of such a request is delivered.
+    /// The request is complete and the whole response has been sent, so the next request may start.
+    ///
+    /// Not emitted for an upgraded connection, or if the response completed before the request.
+    /// Both cases end with `Closed`, and the rest of such a request is not delivered.
     Finished,
-    /// The client is gone ([`Reason::Canceled`]), or too slow, with an exchange under way: reset
-    /// the call.
+    /// The client disconnected ([`Reason::Canceled`]) or timed out during an exchange. The parent
+    /// must reset the call.
     Canceled(Reason),
-    /// Send FIN when the outbox is empty.
+    /// The driver must send FIN once the outbox is empty.
     Finish,
-    /// The connection is over: drop it. The last action.
+    /// The connection is closed and can be dropped. This is the last action.
     Closed(Reason),
 }
 
-/// A request's head and what the machine found out about it.
+/// A parsed request head and the properties derived from it.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Request {
-    /// The head as it was sent.
+    /// The request head as it was sent.
     pub head: RequestHead,
-    /// HTTP/1.0 or HTTP/1.1.
+    /// The request's HTTP version.
     pub version: http::Version,
-    /// Whether no body follows.
+    /// Whether the request has no body.
     pub end: bool,
-    /// Whether the client asks for an upgrade that may be granted. If there is a `Content-Length`,
-    /// the first so many bytes of data are the request's body, and what follows is raw.
+    /// Whether the client offers an upgrade that Pico supports. If the request has a
+    /// `Content-Length`, that many bytes of data are the request body, and the rest belongs to the
+    /// new protocol.
     pub upgrade: bool,
 }
 
-/// The server side of one HTTP/1 connection.
+/// The state machine for the server side of one HTTP/1 connection.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Machine {
     conn: Connection<Action>,
     life: Life,
     exchange: Exchange,
-    /// Whether this exchange shall be the last.
+    /// Whether the connection closes after the current exchange.
     draining: bool,
-    /// Whether the next response that begins says that it is the last.
+    /// Whether the next response gets `Connection: close`.
     last: bool,
-    /// Whether anybody on the way may have made up the client's FIN.
+    /// Whether the client's FIN was unauthenticated and could have been forged.
     truncated: bool,
-    /// What time of day it is, as far as anybody has said.
+    /// The most recent wall-clock time from the parent, for the `Date` header.
     wall: Option<Wall>,
-    /// How long a client may go on sending after all was said to it.
+    /// The deadline for discarding the client's input during a lingering close.
     discard_until: Option<Instant>,
-    /// Whether it was answered before the end of its body.
+    /// Whether the response completed before the request body did.
     is_early: bool,
 }
 
-/// What the connection as a whole is at.
+/// The lifecycle state of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Life {
-    /// No request has come yet.
+    /// No request has arrived yet.
     Fresh,
-    /// It has carried a request.
+    /// The connection has carried at least one request.
     Kept,
-    /// All is said, FIN is asked for; what still comes is thrown away.
+    /// The last response is queued and FIN is requested. Further input is discarded.
     Closing(Reason),
 }
 
-/// What is known about the request under way.
+/// The properties of the current request.
 #[derive(Debug)]
 struct Exchange {
     version: Version,
     method: Method,
-    /// Whether the connection may carry another.
+    /// Whether the connection can be reused for another request.
     persist: bool,
-    /// Whether the client may be waiting for a 100 before it sends the body.
+    /// Whether the client may be waiting for `100 Continue` before sending the body.
     expects: bool,
-    /// Whether it offers an upgrade.
+    /// Whether the request offers an upgrade.
     offers: bool,
 }
 
 impl Machine {
-    /// A connection that was just accepted.
+    /// Creates the state machine for a newly accepted connection.
     pub fn new(now: Instant, limits: Arc<Limits>) -> Self {
         let mut conn = Connection::new(now, limits, Reading::Head(Start::default()));
         conn.timers.set(Timer::Head, conn.clock.now() + conn.limits.head_timeout);
@@ -177,59 +188,60 @@ impl Machine {
         }
     }
 
-    /// Whether it was closed before all was written that had been said. Whoever has passed on an
-    /// [`Action::Finish`] that the driver has not seen yet is to take it back.
+    /// Returns whether the connection was closed with unsent data. If so, the parent must withdraw
+    /// any [`Action::Finish`] that it has queued and the driver has not yet processed.
     pub fn was_cut(&self) -> bool {
         self.conn.was_cut()
     }
 
-    /// What waits to be written.
+    /// Returns the data that is waiting to be written to the socket.
     pub fn outbox(&self) -> &Outbox {
         &self.conn.outbox
     }
 
-    /// How many bytes would be taken now.
+    /// Returns the read capacity: the number of bytes that the state machine can accept now.
     pub fn room(&self) -> usize {
         self.conn.room()
     }
 
-    /// Whether the client is the one that has to go on: with its body, for which it waits for no
-    /// permission (`Expect`). It has `body_timeout` for that.
+    /// Returns whether the server is waiting for request body data, and the client is not waiting
+    /// for `100 Continue`. `body_timeout` limits this wait.
     pub fn owes_body(&self) -> bool {
         self.conn.wants_body() && !self.exchange.expects
     }
 
-    /// Whether no exchange is under way and nothing waits.
+    /// Returns whether no exchange is in progress and the outbox is empty.
     pub fn is_idle(&self) -> bool {
         let waits = matches!(&self.conn.reading, Reading::Head(start) if !start.begun);
         waits && self.conn.writing == Writing::Idle && self.conn.outbox.is_empty()
     }
 
-    /// Whether all waits for the client: to send a head or a body, to read, or to leave.
+    /// Returns whether progress depends on the client, which has to send a head or body, read the
+    /// response, or close the connection.
     pub(crate) fn waits_for_client(&self) -> bool {
         let no_exchange = self.conn.writing == Writing::Idle;
         no_exchange || self.owes_body() || !self.conn.outbox.is_empty()
     }
 
-    /// Takes a request that has just ended for one that offers an upgrade.
+    /// Treats the request that just ended as an upgrade request.
     pub(crate) fn offer_upgrade(&mut self) {
         if matches!(self.conn.reading, Reading::Done) {
             (self.conn.reading, self.conn.credit) = (Reading::Offer, 0);
         }
     }
 
-    /// Whether the client has sent its FIN.
+    /// Returns whether the client has sent FIN.
     pub(crate) const fn has_ended(&self) -> bool {
         self.conn.eof
     }
 
-    /// Takes the connection over after a 101: what has arrived beyond the request, and what
-    /// still waits to be sent. For a parent that speaks the new protocol itself.
+    /// Takes over the connection after a 101, for a parent that implements the new protocol itself.
+    /// Returns the bytes received after the request, and the unsent output.
     pub fn into_raw(self) -> (BytesMut, Outbox) {
         (self.conn.input, self.conn.outbox)
     }
 
-    /// Reads on, tells what became of it, and sets the timers right.
+    /// Parses buffered input, emits the resulting actions and updates the timers.
     fn settle(&mut self, moved: Moved) {
         while !self.conn.is_closed() {
             self.read();

@@ -1,4 +1,4 @@
-//! What comes from the client.
+//! Reading requests from an HTTP/1 client.
 
 use super::{Action, Exchange, Life, Machine, Request};
 use crate::head::{RequestHead, valid_name};
@@ -11,7 +11,7 @@ use core::time::Duration;
 use http::Version;
 
 impl Machine {
-    /// Takes as much of the input as can be taken now.
+    /// Processes as much buffered input as the current state and credit allow.
     pub(super) fn read(&mut self) {
         while match &self.conn.reading {
             Reading::Head(start) => self.read_head(*start),
@@ -27,7 +27,7 @@ impl Machine {
         } {}
     }
 
-    /// Waits for the next request.
+    /// Resets the exchange and waits for the next request.
     pub(super) fn await_head(&mut self) {
         self.exchange = Exchange::default();
         self.conn.writing = Writing::Idle;
@@ -35,7 +35,7 @@ impl Machine {
         self.time_head(self.conn.limits.idle_timeout);
     }
 
-    /// From here on, what comes is thrown away.
+    /// Discards all further input from the client.
     pub(super) fn discard_input(&mut self) {
         self.conn.reading = Reading::Discard;
     }
@@ -85,13 +85,13 @@ impl Machine {
         true
     }
 
-    /// Takes a head that ends within so many bytes.
+    /// Parses a request head of at most `bytes_max` bytes and starts its exchange.
     fn parse(&mut self, bytes_max: usize) -> Result<(), Flaw> {
         let parsed = head::parse_request(&mut self.conn.input, bytes_max, &self.conn.limits);
         parsed.map(|(head, version)| self.begin(head, version))
     }
 
-    /// A head is complete.
+    /// Validates a parsed request head and starts its exchange.
     fn begin(&mut self, head: RequestHead, version: Version) {
         self.exchange = Exchange {
             version,
@@ -120,8 +120,8 @@ impl Machine {
         self.conn.actions.push_back(Action::Request(Request { head, version, end, upgrade }));
     }
 
-    /// The body is complete of a request that offers an upgrade: more may follow, of the new
-    /// protocol.
+    /// Pauses reading after the body of an upgrade request. The end of the body is not signaled,
+    /// because data of the new protocol may follow.
     fn offer(&mut self) {
         self.conn.reading = Reading::Offer;
         if let Some(Action::Data { bytes, end }) = self.conn.actions.back_mut() {
@@ -135,7 +135,8 @@ impl Machine {
     fn read_body(&mut self) -> bool {
         match self.conn.read_body() {
             Ok(more) => {
-                // Whoever sends some of the body does not wait to be asked for it.
+                // A client that has started sending the body is no longer waiting for `100
+                // Continue`.
                 self.exchange.expects &= !more;
                 if self.exchange.offers && matches!(self.conn.reading, Reading::Done) {
                     self.offer();
@@ -145,8 +146,8 @@ impl Machine {
             Err(Broken::Flawed(Flaw::Malformed)) => self.refuse(Reason::BadFraming),
             Err(Broken::Flawed(Flaw::TooLarge)) => self.refuse(Reason::HeadTooLarge),
             Err(Broken::Short) => {
-                // Who was given a response may well stop sending the body, and wait for the
-                // response's end (RFC 9112, section 9.5).
+                // A client that has received a response head may stop sending the body and still
+                // expect the rest of the response (RFC 9112, section 9.5).
                 if matches!(self.conn.writing, Writing::Idle | Writing::Awaiting) {
                     self.client_left();
                 }

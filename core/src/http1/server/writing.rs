@@ -1,4 +1,4 @@
-//! What goes to the client.
+//! Writing responses to an HTTP/1 client.
 
 use super::Machine;
 use crate::head::ResponseHead;
@@ -11,7 +11,7 @@ use alloc::format;
 use http::{StatusCode, Version};
 
 impl Machine {
-    /// Takes a response head, interim or final.
+    /// Writes an interim or final response head.
     pub(super) fn respond(&mut self, head: &ResponseHead, end: bool) {
         if self.conn.writing != Writing::Awaiting {
             return;
@@ -28,7 +28,8 @@ impl Machine {
         }
     }
 
-    /// Some of the response was written: perhaps its end, or another length than announced.
+    /// Handles the result of writing response data: ends a complete response, or aborts one whose
+    /// length differs from the declared length.
     pub(super) fn wrote(&mut self, written: Result<bool, Mismatch>) {
         match written {
             Ok(true) => self.end_response(),
@@ -37,7 +38,7 @@ impl Machine {
         }
     }
 
-    /// The response is complete. What the client still sends of its request is of no interest.
+    /// Handles the end of the response. Any remaining request body is discarded.
     fn end_response(&mut self) {
         if matches!(self.conn.reading, Reading::Body(_)) {
             self.is_early = true;
@@ -55,7 +56,8 @@ impl Machine {
         }
     }
 
-    /// Turns both directions raw, if the client asked for it.
+    /// Sends a 101 response and switches both directions to raw bytes. Closes the connection if the
+    /// client did not offer an upgrade.
     fn switch(&mut self, head: &ResponseHead) {
         if !matches!(self.conn.reading, Reading::Offer) {
             self.cancel(Reason::BadResponse);
@@ -70,7 +72,7 @@ impl Machine {
         }
     }
 
-    /// The client waits for no 100 any more: its time for the body begins.
+    /// Records that the client no longer waits for `100 Continue`, and restarts the body timeout.
     fn ask_for_body(&mut self) {
         if core::mem::take(&mut self.exchange.expects) {
             self.conn.timers.clear(Timer::Body);
@@ -126,9 +128,9 @@ impl Machine {
         }
     }
 
-    /// A final response begins: decides whether another request may follow it.
+    /// Decides at the start of a final response whether the connection can be reused.
     fn decide_persistence(&mut self, head: &ResponseHead, body: Body, end: bool) {
-        // What was offered is refused: behind the request's body comes the next request.
+        // A final response declines any upgrade, so the next request follows this request's body.
         self.exchange.offers = false;
         if matches!(self.conn.reading, Reading::Offer) {
             self.conn.reading = Reading::Done;
@@ -154,7 +156,8 @@ impl Machine {
     }
 }
 
-/// Whether this machine alone decides about a field.
+/// Returns whether the state machine controls this header itself instead of copying it from the
+/// response.
 fn is_ours(name: &[u8]) -> bool {
     let framing = rules::is(name, b"content-length");
     framing || is_upgrade(name) || rules::is_hop_by_hop(name)

@@ -1,14 +1,14 @@
-//! Reading header blocks (RFC 7541, sections 3 and 6).
+//! Decoding of HPACK header blocks (RFC 7541, sections 3 and 6).
 
 use super::table::Table;
 use super::{Malformed, TABLE_BYTES, huffman};
 use alloc::vec::Vec;
 
-/// What the peer has said so far.
+/// The HPACK decoder of one connection.
 #[derive(Debug)]
 pub(in crate::http2) struct Decoder {
     table: Table,
-    /// The field under way.
+    /// Scratch buffer for the literal field that is being decoded.
     text: Vec<u8>,
 }
 
@@ -17,9 +17,9 @@ impl Decoder {
         Self { table: Table::new(TABLE_BYTES), text: Vec::new() }
     }
 
-    /// Reads a whole block, and shows each name and value.
+    /// Decodes a complete header block and calls the closure with each name and value.
     ///
-    /// Whoever has seen enough must still let it read on: the next block builds on this one.
+    /// Decoding cannot stop early, because the next block depends on the table updates in this one.
     pub(in crate::http2) fn decode(
         &mut self,
         mut block: &[u8],
@@ -60,7 +60,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// Reads a field that is spelled out into `text`, and says how long its name is.
+    /// Decodes a literal field into `text` and returns the length of its name.
     fn literal(&mut self, block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
         self.text.clear();
         match integer(block, prefix)? {
@@ -76,7 +76,7 @@ impl Decoder {
     }
 }
 
-/// Reads a number whose first byte has so many bits for it (section 5.1).
+/// Decodes an integer with a `prefix`-bit prefix (RFC 7541, section 5.1).
 fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
     let (first, mut rest) = block.split_first().ok_or(Malformed)?;
     let mask = (1_usize << prefix) - 1;
@@ -86,7 +86,7 @@ fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
         loop {
             let (byte, more) = rest.split_first().ok_or(Malformed)?;
             rest = more;
-            // Nothing that is counted here comes near to 2^28.
+            // No valid index, length or table size comes close to 2^28.
             if shift > 21 {
                 return Err(Malformed);
             }
@@ -101,7 +101,7 @@ fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
     Ok(number)
 }
 
-/// Appends a string (section 5.2).
+/// Decodes a string literal and appends it to `out` (RFC 7541, section 5.2).
 fn string(block: &mut &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
     let coded = block.first().is_some_and(|first| *first >= 0x80);
     let len = integer(block, 7)?;
@@ -114,5 +114,5 @@ fn string(block: &mut &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
     Ok(())
 }
 
-/// What is kept for the next field is no more than usual ones need.
+/// The scratch buffer is deallocated after a block if its capacity exceeds this size.
 const TEXT_KEPT: usize = 4096;

@@ -1,14 +1,14 @@
-//! Writing header blocks (RFC 7541, section 6).
+//! Encoding of HPACK header blocks (RFC 7541, section 6).
 
 use super::table::{ENTRY_BYTES, Found, Table};
 use super::{TABLE_BYTES, huffman};
 use alloc::vec::Vec;
 
-/// What was said to the peer so far.
+/// The HPACK encoder of one connection.
 #[derive(Debug)]
 pub(in crate::http2) struct Encoder {
     table: Table,
-    /// How small the peer wanted the table since the last block, if it is to hear of a change.
+    /// The smallest table size since the previous block, if a size change has to be signaled.
     smallest: Option<usize>,
 }
 
@@ -17,7 +17,7 @@ impl Encoder {
         Self { table: Table::new(TABLE_BYTES), smallest: None }
     }
 
-    /// The peer keeps a table of so many bytes.
+    /// Applies the peer's limit on the size of the dynamic table.
     pub(in crate::http2) fn resize(&mut self, size_max: usize) {
         let size_max = size_max.min(TABLE_BYTES);
         if size_max != self.table.size_max() {
@@ -26,8 +26,9 @@ impl Encoder {
         }
     }
 
-    /// Begins a block. A table that has changed is announced here: first how small it was, because
-    /// the peer has forgotten by that, and then its size (section 4.2).
+    /// Starts a header block, with dynamic table size updates if the size has changed. The smallest
+    /// size comes first, because it determines which entries are evicted, and then the current size
+    /// (RFC 7541, section 4.2).
     pub(in crate::http2) fn begin(&mut self, out: &mut Vec<u8>) {
         if let Some(smallest) = self.smallest.take() {
             integer(smallest, 5, 0x20, out);
@@ -37,7 +38,7 @@ impl Encoder {
         }
     }
 
-    /// Appends a field, whose name is in lower case.
+    /// Encodes one field. The name must be lowercase.
     pub(in crate::http2) fn field(&mut self, name: &[u8], value: &[u8], out: &mut Vec<u8>) {
         let found = self.table.find(name, value);
         let (prefix, pattern) = match (found, memory(name, value)) {
@@ -60,21 +61,22 @@ impl Encoder {
     }
 }
 
-/// What the peer is to do with a field.
+/// The indexing mode of a literal field (RFC 7541, section 6.2).
 enum Memory {
-    /// Know it for later.
+    /// Incremental indexing: the field is added to the dynamic table.
     Keep,
-    /// Forget it.
+    /// Without indexing: the field is not added to the dynamic table.
     Pass,
-    /// Forget it, and let nobody behind it remember (section 7.1.3): from what is remembered,
-    /// whoever can add fields of their own finds out a secret piece by piece.
+    /// Never indexed: no later hop may index the field either (RFC 7541, section 7.1.3). An
+    /// attacker who can add fields could otherwise recover a secret piece by piece from the
+    /// compression state.
     Never,
 }
 
 fn memory(name: &[u8], value: &[u8]) -> Memory {
     match name {
         b"authorization" | b"cookie" | b"proxy-authorization" | b"set-cookie" => Memory::Never,
-        // These are other ones each time.
+        // These values usually differ in every message, so indexing them would waste table space.
         b":path" | b"age" | b"content-length" | b"content-range" | b"etag" | b"if-none-match"
         | b"last-modified" | b"location" | b"x-request-id" => Memory::Pass,
         _ if name.len() + value.len() + ENTRY_BYTES > TABLE_BYTES / 2 => Memory::Pass,
@@ -82,7 +84,8 @@ fn memory(name: &[u8], value: &[u8]) -> Memory {
     }
 }
 
-/// Writes a number behind the bits of `pattern` (section 5.1).
+/// Encodes an integer with a `prefix`-bit prefix after the high bits in `pattern` (RFC 7541,
+/// section 5.1).
 fn integer(mut number: usize, prefix: u32, pattern: u8, out: &mut Vec<u8>) {
     let low = |bits: usize| u8::try_from(bits & 0xff).unwrap_or_default();
     let mask = (1_usize << prefix) - 1;

@@ -1,15 +1,16 @@
-//! Strings in fewer bits (RFC 7541, section 5.2 and appendix B).
+//! Huffman coding of HPACK strings (RFC 7541, section 5.2 and appendix B).
 //!
-//! The code is canonical: those of one length follow each other in the order of their symbols. So
-//! the lengths say everything, and the rest is made from them by the compiler.
+//! The code is canonical: codes of the same length are consecutive, in symbol order. The code
+//! lengths therefore define it completely, and all other tables are computed from them at compile
+//! time.
 
 use super::Malformed;
 use alloc::vec::Vec;
 
-/// Appends what `bits` stand for.
+/// Decodes the Huffman-coded `bits` and appends the result to `out`.
 pub(super) fn decode(bits: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
     let mut bytes = bits.iter();
-    // Those that were read and not decoded, from the top.
+    // The bit buffer: bits that were read but not yet decoded, left-aligned.
     let mut held: u64 = 0;
     let mut count: u32 = 0;
     out.reserve(bits.len().saturating_mul(8) / 5);
@@ -22,7 +23,7 @@ pub(super) fn decode(bits: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
         }
         let (symbol, len) = symbol(held)?;
         if len > count {
-            // What is left is padding: the beginning of a symbol that never ends.
+            // The remaining bits must be padding, which is a prefix of the EOS code (all ones).
             let ones = !(u64::MAX.checked_shr(count).unwrap_or(0));
             return if count < 8 && held == ones { Ok(()) } else { Err(Malformed) };
         }
@@ -32,7 +33,7 @@ pub(super) fn decode(bits: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
     }
 }
 
-/// How many bytes [`encode`] makes of `text`.
+/// Returns the number of bytes that [`encode`] produces for `text`.
 pub(super) fn encoded_len(text: &[u8]) -> usize {
     let bits = text.iter().fold(0, |sum: usize, byte| {
         sum + LENGTHS.get(usize::from(*byte)).map_or(0, |len| usize::from(*len))
@@ -40,7 +41,7 @@ pub(super) fn encoded_len(text: &[u8]) -> usize {
     bits.div_ceil(8)
 }
 
-/// Appends `text` in the code.
+/// Appends the Huffman encoding of `text` to `out`.
 pub(super) fn encode(text: &[u8], out: &mut Vec<u8>) {
     let mut held: u64 = 0;
     let mut count: u32 = 0;
@@ -62,8 +63,8 @@ fn low_byte(bits: u64) -> u8 {
     u8::try_from(bits & 0xff).unwrap_or_default()
 }
 
-/// The symbol with which `held` begins, and its length. One that is longer than what is held may be
-/// any.
+/// Returns the first symbol in the bit buffer `held`, and the length of its code. If that length
+/// exceeds the number of valid bits, the symbol is meaningless.
 fn symbol(held: u64) -> Result<(u8, u32), Malformed> {
     let start = usize::try_from(held >> (64 - SHORT_BITS)).map_err(|_| Malformed)?;
     if let Some((symbol, len)) = SHORT.get(start)
@@ -75,34 +76,36 @@ fn symbol(held: u64) -> Result<(u8, u32), Malformed> {
     let long = LONG.iter().find(|range| code < range.end).ok_or(Malformed)?;
     let at = usize::try_from((code - long.start) >> (32 - long.len)).map_err(|_| Malformed)?;
     let symbol = SORTED.get(long.first + at).ok_or(Malformed)?;
-    // The last symbol stands for an end, which must not be said.
+    // Symbol 256 is EOS, which must not appear in a string.
     Ok((u8::try_from(*symbol).map_err(|_| Malformed)?, long.len))
 }
 
-/// The codes of one length, with the bits at the top of 32.
+/// The range of all codes of one length, left-aligned in 32 bits.
 #[derive(Clone, Copy)]
 struct Range {
     len: u32,
     start: u64,
     end: u64,
-    /// Where the first of its symbols stands in [`SORTED`].
+    /// The position of the range's first symbol in [`SORTED`].
     first: usize,
 }
 
-/// Codes up to this length are looked up at once: letters, digits and the marks of most fields.
+/// Codes of up to this many bits are decoded with a single table lookup. They cover letters, digits
+/// and common punctuation.
 const SHORT_BITS: u32 = 10;
 const LENGTH_MAX: u32 = 30;
 const SYMBOLS: usize = 257;
 
-/// The symbols by the length of their codes.
+/// All symbols, sorted by code length.
 static SORTED: [u16; SYMBOLS] = TABLES.0;
-/// The code of each byte, and its length.
+/// The code and code length of each symbol.
 static CODES: [(u32, u32); SYMBOLS] = TABLES.1;
-/// The symbol that each beginning stands for, and its length; 0 if that is greater.
+/// Maps each prefix of [`SHORT_BITS`] bits to its symbol and code length. The length is 0 if the
+/// code is longer.
 static SHORT: [(u8, u8); 1 << SHORT_BITS] = TABLES.2;
-/// The codes that are longer.
+/// The ranges of the codes that are longer than [`SHORT_BITS`].
 static LONG: [Range; LONG_COUNT] = TABLES.3;
-#[expect(clippy::as_conversions, reason = "widens, in a constant")]
+#[expect(clippy::as_conversions, reason = "widening cast in a constant")]
 const LONG_COUNT: usize = (LENGTH_MAX - SHORT_BITS) as usize;
 
 type Tables =
@@ -113,7 +116,7 @@ const TABLES: Tables = tables();
     clippy::indexing_slicing,
     clippy::as_conversions,
     clippy::cast_possible_truncation,
-    reason = "evaluated by the compiler, which would refuse"
+    reason = "errors here occur at compile time"
 )]
 const fn tables() -> Tables {
     let mut sorted = [0; SYMBOLS];
@@ -151,7 +154,7 @@ const fn tables() -> Tables {
     (sorted, codes, short, long)
 }
 
-/// The length of each byte's code, and of the end's.
+/// The code length in bits of each byte value, followed by that of EOS.
 #[rustfmt::skip]
 const LENGTHS: [u8; SYMBOLS] = [
     13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28,

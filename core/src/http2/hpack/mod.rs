@@ -1,7 +1,7 @@
-//! How HTTP/2 writes the fields of heads (HPACK, RFC 7541).
+//! HPACK, the header compression of HTTP/2 (RFC 7541).
 //!
-//! Both ends of a connection keep the same table of fields said lately, so a block that is not read
-//! is the end of the connection.
+//! Both ends of a connection maintain the same dynamic table of recent fields, so a header block
+//! that cannot be decoded is fatal to the connection.
 
 mod decode;
 mod encode;
@@ -11,12 +11,12 @@ mod table;
 pub(super) use decode::Decoder;
 pub(super) use encode::Encoder;
 
-/// A block that cannot be read (section 2.3.3 and others).
+/// The error for a header block that cannot be decoded (RFC 7541, section 2.3.3 and others).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Malformed;
 
-/// What a table may hold if nobody has said otherwise (RFC 9113, section 6.5.2). Here it is also
-/// the most: what is gained beyond is little, and held for each connection.
+/// The default size of a dynamic table in bytes (RFC 9113, section 6.5.2). It is also Pico's
+/// maximum, because a larger table saves little and costs memory on every connection.
 pub(super) const TABLE_BYTES: usize = 4096;
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
-//! The fields that both ends know (RFC 7541, section 2.3): some by the protocol, others because
-//! they were said lately.
+//! The HPACK static and dynamic tables (RFC 7541, section 2.3).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-/// The fields said lately, the youngest first.
+/// The dynamic table, with the newest entry first.
 ///
-/// Their text lies in one buffer, which never holds more than twice what the table may.
+/// All names and values share one buffer, which never holds more than twice the table's maximum
+/// size.
 #[derive(Debug)]
 pub(super) struct Table {
     text: Vec<u8>,
@@ -15,7 +15,7 @@ pub(super) struct Table {
     size_max: usize,
 }
 
-/// Where in the text a field lies: its name, and then its value.
+/// The location of an entry in the table's buffer. The value directly follows the name.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     start: usize,
@@ -23,7 +23,7 @@ struct Entry {
     value_len: usize,
 }
 
-/// What an entry counts beside its text (section 4.1).
+/// The overhead in bytes that each entry adds to the table's size (RFC 7541, section 4.1).
 pub(super) const ENTRY_BYTES: usize = 32;
 
 impl Table {
@@ -35,13 +35,14 @@ impl Table {
         self.size_max
     }
 
-    /// Lets it hold so much, and forgets what is too much.
+    /// Sets the maximum size of the table and evicts entries that no longer fit.
     pub(super) fn resize(&mut self, size_max: usize) {
         self.size_max = size_max;
         self.evict(0);
     }
 
-    /// The field with this index; the static ones come first, from 1 on.
+    /// Returns the field at `index`. Indexes start at 1, and the static table precedes the dynamic
+    /// table.
     pub(super) fn get(&self, index: usize) -> Option<(&[u8], &[u8])> {
         let at = index.checked_sub(1)?;
         match at.checked_sub(STATIC.len()) {
@@ -50,7 +51,8 @@ impl Table {
         }
     }
 
-    /// Puts a field in front, if it can hold it at all (section 4.4).
+    /// Inserts a field as the newest entry. A field that is larger than the table only empties it
+    /// (RFC 7541, section 4.4).
     pub(super) fn insert(&mut self, name: &[u8], value: &[u8]) {
         let entry = Entry { start: 0, name_len: name.len(), value_len: value.len() };
         self.evict(entry.size());
@@ -65,7 +67,8 @@ impl Table {
         self.size += entry.size();
     }
 
-    /// The index of this very field, or else of one with its name.
+    /// Finds the index of an exact match for the field, or otherwise of an entry with the same
+    /// name.
     pub(super) fn find(&self, name: &[u8], value: &[u8]) -> Found {
         let named = |entry: &Entry| entry.name_len == name.len();
         let same = |entry: &Entry| {
@@ -89,13 +92,13 @@ impl Table {
         self.entries.iter().position(like).map_or(Found::Nothing, |at| Found::Name(index(at)))
     }
 
-    /// Bytes of text that it holds.
+    /// Returns the number of bytes in the table's buffer.
     #[cfg(test)]
     pub(super) fn held(&self) -> usize {
         self.text.len()
     }
 
-    /// Forgets the oldest until there is room for `more`.
+    /// Evicts the oldest entries until `more` bytes fit.
     fn evict(&mut self, more: usize) {
         while self.size.saturating_add(more) > self.size_max {
             let Some(oldest) = self.entries.pop_back() else { break };
@@ -106,7 +109,8 @@ impl Table {
         }
     }
 
-    /// Takes the text of what was forgotten away, once that is as much as the table may hold.
+    /// Removes the bytes of evicted entries from the buffer once they reach the table's maximum
+    /// size.
     fn compact(&mut self) {
         let unused = self.entries.back().map_or(0, |oldest| oldest.start);
         if unused >= self.size_max {
@@ -122,7 +126,7 @@ impl Table {
     }
 }
 
-/// What a table has of a field.
+/// The result of searching the tables for a field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Found {
     Field(usize),
@@ -136,13 +140,13 @@ impl Entry {
     }
 }
 
-/// The first index of a field that the protocol knows.
+/// Returns the first index of `name` in the static table.
 fn static_name(name: &[u8]) -> Option<usize> {
     if name.starts_with(b":") {
         return STATIC.iter().position(|(other, _)| other.as_bytes() == name).map(|at| at + 1);
     }
-    // They are in the order of their names, where what goes on comes first: `accept-ranges`, and
-    // then `accept`.
+    // The names are sorted, except that a name comes after the names that extend it:
+    // `accept-ranges` precedes `accept`.
     let fields = STATIC.get(PSEUDO..).unwrap_or_default();
     let found = fields.binary_search_by(|(other, _)| {
         other.bytes().chain([u8::MAX]).cmp(name.iter().copied().chain([u8::MAX]))
@@ -150,10 +154,10 @@ fn static_name(name: &[u8]) -> Option<usize> {
     found.ok().map(|at| PSEUDO + 1 + at)
 }
 
-/// How many of them are pseudo fields.
+/// The number of pseudo-header entries at the start of the static table.
 const PSEUDO: usize = 14;
 
-/// Appendix A.
+/// The HPACK static table (RFC 7541, appendix A).
 static STATIC: [(&str, &str); 61] = [
     (":authority", ""),
     (":method", "GET"),

@@ -1,4 +1,4 @@
-//! The examples of RFC 7541, appendix C, and what must hold for all blocks.
+//! HPACK tests: the examples in RFC 7541, appendix C, and properties that hold for all blocks.
 
 use super::table::{Found, Table};
 use super::{Decoder, Encoder, Malformed, TABLE_BYTES, huffman};
@@ -11,7 +11,7 @@ type List = Vec<(String, String)>;
 
 fn bytes(hex: &str) -> Vec<u8> {
     let digits: String = hex.split_whitespace().collect();
-    HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).expect("hexadecimal digits")
+    HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).expect("test vector is valid hex")
 }
 
 fn decode(decoder: &mut Decoder, block: &[u8]) -> Result<List, Malformed> {
@@ -30,11 +30,12 @@ fn encode(encoder: &mut Encoder, list: &[(&str, &str)]) -> Vec<u8> {
     block
 }
 
-/// Reads blocks one after the other, and compares each with lines of a name, a colon and a value.
+/// Decodes the blocks in order with one decoder, and compares each with its expected `name: value`
+/// lines.
 fn follows(blocks: &[(&str, &str)]) {
     let mut decoder = Decoder::new();
     for (block, lines) in blocks {
-        let list = decode(&mut decoder, &bytes(block)).expect("a good block");
+        let list = decode(&mut decoder, &bytes(block)).expect("header block is valid");
         let lines: Vec<&str> = lines.lines().map(str::trim).filter(|l| !l.is_empty()).collect();
         let read: Vec<String> = list.iter().map(|(n, v)| alloc::format!("{n}: {v}")).collect();
         assert_eq!(read, lines);
@@ -80,7 +81,7 @@ fn a_table_that_is_full_forgets_as_in_appendix_c_5() {
         ":status: 302\ncache-control: private\n{DATE}\nlocation: https://www.example.com"
     );
     let second = first.replace("302", "307");
-    // The examples have a table of 256 bytes, which the first block asks for.
+    // The RFC's examples use a 256-byte table, so the first block starts with a size update.
     follows(&[
         ("3fe1 01 4803 3330 3258 0770 7269 7661 7465 611d 4d6f 6e2c 2032 3120 4f63 7420 3230 3133
           2032 303a 3133 3a32 3120 474d 546e 1768 7474 7073 3a2f 2f77 7777 2e65 7861 6d70 6c65 2e63
@@ -103,12 +104,12 @@ fn what_is_written_can_be_read_and_is_short_the_second_time() {
     let mut lengths = Vec::new();
     for _ in 0..2 {
         let block = encode(&mut encoder, &list);
-        let read = decode(&mut decoder, &block).expect("our own");
+        let read = decode(&mut decoder, &block).expect("encoder output is decodable");
         let read: Vec<(&str, &str)> = read.iter().map(|(n, v)| (&n[..], &v[..])).collect();
         assert_eq!(read, list);
         lengths.push(block.len());
     }
-    // What is not kept is said again: the numbers of two names, and two values.
+    // Fields that are not indexed are sent again, each as a name index and a literal value.
     assert_eq!(lengths[1], 4 + 2 + "3a=b".len() + 2 + "217".len(), "{lengths:?}");
 }
 
@@ -124,12 +125,12 @@ fn secrets_are_never_indexed() {
 fn a_changed_table_is_announced_smallest_first() {
     let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new());
     let list = [("a", "b")];
-    decode(&mut decoder, &encode(&mut encoder, &list)).expect("our own");
+    decode(&mut decoder, &encode(&mut encoder, &list)).expect("encoder output is decodable");
     encoder.resize(0);
     encoder.resize(100);
     let block = encode(&mut encoder, &list);
     assert_eq!(block[..4], [0x20, 0x3f, 69, 0x40]);
-    assert_eq!(decode(&mut decoder, &block).expect("our own").len(), 1);
+    assert_eq!(decode(&mut decoder, &block).expect("encoder output is decodable").len(), 1);
     assert_eq!(encode(&mut encoder, &list), [0xbe]);
     encoder.resize(1 << 20);
     assert_eq!(encode(&mut encoder, &list), [0x3f, 0xe1, 0x1f, 0xbe]);
@@ -139,15 +140,15 @@ fn a_changed_table_is_announced_smallest_first() {
 fn a_block_that_cannot_be_read_is_refused() {
     for (what, block) in [
         ("index 0", "80"),
-        ("an index beyond all", "be"),
-        ("an index without an end", "ff"),
-        ("a number that is too great", "ffff ffff ffff 7f"),
-        ("a string that is cut", "4003 6162"),
-        ("a table that is greater than allowed", "3fe2 1f"),
-        ("a table that changes within the block", "8220"),
+        ("an index out of range", "be"),
+        ("a truncated index", "ff"),
+        ("an integer that is too large", "ffff ffff ffff 7f"),
+        ("a truncated string", "4003 6162"),
+        ("a table size above the limit", "3fe2 1f"),
+        ("a size update in the middle of a block", "8220"),
         ("padding of a whole byte", "0082 1fff 00"),
-        ("padding that is not of ones", "0081 1800"),
-        ("the end's symbol", "0084 ffff fffc 00"),
+        ("padding that is not all ones", "0081 1800"),
+        ("the EOS symbol", "0084 ffff fffc 00"),
     ] {
         assert_eq!(decode(&mut Decoder::new(), &bytes(block)), Err(Malformed), "{what}");
     }
@@ -160,7 +161,7 @@ fn every_byte_has_its_code() {
     huffman::encode(&all, &mut code);
     assert_eq!(code.len(), huffman::encoded_len(&all));
     let mut text = Vec::new();
-    huffman::decode(&code, &mut text).expect("our own");
+    huffman::decode(&code, &mut text).expect("encoder output is decodable");
     assert_eq!(text, all);
     let mut dice = Seed::from_u64(1).roll();
     for len in 0..200 {
@@ -177,7 +178,7 @@ fn every_byte_has_its_code() {
 fn a_table_finds_what_the_protocol_knows_and_holds_no_more_than_it_may() {
     let mut table = Table::new(TABLE_BYTES);
     for index in 15..=61 {
-        let (name, _) = table.get(index).expect("a static field");
+        let (name, _) = table.get(index).expect("index is in the static table");
         assert_eq!(table.find(name, b"?"), Found::Name(index));
     }
     assert_eq!(table.find(b":status", b"404"), Found::Field(13));
@@ -190,5 +191,5 @@ fn a_table_finds_what_the_protocol_knows_and_holds_no_more_than_it_may() {
     assert!(table.get(62 + TABLE_BYTES / 40).is_none());
     assert!(table.held() <= 2 * TABLE_BYTES, "{}", table.held());
     table.insert(b"name", &[b'x'; TABLE_BYTES]);
-    assert!(table.get(62).is_none(), "one that does not fit empties it");
+    assert!(table.get(62).is_none(), "an oversized entry empties the table");
 }

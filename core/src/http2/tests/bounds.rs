@@ -1,4 +1,4 @@
-//! What a peer can make us hold and do.
+//! Tests of the limits on memory and work that a peer can cause.
 
 use super::kit::{GET, POST, Rig, goaway, reset, wire};
 use crate::http2::frame::{Code, END_HEADERS, Kind};
@@ -22,7 +22,7 @@ fn a_stream_counts_until_the_work_for_it_has_ended() {
     rig.input(Input::Abort(3));
     rig.head(7, GET, true);
     assert!(matches!(rig.actions()[..], [Action::Request(7, _)]));
-    // Its head was read although it was refused.
+    // The refused stream's header block was still decoded, so no compression error occurs.
     assert_eq!(rig.ended(), []);
 }
 
@@ -41,7 +41,7 @@ fn whoever_only_resets_is_told_to_calm_down() {
         id += 2;
     }
     assert_eq!(id, 2001);
-    // Who makes us reset, likewise.
+    // The same limit applies to a client that provokes resets.
     let mut rig = Rig::new();
     let (mut id, mut calm) = (1, false);
     while id < 4000 && !calm {
@@ -130,7 +130,7 @@ fn a_head_that_never_ends_is_not_held_for_ever() {
 #[test]
 fn a_small_block_that_stands_for_much_is_not_held() {
     let mut rig = Rig::new();
-    // A field of some 2,000 bytes, said again and again by its number.
+    // A field of about 2,000 bytes, repeated many times by its HPACK index.
     let long = "x".repeat(2000);
     let block = rig.block(&[GET, &[("x-long", &long)]].concat());
     let again = [&block[..], &[0xbe; 10_000]].concat();
@@ -145,7 +145,7 @@ fn reading_stops_while_too_many_answers_wait() {
     rig.head(1, GET, true);
     rig.respond(1, 200, &[], false);
     rig.body(1, &vec![0; 60_000], true);
-    assert!(rig.machine.room() > 0, "a body does not fill it that far");
+    assert!(rig.machine.room() > 0, "body data alone must not stop reading");
     let pings = wire(Kind::Ping, 0, 0, &[0; 8]).repeat(1000);
     rig.feed(&pings);
     assert_eq!(rig.machine.room(), 0);

@@ -1,4 +1,4 @@
-//! A client, and a server that says whatever it likes.
+//! Tests of the client state machine against a test server that can send arbitrary frames.
 
 use super::kit::{Frame, List, fields, request, wire};
 use crate::http2::PREFACE;
@@ -54,9 +54,9 @@ impl Rig {
         self.send(Kind::Headers, 4 | u8::from(end), stream, &block);
     }
 
-    /// Begins a request, and says on which stream.
+    /// Starts a request and returns its stream ID.
     fn ask(&mut self, method: &str, list: List<'_>, end: bool) -> u32 {
-        let stream = self.machine.next_stream().expect("room for a request");
+        let stream = self.machine.next_stream().expect("a stream is available");
         let head = request(method, "/p", list);
         self.input(Input::Request { stream, head, end });
         stream
@@ -84,7 +84,7 @@ impl Rig {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let mut list = Vec::new();
         let show = |name: &[u8], value: &[u8]| list.push(text(&[name, b": ", value].concat()));
-        self.decoder.decode(&frame.payload, show).expect("a good block");
+        self.decoder.decode(&frame.payload, show).expect("header block is valid");
         list
     }
 }
@@ -145,7 +145,7 @@ fn responses_come_in_any_order_with_trailers_or_alone() {
 
 #[test]
 fn what_a_server_has_refused_was_not_started() {
-    // All 32 bits of a code count.
+    // All 32 bits of an error code count, so this code is not `REFUSED_STREAM`.
     let mut rig = Rig::new();
     rig.ask("POST", &[], true);
     rig.send(Kind::Reset, 0, 1, &[0x80, 0, 0, 7]);
@@ -177,13 +177,13 @@ fn a_request_that_was_not_started_does_not_go_out_afterwards() {
         assert_eq!(rig.actions(), [failed(1, lost, false), Action::Closed(lost)]);
         assert!(rig.machine.outbox().is_empty());
     }
-    // A driver has sealed it, and some of that may have gone.
+    // The driver has committed the request's bytes, so some may have been sent.
     let mut rig = Rig::new();
     rig.ask("POST", &[], true);
     rig.machine.outbox().commit(rig.machine.outbox().len());
     rig.input(Input::Eof);
     assert_eq!(rig.actions()[0], failed(1, lost, true));
-    // It lies ahead of the GOAWAY by which the server hears what it did wrong.
+    // The request precedes the error GOAWAY in the outbox, so it is still sent.
     let mut rig = Rig::new();
     rig.ask("POST", &[], true);
     rig.send(Kind::Ping, 0, 1, &[0; 8]);
@@ -257,7 +257,8 @@ fn an_early_success_ends_behind_its_request() {
     rig.input(Input::Data { stream: 1, bytes: b"te"[..].into(), end: true });
     assert_eq!(rig.frames()[1].payload, b"te");
     assert_eq!(rig.actions(), [data(b"k", true), Action::Taken(1, 4), Action::Finished(1)]);
-    // It is whole also if the server takes no more, or the client waits for its end.
+    // The response also completes if the server stops reading, or if the client pauses to wait for
+    // its end.
     let ends: [fn(&mut Rig); 6] = [
         |rig| {
             rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
@@ -269,7 +270,7 @@ fn an_early_success_ends_behind_its_request() {
             assert_eq!(rig.actions(), [Action::Taken(1, 2)]);
             rig.machine.tick(rig.now + Limits::default().linger_timeout);
         },
-        // While the socket does not take its bytes, it is not the client that pauses.
+        // Time during which the socket is blocked does not count as a pause by the client.
         |rig| {
             let pause = Limits::default().linger_timeout;
             rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
@@ -349,7 +350,7 @@ fn a_server_that_does_not_answer_is_not_waited_for_for_ever() {
     rig.now = rig.now + limits.response_timeout;
     rig.machine.tick(rig.now);
     assert_eq!(rig.actions(), [failed(1, Reason::UpstreamTimeout, true)]);
-    // What is welcome may be said before or behind the head.
+    // Credit may be granted before or after the response head arrives.
     for (stream, early) in [(3, false), (5, true)] {
         rig.ask("GET", &[], true);
         rig.frames();
@@ -373,7 +374,7 @@ fn nothing_begins_where_the_server_has_ended() {
     let mut rig = Rig::new();
     rig.ask("GET", &[], true);
     rig.frames();
-    // All of a response is there, and some of it waits for whoever reads it.
+    // The whole response has arrived, but its body is still waiting for credit.
     rig.respond(1, &[(":status", "200")], false);
     rig.send(Kind::Data, END_STREAM, 1, b"whole");
     rig.input(Input::Eof);
@@ -414,7 +415,8 @@ fn a_server_hears_of_a_few_requests_at_a_time_that_were_given_up() {
         let resets: Vec<u32> = resets.map(|frame| frame.stream).collect();
         assert_eq!(resets.len(), count);
         told.extend(resets);
-        // It has looked at those once it has answered what came behind them.
+        // The server acknowledges a batch of resets by acknowledging the SETTINGS frame that
+        // follows it.
         let asks = Frame { kind: Kind::Settings, flags: 0, stream: 0, payload: Vec::new() };
         assert_eq!(frames.last() == Some(&asks), count == 10);
         rig.send(Kind::Ping, ACK, 0, &[0; 8]);
@@ -422,7 +424,7 @@ fn a_server_hears_of_a_few_requests_at_a_time_that_were_given_up() {
         rig.send(Kind::Settings, ACK, 0, &[]);
     }
     assert_eq!(told, streams);
-    // An answer to one that is on its way is for nobody.
+    // A response that was in flight when its request was canceled is ignored.
     rig.respond(49, &[(":status", "200")], true);
     assert_eq!((rig.frames(), rig.actions()), (Vec::new(), Vec::new()));
 }
@@ -457,7 +459,7 @@ fn a_server_that_says_nothing_is_asked_whether_it_is_there() {
     assert_eq!(wait(&mut rig), (Vec::new(), true));
     assert_eq!(wait(&mut rig), (Vec::new(), true));
     rig.send(Kind::Settings, ACK, 0, &[]);
-    // Whoever waits for long costs nothing more.
+    // A request that keeps waiting causes no further probes.
     assert_eq!(wait(&mut rig), (Vec::new(), false));
     rig.ask("GET", &[], true);
     rig.frames();

@@ -1,4 +1,4 @@
-//! How streams and connections end.
+//! Tests of how streams and connections end.
 
 use super::kit::{GET, List, POST, Rig, goaway, reset};
 use crate::http2::ending::LEAVING;
@@ -21,7 +21,7 @@ fn a_body_that_broke_off_never_looks_complete() {
     assert!(frames.iter().all(|frame| frame.kind == Kind::Reset || frame.flags & END_STREAM == 0));
     let last = frames.last().unwrap();
     assert_eq!((last.kind, number(&last.payload)), (Kind::Reset, Code::Internal.number()));
-    assert_eq!(rig.actions().len(), 1, "nothing more is said of it");
+    assert_eq!(rig.actions().len(), 1, "no further action refers to the stream");
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn an_early_answer_goes_out_whole_before_the_rest_is_declined() {
     assert_eq!(frames[1].flags, END_STREAM);
     assert_eq!(rig.actions()[1..], [Action::Taken(1, 2)]);
     rig.data(1, b"more", false);
-    // These end by themselves.
+    // The client ends these two streams itself, so the server sends no reset.
     for stream in [3, 5] {
         rig.head(stream, POST, false);
         rig.respond(stream, 403, &[], true);
@@ -87,7 +87,7 @@ fn a_server_that_leaves_answers_what_was_under_way() {
     let frames = rig.frames();
     assert_eq!(number(&frames[0].payload), (1 << 31) - 1);
     assert_eq!(frames[1].payload, LEAVING);
-    // This was on its way when the client heard.
+    // This request was in flight when the client received the first GOAWAY.
     rig.head(3, GET, true);
     rig.send(Kind::Ping, ACK, 0, &LEAVING);
     assert_eq!(number(&rig.frames()[0].payload), 3);
@@ -162,22 +162,22 @@ fn a_client_that_has_said_all_gets_its_answer() {
 #[test]
 fn whoever_is_too_slow_hears_of_it() {
     let limits = Limits::default();
-    // With a preface.
+    // The client sends no preface.
     let mut rig = Rig::fresh(limits.clone());
     rig.frames();
     rig.wait(limits.head_timeout);
     assert_eq!(rig.ended(), [goaway(Code::NoError)]);
     assert_eq!(rig.actions(), [Action::Finish]);
-    // With a head.
+    // The client does not finish a header block.
     let mut rig = Rig::new();
     rig.send(Kind::Headers, 0, 1, &[0x82]);
     rig.wait(limits.head_timeout);
     assert_eq!(rig.ended(), [goaway(Code::NoError)]);
-    // With another request.
+    // The client leaves the connection idle.
     let mut rig = Rig::new();
     rig.wait(limits.idle_timeout);
     assert_eq!(rig.ended(), [goaway(Code::NoError)]);
-    // With a body that is welcome.
+    // The client pauses in a request body for which there is credit.
     let almost = limits.body_timeout.saturating_sub(Duration::from_secs(1));
     let mut rig = Rig::new();
     rig.head(1, POST, false);
@@ -189,7 +189,7 @@ fn whoever_is_too_slow_hears_of_it() {
     assert!(rig.machine.owes_body(1) && rig.actions().len() == 1);
     rig.wait(Duration::from_secs(1));
     assert_eq!(rig.actions(), [Action::Malformed(1, Reason::BodyTimeout)]);
-    // With making room on a stream.
+    // The client does not replenish a stream's window.
     let mut rig = Rig::new();
     rig.head(1, GET, true);
     rig.respond(1, 200, &[], false);
@@ -199,7 +199,7 @@ fn whoever_is_too_slow_hears_of_it() {
     rig.wait(limits.write_timeout);
     assert_eq!(rig.actions(), [Action::Canceled(1, Reason::WriteTimeout)]);
     assert_eq!(rig.ended(), [reset(1, Code::Cancel)]);
-    // With taking anything.
+    // The client does not read from the socket.
     let mut rig = Rig::new();
     rig.head(1, GET, true);
     rig.respond(1, 200, &[], false);

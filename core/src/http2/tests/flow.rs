@@ -1,4 +1,4 @@
-//! Windows: whoever is slow holds up nobody else, and holds little.
+//! Flow control tests: a slow stream blocks no other stream and buffers little.
 
 use super::kit::{GET, POST, Rig, goaway, reset};
 use crate::http2::frame::{Code, Kind, number};
@@ -7,7 +7,7 @@ use crate::limits::Limits;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The windows that grew, as stream and size.
+/// Returns the stream and increment of each `WINDOW_UPDATE` that the server has sent.
 fn windows(rig: &mut Rig) -> Vec<(u32, u32)> {
     let frames = rig.frames().into_iter().filter(|frame| frame.kind == Kind::WindowUpdate);
     frames.map(|frame| (frame.stream, number(&frame.payload))).collect()
@@ -18,7 +18,7 @@ fn settings(rig: &mut Rig, window: u32) {
     rig.send(Kind::Settings, 0, 0, &payload);
 }
 
-/// Bytes of data that go out now, frame by frame.
+/// Returns the stream and length of each DATA frame that the server has sent.
 fn sent(rig: &mut Rig) -> Vec<(u32, usize)> {
     let frames = rig.frames().into_iter().filter(|frame| frame.kind == Kind::Data);
     frames.map(|frame| (frame.stream, frame.payload.len())).collect()
@@ -38,7 +38,7 @@ fn a_stalled_stream_holds_its_window_and_no_other_up() {
     let passed = rig.actions();
     assert_eq!(passed.len(), 6);
     assert!(passed.iter().all(|action| matches!(action, Action::Data { stream: 3, .. })));
-    // What is taken may come again, in steps that are worth a frame.
+    // The window is replenished as data is consumed, but only in large increments.
     rig.input(Input::Credit(1, 20_000));
     assert_eq!(windows(&mut rig).len(), 1);
     rig.input(Input::Credit(1, 20_000));
@@ -87,7 +87,7 @@ fn a_body_goes_out_within_both_windows_and_in_turns() {
         sent(&mut rig),
         [(1, 16_384), (1, 3616), (3, 16_384), (3, 3616), (5, 16_384), (5, 3616)]
     );
-    // All together have 5,535 bytes left.
+    // The connection window has 5,535 bytes left.
     rig.send(Kind::WindowUpdate, 0, 3, &30_000_u32.to_be_bytes());
     assert_eq!(sent(&mut rig), [(3, 5535)]);
     rig.send(Kind::WindowUpdate, 0, 1, &30_000_u32.to_be_bytes());
@@ -121,7 +121,7 @@ fn a_window_may_become_negative() {
 #[test]
 fn more_than_the_connection_was_granted_ends_it() {
     let mut rig = Rig::with(Limits { window_bytes_max: 0, ..Limits::default() });
-    // A frame's window is used up when it begins.
+    // A frame is charged to the window as soon as its header arrives.
     let head = [0, 64, 0, 0, 0, 0, 0, 0, 1];
     rig.head(1, POST, false);
     for _ in 0..3 {
@@ -133,6 +133,6 @@ fn more_than_the_connection_was_granted_ends_it() {
     for _ in 0..40 {
         rig.data(1, &[0; 16_384], false);
     }
-    assert_eq!(rig.ended(), [], "it is given back in time");
+    assert_eq!(rig.ended(), [], "the connection window is replenished in time");
     let _ = goaway(Code::FlowControl);
 }

@@ -1,4 +1,4 @@
-//! A client that says whatever it likes.
+//! A test client that can send arbitrary frames to the server state machine.
 
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::http2::StreamId;
@@ -31,7 +31,7 @@ pub(super) struct Rig {
     decoder: Decoder,
 }
 
-/// What a client reads.
+/// A frame that the test received from the state machine.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Frame {
     pub(super) kind: Kind,
@@ -41,7 +41,7 @@ pub(super) struct Frame {
 }
 
 impl Rig {
-    /// A client that has said its preface and heard the server's.
+    /// Creates a server and a test client that have exchanged their connection prefaces.
     pub(super) fn new() -> Self {
         Self::with(Limits::default())
     }
@@ -54,7 +54,7 @@ impl Rig {
         rig
     }
 
-    /// One that has said nothing.
+    /// Creates a server and a test client that has not sent anything yet.
     pub(super) fn fresh(limits: Limits) -> Self {
         let now = Instant::ZERO + Duration::from_secs(1);
         let machine = Machine::new(now, Arc::new(limits), Seed::from_u64(1));
@@ -70,7 +70,7 @@ impl Rig {
         self.feed(&bytes);
     }
 
-    /// Sends a head or trailers.
+    /// Sends a HEADERS frame with a head or trailers.
     pub(super) fn head(&mut self, stream: StreamId, list: List<'_>, end: bool) {
         let block = self.block(list);
         let end = if end { END_STREAM } else { 0 };
@@ -112,7 +112,7 @@ impl Rig {
         core::iter::from_fn(|| self.machine.poll()).collect()
     }
 
-    /// What waits for the client, which takes it.
+    /// Drains the server's outbox and returns its frames.
     pub(super) fn frames(&mut self) -> Vec<Frame> {
         let mut frames = Vec::new();
         loop {
@@ -127,21 +127,22 @@ impl Rig {
                 rest = &rest[HEAD_BYTES + len..];
                 frames.push(Frame { kind, flags, stream, payload });
             }
-            assert!(rest.is_empty(), "only whole frames go out");
+            assert!(rest.is_empty(), "the outbox holds only complete frames");
         }
     }
 
-    /// The fields of a head that was read.
+    /// Decodes the fields of a received HEADERS frame.
     pub(super) fn read(&mut self, frame: &Frame) -> Vec<(String, String)> {
         assert_eq!(frame.kind, Kind::Headers);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let mut list = Vec::new();
         let show = |name: &[u8], value: &[u8]| list.push((text(name), text(value)));
-        self.decoder.decode(&frame.payload, show).expect("a good block");
+        self.decoder.decode(&frame.payload, show).expect("header block is valid");
         list
     }
 
-    /// How the server has ended a stream, or everything.
+    /// Drains the server's outbox and returns the type, stream and error code of each `RST_STREAM`
+    /// and GOAWAY.
     pub(super) fn ended(&mut self) -> Vec<(Kind, StreamId, u32)> {
         let frames = self.frames();
         let ends = frames.iter().filter(|frame| [Kind::Reset, Kind::GoAway].contains(&frame.kind));
@@ -165,7 +166,7 @@ pub(super) fn fields(list: List<'_>) -> Fields {
 }
 
 pub(super) fn request(method: &str, target: &str, list: List<'_>) -> RequestHead {
-    let method = Method::from_bytes(method.as_bytes()).expect("a method");
+    let method = Method::from_bytes(method.as_bytes()).expect("method is valid");
     RequestHead::new(method, target.as_bytes(), fields(list))
 }
 

@@ -1,4 +1,4 @@
-//! Requests and responses, as each version has them.
+//! Tests of the conversion between HTTP/2 messages and their HTTP/1 form.
 
 use super::kit::{GET, List, POST, Rig, fields, goaway, reset};
 use crate::http2::frame::{Code, END_STREAM, Kind};
@@ -108,7 +108,7 @@ fn trailers_pass_both_ways_without_what_belongs_into_a_head() {
     assert_eq!(rig.read(&frames[2]), [("x-sum".into(), "2".into())]);
     assert_eq!(frames[2].flags & END_STREAM, END_STREAM);
     assert_eq!(rig.actions().last(), Some(&Action::Finished(1)));
-    // Behind a status of gRPC, names are those of metadata.
+    // Trailers with `grpc-status` are gRPC metadata, so `location` is kept.
     rig.head(3, GET, true);
     rig.respond(3, 200, &[], false);
     let said = [("grpc-status", "0"), ("location", "a"), ("content-length", "1"), ("te", "a")];
@@ -135,7 +135,7 @@ fn a_websocket_is_asked_for_as_from_http_1() {
     assert_eq!((&asked.head.method, asked.upgrade, asked.end), (&Method::GET, true, false));
     assert!(asked.head.fields.has_token("upgrade", "websocket"));
     assert_eq!(asked.head.fields.get("sec-websocket-key").map(<[u8]>::len), Some(24));
-    // Nothing passes before it is granted.
+    // No data is delivered before the upgrade is accepted.
     rig.data(1, b"early", false);
     rig.input(Input::Credit(1, 100));
     assert_eq!(rig.actions(), []);
@@ -146,7 +146,7 @@ fn a_websocket_is_asked_for_as_from_http_1() {
     assert_eq!(rig.actions(), [early]);
     let frames = rig.frames();
     assert_eq!(rig.read(&frames[0]), [(":status".into(), "200".into())]);
-    // Each direction ends for itself.
+    // Each direction of the WebSocket closes independently.
     rig.body(1, b"bye", true);
     assert_eq!(rig.frames().len(), 1);
     assert_eq!(rig.actions(), [Action::Taken(1, 3)]);
@@ -155,7 +155,7 @@ fn a_websocket_is_asked_for_as_from_http_1() {
     assert_eq!(rig.actions(), [last, Action::Finished(1)]);
 }
 
-/// A request that differs from a good one by this: what is left out, and what comes at the end.
+/// Returns the fields of a valid GET request, with `without` removed and `more` appended.
 fn changed<'a>(without: &str, more: List<'a>) -> Vec<(&'a str, &'a str)> {
     let kept = GET.iter().filter(|(name, _)| *name != without);
     kept.chain(more).copied().collect()
@@ -226,7 +226,7 @@ fn a_malformed_request_is_reset_and_a_refused_one_answered() {
         rig.respond(1, reason.told().status, &[], true);
         assert_eq!(rig.frames().len(), 1);
         assert_eq!(rig.actions(), [Action::Finished(1)]);
-        // What was refused was read all the same: the next head builds on it.
+        // The rejected header block was still decoded, so the next block can depend on it.
         rig.head(3, GET, true);
         assert!(matches!(rig.actions()[..], [Action::Request(3, _)]));
     }

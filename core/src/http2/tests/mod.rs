@@ -1,4 +1,4 @@
-//! The machines, spoken to frame by frame.
+//! Frame-level tests of the HTTP/2 state machines.
 
 mod bounds;
 mod client;

@@ -1,4 +1,4 @@
-//! What a peer must not do, frame by frame.
+//! Tests of protocol violations in individual frames.
 
 use super::kit::{GET, POST, Rig, goaway, reset, wire};
 use crate::http2::frame::{ACK, Code, Kind};
@@ -10,7 +10,8 @@ use alloc::vec::Vec;
 
 type Frames<'a> = &'a [(Kind, u8, u32, &'a [u8])];
 
-/// What comes of frames on a connection on which stream 1 is half closed, 3 open, and 5 over.
+/// Sends `frames` and returns the resulting resets and GOAWAY frames. Beforehand, stream 1 is
+/// half-closed, stream 3 is open, and stream 5 is closed.
 fn told(frames: Frames<'_>) -> Vec<(Kind, u32, u32)> {
     let mut rig = Rig::new();
     rig.head(1, GET, true);
@@ -39,52 +40,52 @@ fn a_frame_that_is_not_allowed_ends_its_stream_or_the_connection() {
         ("data on the connection", &[(Data, 0, 0, b"a")], protocol),
         ("data on an idle stream", &[(Data, 0, 7, b"a")], protocol),
         ("data on a half-closed stream", &[(Data, 0, 1, b"a")], reset(1, Code::StreamClosed)),
-        ("data on a stream that is over", &[(Data, 0, 5, b"a")], reset(5, Code::StreamClosed)),
-        ("data that is all padding and more", &[(Data, 8, 3, &[1])], protocol),
+        ("data on a closed stream", &[(Data, 0, 5, b"a")], reset(5, Code::StreamClosed)),
+        ("data with too much padding", &[(Data, 8, 3, &[1])], protocol),
         ("a head on the connection", &[(Headers, 5, 0, block)], protocol),
         ("a head on an even stream", &[(Headers, 5, 8, block)], protocol),
         ("a head on a lower stream", &[(Headers, 5, 9, block), (Headers, 5, 7, block)], protocol),
-        ("a head on a stream that is over", &[(Headers, 5, 5, block)], protocol),
-        ("a head that is all padding and more", &[(Headers, 13, 7, &[1])], protocol),
-        ("a head without room for its priority", &[(Headers, 37, 7, &[0; 4])], size),
+        ("a head on a closed stream", &[(Headers, 5, 5, block)], protocol),
+        ("a head with too much padding", &[(Headers, 13, 7, &[1])], protocol),
+        ("a head with a truncated priority", &[(Headers, 37, 7, &[0; 4])], size),
         ("trailers without an end", &[(Headers, 4, 3, &[])], reset(3, Code::Protocol)),
         ("trailers on a half-closed stream", &[(Headers, 5, 1, &[])], reset(1, Code::StreamClosed)),
         ("a head on a half-closed stream", &[(Headers, 5, 1, block)], reset(1, Code::StreamClosed)),
-        ("another frame amid a block", &[(Headers, 1, 7, block), (Ping, 0, 0, &[0; 8])], protocol),
+        ("another frame in a block", &[(Headers, 1, 7, block), (Ping, 0, 0, &[0; 8])], protocol),
         (
-            "another stream's frame amid a block",
+            "another stream's frame in a block",
             &[(Headers, 1, 7, block), (Continuation, 4, 9, &[])],
             protocol,
         ),
-        ("a continuation of nothing", &[(Continuation, 4, 3, &[])], protocol),
+        ("a continuation without a block", &[(Continuation, 4, 3, &[])], protocol),
         ("a priority of a wrong length", &[(Priority, 0, 3, &[0; 4])], reset(3, Code::FrameSize)),
-        ("a priority above itself", &[(Priority, 0, 3, &looped)], reset(3, Code::Protocol)),
-        ("an idle one above itself", &[(Priority, 0, 7, &[0, 0, 0, 7, 9])], protocol),
-        ("a head above itself", &[(Headers, 37, 7, &head)], reset(7, Code::Protocol)),
+        ("a self-dependent priority", &[(Priority, 0, 3, &looped)], reset(3, Code::Protocol)),
+        ("a self-dependent idle stream", &[(Priority, 0, 7, &[0, 0, 0, 7, 9])], protocol),
+        ("a self-dependent head", &[(Headers, 37, 7, &head)], reset(7, Code::Protocol)),
         ("a priority of the connection", &[(Priority, 0, 0, &[0; 5])], protocol),
         ("a reset of the connection", &[(Reset, 0, 0, &[0; 4])], protocol),
         ("a reset of an idle stream", &[(Reset, 0, 7, &[0; 4])], protocol),
         ("a reset of a wrong length", &[(Reset, 0, 3, &[0; 5])], size),
         ("settings of a stream", &[(Settings, 0, 3, &[])], protocol),
         ("settings of a wrong length", &[(Settings, 0, 0, &[0; 5])], size),
-        ("an answer to settings that says something", &[(Settings, ACK, 0, &[0; 6])], size),
-        ("a push that is neither on nor off", &[(Settings, 0, 0, &[0, 2, 0, 0, 0, 2])], protocol),
-        ("a window that is too great", &[(Settings, 0, 0, &[0, 4, 128, 0, 0, 0])], flow),
-        ("frames that are too short", &[(Settings, 0, 0, &[0, 5, 0, 0, 1, 0])], protocol),
+        ("a settings ACK with a payload", &[(Settings, ACK, 0, &[0; 6])], size),
+        ("an invalid ENABLE_PUSH", &[(Settings, 0, 0, &[0, 2, 0, 0, 0, 2])], protocol),
+        ("an initial window too large", &[(Settings, 0, 0, &[0, 4, 128, 0, 0, 0])], flow),
+        ("a MAX_FRAME_SIZE too small", &[(Settings, 0, 0, &[0, 5, 0, 0, 1, 0])], protocol),
         ("a push by a client", &[(PushPromise, 4, 3, &[0; 4])], protocol),
         ("a ping of a stream", &[(Ping, 0, 3, &[0; 8])], protocol),
         ("a ping of a wrong length", &[(Ping, 0, 0, &[0; 7])], size),
-        ("a farewell of a stream", &[(GoAway, 0, 3, &[0; 8])], protocol),
+        ("a GOAWAY on a stream", &[(GoAway, 0, 3, &[0; 8])], protocol),
         ("a window of a wrong length", &[(WindowUpdate, 0, 0, &[0; 3])], size),
-        ("a window that does not grow", &[(WindowUpdate, 0, 0, &[0; 4])], protocol),
+        ("a zero window increment", &[(WindowUpdate, 0, 0, &[0; 4])], protocol),
         (
-            "a stream's window that does not",
+            "a zero stream window increment",
             &[(WindowUpdate, 0, 3, &[0; 4])],
             reset(3, Code::Protocol),
         ),
-        ("a window that grows too much", &[(WindowUpdate, 0, 0, &[127, 255, 255, 255])], flow),
+        ("a window overflow", &[(WindowUpdate, 0, 0, &[127, 255, 255, 255])], flow),
         (
-            "a stream's window that does",
+            "a stream window overflow",
             &[(WindowUpdate, 0, 3, &[127, 255, 255, 255])],
             reset(3, Code::FlowControl),
         ),
