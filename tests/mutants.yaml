@@ -185,15 +185,15 @@
   killed-by: { tests: [http1::rules] }
 - name: a-pipelined-request-is-swallowed
   file: core/src/http1/server/reading.rs
-  find: self.conn.reading = Reading::Head(Start::default());
+  find: self.conn.reading = Reading::Head(HeadProgress::default());
   replace: |-
-    self.conn.reading = Reading::Head(Start::default());
+    self.conn.reading = Reading::Head(HeadProgress::default());
             self.conn.input.clear();
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: a-connection-is-closed-without-lingering
   file: core/src/http1/server/ending.rs
-  find: (Life::Closing(reason), Reading::Discard, Writing::Idle) if self.conn.eof => {
-  replace: (Life::Closing(reason), Reading::Discard, Writing::Idle) => {
+  find: (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) if self.conn.eof => {
+  replace: (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) => {
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: lingering-has-no-end
   file: core/src/http1/server/ending.rs
@@ -202,12 +202,12 @@
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: a-body-time-out-is-not-set-again
   file: core/src/http1/server/ending.rs
-  find: conn.time(Timer::Body, conn.wants_body(), moved == Moved::In, patience);
-  replace: conn.time(Timer::Body, conn.wants_body(), false, patience);
+  find: conn.time(Timer::Body, conn.wants_body(), moved == Activity::In, read_timeout);
+  replace: conn.time(Timer::Body, conn.wants_body(), false, read_timeout);
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: an-idle-connection-is-kept-for-ever
   file: core/src/http1/server/reading.rs
-  find: self.time_head(self.conn.limits.idle_timeout);
+  find: self.set_head_timer(self.conn.limits.idle_timeout);
   replace: ""
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: the-time-for-a-head-goes-on-behind-it
@@ -238,13 +238,13 @@
   killed-by: { tests: [http1::server_end] }
 - name: bytes-count-as-taken-before-the-socket-took-them
   file: core/src/http1/connection.rs
-  find: let left = self.untaken.min(self.outbox.len().saturating_add(held));
-  replace: let left = self.untaken.min(held);
+  find: let left = self.unreported.min(self.outbox.len().saturating_add(held));
+  replace: let left = self.unreported.min(held);
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: a-body-without-its-end-looks-complete
   file: core/src/http1/connection.rs
-  find: if !decoder.ends_at_close() => return Err(Broken::Short)
-  replace: if !decoder.ends_at_close() && !self.eof => return Err(Broken::Short)
+  find: if !decoder.ends_at_close() => return Err(BodyError::Short)
+  replace: if !decoder.ends_at_close() && !self.eof => return Err(BodyError::Short)
   killed-by: { tests: [http1::cut::a_truncated_body_never_looks_complete] }
 - name: a-reused-connection-that-was-closed-counts-as-started
   file: core/src/http1/client/ending.rs
@@ -263,8 +263,8 @@
   killed-by: { tests: [laws::fuzz_corpus] }
 - name: a-connection-is-used-again-although-its-server-said-close
   file: core/src/http1/client/reading.rs
-  find: self.exchange.persist &= lasting &&
-  replace: self.exchange.persist &= (lasting || !lasting) &&
+  find: self.exchange.persist &= persistent &&
+  replace: self.exchange.persist &= (persistent || !persistent) &&
   killed-by: { tests: [http1::client] }
 - name: a-switch-to-anything-is-taken
   file: core/src/http1/client/reading.rs

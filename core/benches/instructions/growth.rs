@@ -1,7 +1,7 @@
 //! Measures how the cost of a request scales with load, and produces a table and a chart for the
 //! docs.
 
-use crate::play::{Kind, Scale};
+use crate::play::{Scale, Scenario};
 use crate::{Result, measure};
 use std::fmt::Write as _;
 use std::fs;
@@ -26,12 +26,12 @@ pub(crate) const DIMENSIONS: [Dimension; 6] = [
 ];
 
 /// Parses an argument such as `endpoints=100` into a small request with that background load.
-pub(crate) fn kind(text: &str) -> Option<Kind> {
+pub(crate) fn kind(text: &str) -> Option<Scenario> {
     let (name, count) = text.split_once('=')?;
     let dimension = DIMENSIONS.iter().find(|dimension| dimension.name == name)?;
     let mut scale = Scale::default();
     *(dimension.set)(&mut scale) = count.parse().ok()?;
-    Some(Kind::among(scale))
+    Some(Scenario::with_load(scale))
 }
 
 /// Measures every dimension, prints a table and writes the chart.

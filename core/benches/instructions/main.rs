@@ -12,7 +12,7 @@ mod growth;
 mod play;
 mod seat;
 
-use play::{KINDS, Kind, Play};
+use play::{SCENARIOS, Scenario, Setup};
 use std::error::Error;
 use std::fmt::Write as _;
 use std::fs;
@@ -28,9 +28,9 @@ fn main() -> Result<()> {
         ["renew"] => renew(),
         ["growth"] => growth::show(),
         ["play", kind, count] => {
-            let known = KINDS.into_iter().find(|known| known.name == *kind);
+            let known = SCENARIOS.into_iter().find(|known| known.name == *kind);
             let kind = known.or_else(|| growth::kind(kind)).ok_or("unknown scenario")?;
-            let mut play = Play::new(&kind);
+            let mut play = Setup::new(&kind);
             (0..count.parse()?).for_each(|_| play.ask());
             Ok(())
         }
@@ -40,14 +40,14 @@ fn main() -> Result<()> {
 
 fn print() -> Result<()> {
     let baseline = fs::read_to_string(file())?;
-    let was = |kind: &Kind| {
+    let was = |kind: &Scenario| {
         let line =
             baseline.lines().find_map(|line| line.strip_prefix(kind.name)?.strip_prefix(": "));
         line.and_then(|count| count.parse::<u64>().ok())
             .ok_or(format!("no baseline for `{}`: run with `-- renew`", kind.name))
     };
     println!("{:<32} {:>9} {:>9} {:>6}", "instructions per request", "baseline", "now", "ratio");
-    for kind in &KINDS {
+    for kind in &SCENARIOS {
         let (was, now) = (was(kind)?, measure(kind.name)?);
         let permille = now * 1_000 / was;
         let ratio = format!("{}.{:03}", permille / 1_000, permille % 1_000);
@@ -60,7 +60,7 @@ fn print() -> Result<()> {
 
 fn renew() -> Result<()> {
     let mut text = format!("# {}\n", compiler()?);
-    for kind in &KINDS {
+    for kind in &SCENARIOS {
         writeln!(text, "{}: {}", kind.name, measure(kind.name)?)?;
     }
     print!("{text}");

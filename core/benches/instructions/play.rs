@@ -5,7 +5,7 @@
 
 #![expect(clippy::disallowed_types, reason = "the map is never iterated")]
 
-use crate::seat::Seat;
+use crate::seat::Driver;
 use bytes::BytesMut;
 use core::time::Duration;
 use http::Method;
@@ -26,7 +26,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// A benchmark scenario.
-pub(crate) struct Kind {
+pub(crate) struct Scenario {
     /// The scenario's name in the results table.
     pub name: &'static str,
     /// The size of the request body in bytes.
@@ -38,7 +38,7 @@ pub(crate) struct Kind {
     /// Whether the client presents a token.
     token: bool,
     /// The access check that the node applies to the request.
-    asked: Asked,
+    check: AccessCheck,
     /// The background load.
     scale: Scale,
 }
@@ -62,7 +62,7 @@ pub(crate) struct Scale {
 
 /// The access check that a node applies before it forwards a request.
 #[derive(Clone, Copy)]
-enum Asked {
+enum AccessCheck {
     Nothing,
     /// The node requires a token, which is already in its cache.
     Token,
@@ -72,39 +72,39 @@ enum Asked {
     Quotas,
 }
 
-pub(crate) const KINDS: [Kind; 8] = [
-    Kind { name: "GET", ..GET },
-    Kind { name: "GET through another node", nodes: 2, ..GET },
-    Kind { name: "GET of 64 KiB", down: 65_536, ..GET },
-    Kind { name: "POST of 64 KiB", up: 65_536, ..GET },
-    Kind { name: "GET with a token, unasked", token: true, ..GET },
-    Kind { name: "GET with a token", token: true, asked: Asked::Token, ..GET },
-    Kind { name: "GET allowed by a rule", asked: Asked::Rule, ..GET },
-    Kind { name: "GET within quotas", asked: Asked::Quotas, ..GET },
+pub(crate) const SCENARIOS: [Scenario; 8] = [
+    Scenario { name: "GET", ..GET },
+    Scenario { name: "GET through another node", nodes: 2, ..GET },
+    Scenario { name: "GET of 64 KiB", down: 65_536, ..GET },
+    Scenario { name: "POST of 64 KiB", up: 65_536, ..GET },
+    Scenario { name: "GET with a token, unasked", token: true, ..GET },
+    Scenario { name: "GET with a token", token: true, check: AccessCheck::Token, ..GET },
+    Scenario { name: "GET allowed by a rule", check: AccessCheck::Rule, ..GET },
+    Scenario { name: "GET within quotas", check: AccessCheck::Quotas, ..GET },
 ];
 
-const GET: Kind = Kind {
+const GET: Scenario = Scenario {
     name: "",
     up: 0,
     down: 14,
     nodes: 1,
     token: false,
-    asked: Asked::Nothing,
+    check: AccessCheck::Nothing,
     scale: Scale { endpoints: 0, tunnels: 0, calls: 0, connections: 0, fields: 0, nodes: 0 },
 };
 
-impl Kind {
+impl Scenario {
     /// Creates the scenario of a small GET request with the given background load.
-    pub(crate) const fn among(scale: Scale) -> Self {
+    pub(crate) const fn with_load(scale: Scale) -> Self {
         Self { scale, ..GET }
     }
 
     fn settings(&self) -> Settings {
         let mut settings = Settings::default();
-        match self.asked {
-            Asked::Nothing => {}
-            Asked::Token => settings.tokens.push(Port::Proxy),
-            Asked::Rule => {
+        match self.check {
+            AccessCheck::Nothing => {}
+            AccessCheck::Token => settings.tokens.push(Port::Proxy),
+            AccessCheck::Rule => {
                 let rule = |endpoint: &str| EndpointRule {
                     endpoint: EndpointPattern::parse(endpoint).expect("valid endpoint pattern"),
                     access: Access::Public,
@@ -115,7 +115,7 @@ impl Kind {
                 let rules = ["other-*", "bench"].map(rule).into();
                 settings.endpoints = Arc::new(EndpointRules::new(rules, Hosts::default()));
             }
-            Asked::Quotas => {
+            AccessCheck::Quotas => {
                 let most = [(Quota::AddressRequests, 2_000), (Quota::EndpointRequests, 2_000)];
                 settings.quotas = Quotas { most: most.into(), workers: 8 };
             }
@@ -125,10 +125,10 @@ impl Kind {
 }
 
 /// All participants of one running scenario.
-pub(crate) struct Play {
+pub(crate) struct Setup {
     now: Instant,
-    nodes: Vec<Seat<Worker>>,
-    agent: Seat<Agent>,
+    nodes: Vec<Driver<Worker>>,
+    agent: Driver<Agent>,
     /// The ID generator of each node for accepted connections.
     accepted: Vec<ConnIds>,
     /// Maps each end of a connection to the opposite end.
@@ -159,14 +159,14 @@ enum End {
     Service(ConnId),
 }
 
-impl Play {
+impl Setup {
     /// Creates and connects all participants, and serves one warm-up request.
-    pub(crate) fn new(kind: &Kind) -> Self {
+    pub(crate) fn new(kind: &Scenario) -> Self {
         let now = Instant::ZERO;
         let worker = |at: usize| {
             let node_id = format!("node-{at}");
             let settings = Arc::new(Settings { node_id, boot: boot(at), ..kind.settings() });
-            Seat::new(Worker::new(now, WorkerId(0), settings, &Seed::from_u64(1)))
+            Driver::new(Worker::new(now, WorkerId(0), settings, &Seed::from_u64(1)))
         };
         let mut accepted = vec![ConnIds::new(Side::Accepted); kind.nodes];
         let client = accepted[0].issue();
@@ -174,7 +174,7 @@ impl Play {
         let mut play = Self {
             now,
             nodes: (0..kind.nodes).map(worker).collect(),
-            agent: Seat::new(agent(now, kind.scale.tunnels)),
+            agent: Driver::new(agent(now, kind.scale.tunnels)),
             accepted,
             wires: HashMap::default(),
             routes: vec![routes(&kind.scale); kind.nodes],
@@ -185,10 +185,10 @@ impl Play {
             answered: false,
         };
         let wall = Wall::from_unix(1_800_000_000);
-        play.nodes.iter_mut().for_each(|node| node.hands.events.push_back(Input::Wall(wall)));
-        play.agent.hands.events.push_back(Input::Wall(wall));
+        play.nodes.iter_mut().for_each(|node| node.queues.events.push_back(Input::Wall(wall)));
+        play.agent.queues.events.push_back(Input::Wall(wall));
         let accepted = Input::Accepted { conn: client, port: Port::Proxy, peer: CLIENT };
-        play.nodes[0].hands.events.push_back(accepted);
+        play.nodes[0].queues.events.push_back(accepted);
         play.join(End::Client, End::Node(0, client));
         play.settle();
         play.ask();
@@ -196,7 +196,7 @@ impl Play {
             let End::Node(_, conn) = play.accept(0, Port::Proxy) else { continue };
             play.join(End::Idle(at), End::Node(0, conn));
             if at < kind.scale.calls {
-                play.nodes[0].hands.received.push_back((conn, BytesMut::from(UNANSWERED)));
+                play.nodes[0].queues.received.push_back((conn, BytesMut::from(UNANSWERED)));
             }
             play.settle();
         }
@@ -211,7 +211,7 @@ impl Play {
     pub(crate) fn ask(&mut self) {
         self.now = self.now + Duration::from_millis(1);
         self.answered = false;
-        let received = &mut self.nodes[0].hands.received;
+        let received = &mut self.nodes[0].queues.received;
         received.extend(pieces(&self.request).map(|piece| (self.client, piece)));
         self.settle();
         assert!(self.answered, "the request received no response");
@@ -232,15 +232,15 @@ impl Play {
     }
 
     fn carry_from_node(&mut self, at: usize) {
-        while let Some((conn, bytes)) = self.nodes[at].hands.written.pop_front() {
+        while let Some((conn, bytes)) = self.nodes[at].queues.written.pop_front() {
             self.deliver(End::Node(at, conn), bytes);
         }
-        while let Some((conn, peer)) = self.nodes[at].hands.dialled.pop_front() {
+        while let Some((conn, peer)) = self.nodes[at].queues.dialled.pop_front() {
             let far = self.accept(self.nodes.len() - 1, Port::Gossip);
             self.join(End::Node(at, conn), far);
-            self.nodes[at].hands.events.push_back(Input::Connected { conn, peer });
+            self.nodes[at].queues.events.push_back(Input::Connected { conn, peer });
         }
-        while let Some(letter) = self.nodes[at].hands.letters.pop_front() {
+        while let Some(letter) = self.nodes[at].queues.letters.pop_front() {
             if let Letter::Changed(change) = letter {
                 self.spread(&change);
             } else if let Letter::Verify { port, token, .. } = letter {
@@ -248,7 +248,7 @@ impl Play {
                 let lasts = Duration::from_hours(1);
                 let found = Ok(Arc::new(Grant { endpoints, lasts, ..Grant::default() }));
                 let verified = Letter::Verified { port, token, found };
-                self.nodes[at].hands.events.push_back(Input::Letter(verified));
+                self.nodes[at].queues.events.push_back(Input::Letter(verified));
             }
         }
     }
@@ -256,14 +256,14 @@ impl Play {
     fn carry_from_agent(&mut self) {
         // The agent closes a connection after a request with a body, because the service could
         // parse unread body bytes as a request.
-        for conn in self.agent.hands.closed.drain(..) {
+        for conn in self.agent.queues.closed.drain(..) {
             let other = self.wires.remove(&End::Agent(conn));
             other.and_then(|other| self.wires.remove(&other));
         }
-        while let Some((conn, bytes)) = self.agent.hands.written.pop_front() {
+        while let Some((conn, bytes)) = self.agent.queues.written.pop_front() {
             self.deliver(End::Agent(conn), bytes);
         }
-        while let Some((conn, peer)) = self.agent.hands.dialled.pop_front() {
+        while let Some((conn, peer)) = self.agent.queues.dialled.pop_front() {
             let last = self.nodes.len() - 1;
             let far = if peer == SERVICE {
                 End::Service(conn)
@@ -271,29 +271,29 @@ impl Play {
                 self.accept(last, Port::Upstream)
             };
             self.join(End::Agent(conn), far);
-            self.agent.hands.events.push_back(Input::Connected { conn, peer });
+            self.agent.queues.events.push_back(Input::Connected { conn, peer });
         }
     }
 
     /// Opens a connection to node `at` and returns the node's end.
     fn accept(&mut self, at: usize, port: Port) -> End {
         let conn = self.accepted[at].issue();
-        self.nodes[at].hands.events.push_back(Input::Accepted { conn, port, peer: CLIENT });
+        self.nodes[at].queues.events.push_back(Input::Accepted { conn, port, peer: CLIENT });
         End::Node(at, conn)
     }
 
     /// Delivers the bytes written at one end of a connection to the opposite end.
     fn deliver(&mut self, from: End, bytes: BytesMut) {
         match self.wires[&from] {
-            End::Node(at, conn) => self.nodes[at].hands.received.push_back((conn, bytes)),
-            End::Agent(conn) => self.agent.hands.received.push_back((conn, bytes)),
+            End::Node(at, conn) => self.nodes[at].queues.received.push_back((conn, bytes)),
+            End::Agent(conn) => self.agent.queues.received.push_back((conn, bytes)),
             End::Client => self.answered |= bytes.ends_with(LAST),
             End::Idle(_) => panic!("a background client received a response"),
             End::Service(_) if bytes.starts_with(b"GET /never") => {}
             End::Service(conn) => {
                 if bytes.ends_with(&self.request[self.request.len() - LAST.len()..]) {
                     let answer = pieces(&self.answer).map(|piece| (conn, piece));
-                    self.agent.hands.received.extend(answer);
+                    self.agent.queues.received.extend(answer);
                 }
             }
         }
@@ -308,7 +308,7 @@ impl Play {
             routes.apply(&Change::Put(endpoint.clone(), Upstream { place, ..*upstream }));
             let peers = if at == last { Arc::default() } else { Arc::clone(&self.peers) };
             let letters = [Letter::Peers(peers), Letter::Routes(Arc::new(routes.clone()))];
-            node.hands.events.extend(letters.map(Input::Letter));
+            node.queues.events.extend(letters.map(Input::Letter));
         }
     }
 }

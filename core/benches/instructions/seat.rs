@@ -8,13 +8,13 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 /// A host and its driver, with simulated sockets that accept all data immediately.
-pub(crate) struct Seat<H: Host> {
+pub(crate) struct Driver<H: Host> {
     host: H,
-    pub hands: Hands<H::Letter>,
+    pub queues: Queues<H::Letter>,
 }
 
 /// The driver's input and output queues.
-pub(crate) struct Hands<L> {
+pub(crate) struct Queues<L> {
     /// Pending inputs other than received bytes.
     pub events: VecDeque<Input<L>>,
     /// Received bytes that the host has not processed yet.
@@ -29,9 +29,9 @@ pub(crate) struct Hands<L> {
     writing: Vec<ConnId>,
 }
 
-impl<H: Host> Seat<H> {
+impl<H: Host> Driver<H> {
     pub(crate) fn new(host: H) -> Self {
-        let hands = Hands {
+        let queues = Queues {
             events: VecDeque::new(),
             received: VecDeque::new(),
             written: VecDeque::new(),
@@ -40,20 +40,20 @@ impl<H: Host> Seat<H> {
             closed: Vec::new(),
             writing: Vec::new(),
         };
-        Self { host, hands }
+        Self { host, queues }
     }
 
     /// Runs the host if it has pending input. Returns whether it ran.
     pub(crate) fn turn(&mut self, now: Instant) -> bool {
-        let waits = !self.hands.events.is_empty() || !self.hands.received.is_empty();
+        let waits = !self.queues.events.is_empty() || !self.queues.received.is_empty();
         if waits {
-            settle(&mut self.host, now, &mut self.hands);
+            settle(&mut self.host, now, &mut self.queues);
         }
         waits
     }
 }
 
-impl<H: Host> Turn<H> for Hands<H::Letter> {
+impl<H: Host> Turn<H> for Queues<H::Letter> {
     fn next(&mut self, host: &H) -> Option<Input<H::Letter>> {
         if let Some(event) = self.events.pop_front() {
             return Some(event);

@@ -169,7 +169,7 @@ impl Fields {
 
     /// Iterates over the field names that are not known to be
     /// [end-to-end](KnownName::is_end_to_end).
-    pub(crate) fn names_of_hop(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn names_not_end_to_end(&self) -> impl Iterator<Item = &[u8]> {
         let lines = self.shared.lines.iter().filter(|line| !line.is_end_to_end());
         lines.map(|line| line.name(&self.shared.text))
     }
@@ -301,12 +301,14 @@ impl Eq for Fields {}
 
 impl core::fmt::Debug for Fields {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_map().entries(self.iter().map(|(n, v)| (shown(n), shown(v)))).finish()
+        f.debug_map()
+            .entries(self.iter().map(|(n, v)| (escape_for_debug(n), escape_for_debug(v))))
+            .finish()
     }
 }
 
 /// Formats bytes for `Debug`, escaping quotes, backslashes and non-printable bytes.
-fn shown(bytes: &[u8]) -> Cow<'_, str> {
+fn escape_for_debug(bytes: &[u8]) -> Cow<'_, str> {
     let plain = |b: &u8| matches!(b, b' '..=b'~') && !matches!(b, b'"' | b'\'' | b'\\');
     match core::str::from_utf8(bytes) {
         Ok(text) if bytes.iter().all(plain) => Cow::Borrowed(text),
@@ -393,14 +395,14 @@ fn slice(text: &[u8], span: Span) -> &[u8] {
 /// Returns whether two names are equal, ignoring ASCII case.
 #[inline]
 pub(crate) fn same_name(one: &[u8], other: &[u8]) -> bool {
-    one.len() == other.len() && same_letters(one, other)
+    one.len() == other.len() && eq_ignore_case(one, other)
 }
 
 /// Compares equal-length names case-insensitively, eight bytes at a time. The standard library does
 /// not do that for strings as short as typical field names.
 #[inline(never)]
-fn same_letters(one: &[u8], other: &[u8]) -> bool {
-    let same = |(a, b): (&[u8; 8], &[u8; 8])| same_word(*a, *b);
+fn eq_ignore_case(one: &[u8], other: &[u8]) -> bool {
+    let same = |(a, b): (&[u8; 8], &[u8; 8])| word_eq_ignore_case(*a, *b);
     if let Some(last) = one.last_chunk().zip(other.last_chunk()) {
         return same(last) && one.as_chunks().0.iter().zip(other.as_chunks().0).all(same);
     }
@@ -409,13 +411,13 @@ fn same_letters(one: &[u8], other: &[u8]) -> bool {
         ends.as_flattened().try_into().ok()
     };
     match ends(one).zip(ends(other)) {
-        Some((a, b)) => same_word(a, b),
+        Some((a, b)) => word_eq_ignore_case(a, b),
         None => one.eq_ignore_ascii_case(other),
     }
 }
 
 /// Compares eight bytes, ignoring the case of ASCII letters (SWAR: SIMD within a register).
-fn same_word(one: [u8; 8], other: [u8; 8]) -> bool {
+fn word_eq_ignore_case(one: [u8; 8], other: [u8; 8]) -> bool {
     let each = |byte| u64::from_ne_bytes([byte; 8]);
     let (one, other) = (u64::from_ne_bytes(one), u64::from_ne_bytes(other));
     let lower = one & each(0x7f) | each(0x20);

@@ -250,16 +250,16 @@ fn valid_escapes(text: &[u8]) -> bool {
 }
 
 /// Lookup table of the bytes that are valid in a token (`tchar` in RFC 9110).
-static TCHAR: [bool; 256] = letters_and(b"!#$%&'*+-.^_`|~");
+static TCHAR: [bool; 256] = alphanumeric_and(b"!#$%&'*+-.^_`|~");
 
-static HOST_BYTES: [bool; 256] = letters_and(b"-._~%!$&'()*+;=");
+static HOST_BYTES: [bool; 256] = alphanumeric_and(b"-._~%!$&'()*+;=");
 
 #[expect(
     clippy::indexing_slicing,
     clippy::as_conversions,
     reason = "errors here occur at compile time"
 )]
-const fn letters_and(marks: &[u8]) -> [bool; 256] {
+const fn alphanumeric_and(marks: &[u8]) -> [bool; 256] {
     let mut table = [false; 256];
     let mut byte = 0_u8;
     while byte < 0x80 {

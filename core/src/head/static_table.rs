@@ -17,7 +17,7 @@ pub(crate) struct KnownName {
 }
 
 /// The bit of a code that selects the capitalized spelling instead of the lowercase one.
-const USUAL: u8 = 0x80;
+const CAPITALIZED: u8 = 0x80;
 
 impl KnownName {
     /// Looks up a field name in the static table.
@@ -25,8 +25,11 @@ impl KnownName {
     #[expect(clippy::inline_always, reason = "lets the compiler resolve constant names")]
     pub(crate) fn of(name: &[u8]) -> Self {
         let index = TABLES.slots.get(slot(name)).copied().unwrap_or(0);
-        let code =
-            if name.first().is_some_and(u8::is_ascii_uppercase) { index | USUAL } else { index };
+        let code = if name.first().is_some_and(u8::is_ascii_uppercase) {
+            index | CAPITALIZED
+        } else {
+            index
+        };
         match spelling(code) {
             Some(known) if equal(known, name) => Self { index, code },
             Some(known) if same_name(known, name) => Self { index, code: 0 },
@@ -36,7 +39,7 @@ impl KnownName {
 
     /// Returns the name for a wire code, or `None` if the code is not assigned.
     pub(crate) fn from_code(code: u8) -> Option<Self> {
-        let index = code & !USUAL;
+        let index = code & !CAPITALIZED;
         (1..=NAMES.len()).contains(&usize::from(index)).then_some(Self { index, code })
     }
 
@@ -101,7 +104,7 @@ static TABLES: NameTables = {
         assert!(slots[slot(lower)] == 0, "hash collision: change the multiplier in `slot`");
         slots[slot(lower)] = index;
         spellings[index as usize] = Some(lower);
-        spellings[(index | USUAL) as usize] = Some(usual);
+        spellings[(index | CAPITALIZED) as usize] = Some(usual);
         end_to_end[index as usize] = !matches!(
             lower,
             b"connection"
@@ -271,7 +274,7 @@ mod tests {
             }
         }
         assert_eq!([KnownName::of(b""), KnownName::of(b"a")], [KnownName::default(); 2]);
-        assert_eq!([0, USUAL, 120].map(KnownName::from_code), [None; 3]);
+        assert_eq!([0, CAPITALIZED, 120].map(KnownName::from_code), [None; 3]);
     }
 
     #[test]
@@ -281,7 +284,7 @@ mod tests {
                 rules::is_hop_by_hop,
                 rules::is_pico,
                 rules::tells_of_client,
-                rules::seems_to_frame,
+                rules::resembles_framing_header,
             ];
             let ours = rules.iter().any(|rule| rule(name))
                 || matches!(name, b"upgrade" | b"content-length");

@@ -1,8 +1,8 @@
 //! Decoding and encoding of HTTP/1 body framing (RFC 9112, sections 6 and 7).
 
 use super::framing::Body;
-use super::head::{self, Flaw, Search, Syntax};
-use super::rules::{self, Named};
+use super::head::{self, ParseError, Search, Syntax};
+use super::rules::{self, ConnectionOptions};
 use crate::head::Fields;
 use crate::limits::Limits;
 use crate::outbox::{COPY_MAX, Outbox, cut_off};
@@ -28,7 +28,7 @@ pub(crate) struct Chunks {
     partial: BytesMut,
     search: Search,
     /// The fields that the message's `Connection` header lists, to be removed from the trailers.
-    named: Named,
+    named: ConnectionOptions,
     syntax: Syntax,
 }
 
@@ -46,7 +46,7 @@ enum Stage {
 
 /// The result of one step of a [`Decoder`].
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum Decoded {
     /// The decoder needs more input or more credit.
     Nothing,
     /// A piece of the body.
@@ -56,7 +56,7 @@ pub(crate) enum Found {
     /// The body ended with trailers.
     Trailers(Fields),
     /// The body cannot be parsed.
-    Bad(Flaw),
+    Bad(ParseError),
 }
 
 impl Decoder {
@@ -65,16 +65,18 @@ impl Decoder {
         match body {
             Body::None => Self::Length(0),
             Body::Length(length) => Self::Length(length),
-            Body::Chunked => Self::Chunked(Box::new(Chunks::new(Named::by(fields), syntax))),
+            Body::Chunked => {
+                Self::Chunked(Box::new(Chunks::new(ConnectionOptions::by(fields), syntax)))
+            }
             Body::UntilClose => Self::UntilClose,
         }
     }
 
     /// Decodes the next item from `input`. Consumes at most `credit` bytes of body data. Framing
     /// bytes need no credit.
-    pub(crate) fn next(&mut self, input: &mut BytesMut, credit: usize, limits: &Limits) -> Found {
+    pub(crate) fn next(&mut self, input: &mut BytesMut, credit: usize, limits: &Limits) -> Decoded {
         match self {
-            Self::Length(0) => Found::End,
+            Self::Length(0) => Decoded::End,
             Self::Length(left) => payload(input, left, credit),
             Self::Chunked(chunks) => chunks.next(input, credit, limits),
             Self::UntilClose => payload(input, &mut u64::MAX.clone(), credit),
@@ -88,7 +90,7 @@ impl Decoder {
 }
 
 impl Chunks {
-    fn new(named: Named, syntax: Syntax) -> Self {
+    fn new(named: ConnectionOptions, syntax: Syntax) -> Self {
         Self {
             stage: Stage::Size,
             partial: BytesMut::new(),
@@ -98,7 +100,7 @@ impl Chunks {
         }
     }
 
-    fn next(&mut self, input: &mut BytesMut, credit: usize, limits: &Limits) -> Found {
+    fn next(&mut self, input: &mut BytesMut, credit: usize, limits: &Limits) -> Decoded {
         loop {
             let step = match &mut self.stage {
                 Stage::Payload(left) => {
@@ -114,7 +116,7 @@ impl Chunks {
             };
             match step {
                 Ok(Some(stage)) => self.stage = stage,
-                Ok(None) => return Found::Nothing,
+                Ok(None) => return Decoded::Nothing,
                 Err(flaw) => return self.bad(input, flaw),
             }
         }
@@ -123,21 +125,25 @@ impl Chunks {
     /// Reports a parse error and puts the buffered part of the invalid line or trailer section back
     /// into `input`. The remaining input then starts at the same byte, however it was split across
     /// reads.
-    fn bad(&mut self, input: &mut BytesMut, flaw: Flaw) -> Found {
+    fn bad(&mut self, input: &mut BytesMut, flaw: ParseError) -> Decoded {
         let mut rest = core::mem::take(&mut self.partial);
         if !rest.is_empty() {
             rest.extend_from_slice(input);
             *input = rest;
         }
-        Found::Bad(flaw)
+        Decoded::Bad(flaw)
     }
 
-    fn size_line(&mut self, input: &mut BytesMut, limits: &Limits) -> Result<Option<Stage>, Flaw> {
+    fn size_line(
+        &mut self,
+        input: &mut BytesMut,
+        limits: &Limits,
+    ) -> Result<Option<Stage>, ParseError> {
         let bytes_max = limits.chunk_line_bytes.saturating_sub(self.partial.len());
         let within = input.get(..bytes_max).unwrap_or(input);
         let Some(end) = memchr::memchr(b'\n', within) else {
             if input.len() > bytes_max {
-                return Err(Flaw::Malformed);
+                return Err(ParseError::Malformed);
             }
             self.partial.extend_from_slice(input);
             input.clear();
@@ -153,19 +159,19 @@ impl Chunks {
         };
         let Some(size) = size else {
             self.partial.truncate(had);
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         };
         self.partial.clear();
         input.advance(end + 1);
         Ok(Some(if size == 0 { Stage::Trailers } else { Stage::Payload(size) }))
     }
 
-    fn payload_end(&mut self, input: &mut BytesMut) -> Result<Option<Stage>, Flaw> {
+    fn payload_end(&mut self, input: &mut BytesMut) -> Result<Option<Stage>, ParseError> {
         let expected: &[u8] = if self.partial.is_empty() { b"\r\n" } else { b"\n" };
         let count = expected.len().min(input.len());
         let (come, due) = (input.get(..count), expected.get(..count));
         if come != due {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         }
         self.partial.extend_from_slice(come.unwrap_or(&[]));
         input.advance(count);
@@ -176,10 +182,10 @@ impl Chunks {
         Ok(Some(Stage::Size))
     }
 
-    fn trailers(&mut self, input: &mut BytesMut, limits: &Limits) -> Found {
+    fn trailers(&mut self, input: &mut BytesMut, limits: &Limits) -> Decoded {
         if self.partial.is_empty() && input.starts_with(b"\r\n") {
             input.advance(2);
-            return Found::End;
+            return Decoded::End;
         }
         let room = limits.head_bytes.saturating_add(1).saturating_sub(self.partial.len());
         let had = self.partial.len();
@@ -190,7 +196,7 @@ impl Chunks {
             Ok(Some(end)) => end,
             Ok(None) => {
                 input.advance(more);
-                return Found::Nothing;
+                return Decoded::Nothing;
             }
             Err(flaw) => {
                 self.partial.truncate(had);
@@ -203,24 +209,24 @@ impl Chunks {
             Ok(mut fields) => {
                 rules::strip_trailers(&mut fields);
                 if fields.is_empty() {
-                    return Found::End;
+                    return Decoded::End;
                 }
                 self.named.strip(&mut fields);
-                Found::Trailers(fields)
+                Decoded::Trailers(fields)
             }
-            Err(flaw) => Found::Bad(flaw),
+            Err(flaw) => Decoded::Bad(flaw),
         }
     }
 }
 
 /// Takes up to `credit` bytes of body data from `input`, and subtracts them from `left`.
-fn payload(input: &mut BytesMut, left: &mut u64, credit: usize) -> Found {
+fn payload(input: &mut BytesMut, left: &mut u64, credit: usize) -> Decoded {
     let count = usize::try_from(*left).unwrap_or(usize::MAX).min(credit).min(input.len());
     if count == 0 {
-        return Found::Nothing;
+        return Decoded::Nothing;
     }
     *left -= u64::try_from(count).expect("`count` is at most `left`, which is a u64");
-    Found::Data(cut_off(input, count))
+    Decoded::Data(cut_off(input, count))
 }
 
 /// Parses the size from a chunk-size line whose LF was removed (RFC 9112, section 7.1). Chunk
@@ -279,7 +285,7 @@ pub(crate) enum Encoder {
 
 /// The error for a body whose length differs from the declared length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Mismatch;
+pub(crate) struct LengthMismatch;
 
 impl Encoder {
     /// Creates an encoder for a body with the given framing.
@@ -295,7 +301,7 @@ impl Encoder {
     /// Like [`new`](Self::new), but withholds the last byte of the head if the declared length is
     /// zero. The head must have just been written to `out`, and the peer must not need it before
     /// the body ends.
-    pub(crate) fn behind_head(body: Body, out: &mut Outbox) -> Self {
+    pub(crate) fn after_head(body: Body, out: &mut Outbox) -> Self {
         let held = body == Body::Length(0) && out.amend(1, BytesMut::truncate);
         if held { Self::Empty } else { Self::new(body) }
     }
@@ -307,13 +313,13 @@ impl Encoder {
         out: &mut Outbox,
         mut bytes: BytesMut,
         end: bool,
-    ) -> Result<(), Mismatch> {
+    ) -> Result<(), LengthMismatch> {
         if bytes.is_empty() {
             return Ok(());
         }
         match self {
             Self::Nothing => {}
-            Self::Empty => return Err(Mismatch),
+            Self::Empty => return Err(LengthMismatch),
             Self::UntilClose => out.push(bytes),
             Self::Chunked { last } if join(out, *last, &bytes) => *last += bytes.len(),
             Self::Chunked { last } => {
@@ -323,8 +329,8 @@ impl Encoder {
                 out.put(b"\r\n");
             }
             Self::Length { left, held } => {
-                let count = u64::try_from(bytes.len()).map_err(|_| Mismatch)?;
-                *left = left.checked_sub(count).ok_or(Mismatch)?;
+                let count = u64::try_from(bytes.len()).map_err(|_| LengthMismatch)?;
+                *left = left.checked_sub(count).ok_or(LengthMismatch)?;
                 if *left == 0 && !end {
                     *held = bytes.split_off(bytes.len() - 1).first().copied();
                 }
@@ -335,23 +341,33 @@ impl Encoder {
     }
 
     /// Ends the body, or fails if it is shorter than declared.
-    pub(crate) fn end(&mut self, out: &mut Outbox) -> Result<(), Mismatch> {
+    pub(crate) fn end(&mut self, out: &mut Outbox) -> Result<(), LengthMismatch> {
         match self {
             Self::Nothing | Self::UntilClose => {}
             Self::Empty => out.put(b"\n"),
             Self::Chunked { .. } => out.put(b"0\r\n\r\n"),
             Self::Length { left: 0, held } => out.put(held.take().as_slice()),
-            Self::Length { .. } => return Err(Mismatch),
+            Self::Length { .. } => return Err(LengthMismatch),
         }
         Ok(())
     }
 
     /// Ends the body with trailers. The trailers are dropped unless the body is chunked.
-    pub(crate) fn trailers(&mut self, out: &mut Outbox, fields: &Fields) -> Result<(), Mismatch> {
+    pub(crate) fn trailers(
+        &mut self,
+        out: &mut Outbox,
+        fields: &Fields,
+    ) -> Result<(), LengthMismatch> {
         if !matches!(self, Self::Chunked { .. }) {
             return self.end(out);
         }
-        head::put_section(out, &[b"0\r\n"], fields, |name, _| rules::may_trail(name), &[]);
+        head::put_section(
+            out,
+            &[b"0\r\n"],
+            fields,
+            |name, _| rules::is_allowed_in_trailers(name),
+            &[],
+        );
         Ok(())
     }
 

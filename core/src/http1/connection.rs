@@ -4,9 +4,9 @@
 //! [`client`](super::client) and [`server`](super::server) each own a [`Connection`] and add the
 //! logic that depends on message heads. The *parent* is the component that owns the state machine.
 
-use super::body::{Decoder, Encoder, Found, Mismatch};
+use super::body::{Decoded, Decoder, Encoder, LengthMismatch};
 use super::framing::Body;
-use super::head::{Flaw, Start, Syntax};
+use super::head::{HeadProgress, ParseError, Syntax};
 use crate::head::Fields;
 use crate::host::Event;
 use crate::limits::Limits;
@@ -38,7 +38,7 @@ pub(super) struct Connection<A> {
     pub(super) credit: usize,
     /// The number of body bytes that the parent has submitted and that are not yet reported as
     /// `Taken`.
-    pub(super) untaken: usize,
+    pub(super) unreported: usize,
     /// The number of unsent bytes that were discarded when the connection closed.
     lost: usize,
 }
@@ -49,7 +49,7 @@ pub(super) enum Reading {
     /// No data is expected, because the client has no exchange in progress.
     Idle,
     /// Reading a message head.
-    Head(Start),
+    Head(HeadProgress),
     /// The server has paused reading until its parent accepts or declines an upgrade.
     Offer,
     /// Reading a message body.
@@ -102,27 +102,27 @@ pub(super) enum Timer {
 
 /// The kind of progress that the current input made, which decides which timers restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Moved {
+pub(super) enum Activity {
     /// The peer sent data or FIN.
     In,
     /// The socket accepted data.
     Out,
     /// The parent submitted part of the outgoing message.
-    Said,
+    Submitted,
     Neither,
 }
 
 /// The reason why a body cannot be read to its end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Broken {
+pub(super) enum BodyError {
     /// The body's framing or trailer section is invalid.
-    Flawed(Flaw),
+    Invalid(ParseError),
     /// The peer sent FIN before the end of the body.
     Short,
 }
 
 /// Constructors and accessors for the actions that the client and the server share.
-pub(super) trait Common: PartialEq {
+pub(super) trait CommonAction: PartialEq {
     /// The action that sends FIN once the outbox is empty.
     const FINISH: Self;
 
@@ -171,7 +171,7 @@ macro_rules! common {
             }
         }
 
-        impl Common for super::$side::Action {
+        impl CommonAction for super::$side::Action {
             const FINISH: Self = Self::Finish;
 
             fn data(bytes: BytesMut, end: bool) -> Self {
@@ -202,7 +202,7 @@ macro_rules! common {
 common!(client, Lost);
 common!(server, Truncated);
 
-impl<A: Common> Connection<A> {
+impl<A: CommonAction> Connection<A> {
     pub(super) fn new(now: Instant, limits: Arc<Limits>, reading: Reading) -> Self {
         let mut clock = Monotonic::default();
         clock.advance(now);
@@ -217,28 +217,28 @@ impl<A: Common> Connection<A> {
             writing: Writing::Idle,
             eof: false,
             credit: 0,
-            untaken: 0,
+            unreported: 0,
             lost: 0,
         }
     }
 
     /// Decodes the next part of the incoming body. Returns whether more may be available.
-    pub(super) fn read_body(&mut self) -> Result<bool, Broken> {
+    pub(super) fn read_body(&mut self) -> Result<bool, BodyError> {
         let Reading::Body(decoder) = &mut self.reading else { return Ok(false) };
         match decoder.next(&mut self.input, self.credit, &self.limits) {
-            Found::Data(bytes) => {
+            Decoded::Data(bytes) => {
                 self.credit = self.credit.saturating_sub(bytes.len());
                 self.deliver(bytes, false);
                 return Ok(true);
             }
-            Found::Trailers(fields) => {
+            Decoded::Trailers(fields) => {
                 self.reading = Reading::Done;
                 self.actions.push_back(A::trailers(fields));
             }
-            Found::Bad(flaw) => return Err(Broken::Flawed(flaw)),
-            Found::Nothing if !self.eof || !self.input.is_empty() => {}
-            Found::Nothing if !decoder.ends_at_close() => return Err(Broken::Short),
-            Found::End | Found::Nothing => {
+            Decoded::Bad(flaw) => return Err(BodyError::Invalid(flaw)),
+            Decoded::Nothing if !self.eof || !self.input.is_empty() => {}
+            Decoded::Nothing if !decoder.ends_at_close() => return Err(BodyError::Short),
+            Decoded::End | Decoded::Nothing => {
                 self.reading = Reading::Done;
                 self.deliver(BytesMut::new(), true);
             }
@@ -264,23 +264,23 @@ impl<A: Common> Connection<A> {
     }
 
     /// Removes `count` bytes that the socket has accepted from the outbox.
-    pub(super) fn sent(&mut self, count: usize) -> Moved {
+    pub(super) fn sent(&mut self, count: usize) -> Activity {
         let count = count.min(self.outbox.len());
         self.outbox.advance(count);
-        if count == 0 { Moved::Neither } else { Moved::Out }
+        if count == 0 { Activity::Neither } else { Activity::Out }
     }
 
     /// Queues a piece of the outgoing body, or raw bytes after an upgrade. Returns whether this
     /// completes a message.
-    pub(super) fn write(&mut self, bytes: BytesMut, end: bool) -> Result<bool, Mismatch> {
+    pub(super) fn write(&mut self, bytes: BytesMut, end: bool) -> Result<bool, LengthMismatch> {
         match &mut self.writing {
             Writing::Body(encoder) => {
-                self.untaken = self.untaken.saturating_add(bytes.len());
+                self.unreported = self.unreported.saturating_add(bytes.len());
                 encoder.data(&mut self.outbox, bytes, end)?;
                 return if end { self.write_end(None) } else { Ok(false) };
             }
             Writing::Raw => {
-                self.untaken = self.untaken.saturating_add(bytes.len());
+                self.unreported = self.unreported.saturating_add(bytes.len());
                 self.outbox.push(bytes);
                 if end {
                     self.writing = Writing::RawDone;
@@ -293,7 +293,7 @@ impl<A: Common> Connection<A> {
     }
 
     /// Ends the outgoing body. Returns `false` if no body was being written.
-    pub(super) fn write_end(&mut self, trailers: Option<&Fields>) -> Result<bool, Mismatch> {
+    pub(super) fn write_end(&mut self, trailers: Option<&Fields>) -> Result<bool, LengthMismatch> {
         let Writing::Body(encoder) = &mut self.writing else { return Ok(false) };
         match trailers {
             Some(fields) => encoder.trailers(&mut self.outbox, fields)?,
@@ -310,9 +310,9 @@ impl<A: Common> Connection<A> {
             return;
         }
         let held = if let Writing::Body(encoder) = &self.writing { encoder.held() } else { 0 };
-        let left = self.untaken.min(self.outbox.len().saturating_add(held));
-        let taken = self.untaken - left;
-        self.untaken = left;
+        let left = self.unreported.min(self.outbox.len().saturating_add(held));
+        let taken = self.unreported - left;
+        self.unreported = left;
         if taken > 0 {
             self.actions.push_back(A::taken(taken));
         }
@@ -355,7 +355,7 @@ impl<A: Common> Connection<A> {
     }
 
     pub(super) fn poll(&mut self) -> Option<A> {
-        let grown = self.actions.capacity() > ACTIONS_KEPT;
+        let grown = self.actions.capacity() > ACTIONS_CAPACITY_MAX;
         next_action(&mut self.actions, grown)
     }
 
@@ -392,7 +392,7 @@ impl<A: Common> Connection<A> {
     fn deliver(&mut self, more: BytesMut, last: bool) {
         if let Some((bytes, end)) = self.actions.back_mut().and_then(A::as_data)
             && !*end
-            && (more.is_empty() || bytes.len() + more.len() <= JOINED_MAX)
+            && (more.is_empty() || bytes.len() + more.len() <= MERGED_MAX)
         {
             bytes.extend_from_slice(&more);
             *end = last;
@@ -404,14 +404,14 @@ impl<A: Common> Connection<A> {
 
 impl Reading {
     /// Returns the read state that follows a head, given the framing of its body.
-    pub(super) fn behind_head(body: Body, fields: &Fields, syntax: Syntax) -> Self {
+    pub(super) fn after_head(body: Body, fields: &Fields, syntax: Syntax) -> Self {
         if body.is_empty() { Self::Done } else { Self::Body(Decoder::new(body, fields, syntax)) }
     }
 }
 
 /// Maximum size of a merged `Data` action. Copying a few pages is cheaper than passing another
 /// action through every layer above.
-const JOINED_MAX: usize = 4 * COPY_MAX;
+const MERGED_MAX: usize = 4 * COPY_MAX;
 
 /// An empty action queue is deallocated if its capacity exceeds this number.
-const ACTIONS_KEPT: usize = 8;
+const ACTIONS_CAPACITY_MAX: usize = 8;

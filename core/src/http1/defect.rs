@@ -146,7 +146,7 @@ fn cause(at: usize, line: &[u8]) -> Option<Cause> {
     }
     let mut headers = [httparse::EMPTY_HEADER; 1];
     let mut response = httparse::Response::new(&mut headers);
-    match super::head::generous().parse_response(&mut response, &text) {
+    match super::head::lenient_config().parse_response(&mut response, &text) {
         Ok(_) => {
             let bad = response.code.is_some_and(|code| StatusCode::from_u16(code).is_err());
             bad.then_some(Cause::StatusLine)

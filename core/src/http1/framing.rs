@@ -30,11 +30,11 @@ impl Body {
 /// Validates a request head and returns the framing of its body.
 pub(crate) fn request(head: &RequestHead, version: Version) -> Result<Body, Reason> {
     let body = body(&head.fields, version)?;
-    if head.fields.names_of_hop().any(rules::seems_to_frame) {
+    if head.fields.names_not_end_to_end().any(rules::resembles_framing_header) {
         return Err(Reason::BadFraming);
     }
     check_host(&head.fields, version)?;
-    if !rules::has_few_options(&head.fields) {
+    if !rules::connection_options_within_limit(&head.fields) {
         return Err(Reason::BadRequest);
     }
     if head.method == Method::CONNECT {
@@ -65,13 +65,13 @@ pub(crate) fn response(
     }
     match body(&head.fields, version) {
         Ok(body) => Ok(body.unwrap_or(Body::UntilClose)),
-        Err(_) => overstated(&mut head.fields, version),
+        Err(_) => resolve_redundant_framing(&mut head.fields, version),
     }
 }
 
 /// Resolves the framing of a response with redundant or conflicting framing headers.
 #[cold]
-fn overstated(fields: &mut Fields, version: Version) -> Result<Body, Reason> {
+fn resolve_redundant_framing(fields: &mut Fields, version: Version) -> Result<Body, Reason> {
     // `identity` meant "no transfer coding" in RFC 2616.
     if fields.all("transfer-encoding").map(|coding| rules::is(coding, b"identity")).eq([true]) {
         fields.retain(|name, _| !rules::is(name, b"transfer-encoding"));
@@ -108,7 +108,7 @@ pub(crate) fn is_bodiless(status: StatusCode, method: &Method) -> bool {
 }
 
 /// Returns whether the sender of these headers keeps the connection alive after the message.
-pub(crate) fn persists(fields: &Fields, version: Version) -> bool {
+pub(crate) fn is_persistent(fields: &Fields, version: Version) -> bool {
     let closes = fields.has_token("connection", "close");
     let keeps = version != Version::HTTP_10 || fields.has_token("connection", "keep-alive");
     keeps && !closes

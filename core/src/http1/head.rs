@@ -47,14 +47,14 @@ impl Search {
         text: &[u8],
         bytes_max: usize,
         syntax: Syntax,
-    ) -> Result<Option<usize>, Flaw> {
+    ) -> Result<Option<usize>, ParseError> {
         let within = text.get(..bytes_max).unwrap_or(text);
         while let Some(distance) = memchr::memchr(b'\n', within.get(self.seen..).unwrap_or(&[])) {
             let end = self.seen + distance;
             let line = within.get(self.line..end).unwrap_or(&[]);
             let bare = line.last() != Some(&b'\r');
             if bare && syntax == Syntax::Strict {
-                return Err(Flaw::Malformed);
+                return Err(ParseError::Malformed);
             }
             self.folded |= matches!(line, [b' ' | b'\t', ..]);
             self.line = end + 1;
@@ -64,7 +64,7 @@ impl Search {
             }
         }
         self.seen = within.len();
-        if text.len() > bytes_max { Err(Flaw::TooLarge) } else { Ok(None) }
+        if text.len() > bytes_max { Err(ParseError::TooLarge) } else { Ok(None) }
     }
 
     /// Returns whether no input has been scanned yet. Most heads arrive in one read, so callers
@@ -86,14 +86,14 @@ impl Search {
 
 /// The reason why a head, trailer section or chunk line was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Flaw {
+pub(crate) enum ParseError {
     /// The input violates the grammar.
     Malformed,
     /// The section has too many bytes or fields.
     TooLarge,
 }
 
-impl Flaw {
+impl ParseError {
     /// Returns the error that is reported to the client.
     pub(crate) fn reason(self) -> Reason {
         match self {
@@ -103,7 +103,7 @@ impl Flaw {
     }
 }
 
-impl From<httparse::Error> for Flaw {
+impl From<httparse::Error> for ParseError {
     fn from(error: httparse::Error) -> Self {
         if error == httparse::Error::TooManyHeaders { Self::TooLarge } else { Self::Malformed }
     }
@@ -111,7 +111,7 @@ impl From<httparse::Error> for Flaw {
 
 /// The parser's progress through a message head.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Start {
+pub(crate) struct HeadProgress {
     pub(crate) search: Search,
     /// Whether an empty line before the start line was skipped.
     skipped: bool,
@@ -119,7 +119,7 @@ pub(crate) struct Start {
     pub(crate) begun: bool,
 }
 
-impl Start {
+impl HeadProgress {
     /// Skips one empty line before the start line (RFC 9112, section 2.2). Returns whether any of
     /// the head has arrived. A lone CR that may start the empty line does not count.
     pub(crate) fn skip_empty_line(&mut self, input: &mut BytesMut) -> bool {
@@ -141,7 +141,7 @@ pub(crate) fn parse_request(
     input: &mut BytesMut,
     bytes_max: usize,
     limits: &Limits,
-) -> Result<(RequestHead, Version), Flaw> {
+) -> Result<(RequestHead, Version), ParseError> {
     let text = head_within(input, bytes_max)?;
     let (len, method, target, version, lines) = with_headers(limits, |headers| {
         let mut request = httparse::Request::new(&mut []);
@@ -149,19 +149,19 @@ pub(crate) fn parse_request(
         let (httparse::Status::Complete(len), Some(method), Some(target), Some(minor)) =
             (status, request.method, request.path, request.version)
         else {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         };
         // `httparse` rejects a bare CR but accepts a bare LF, so count the CRs to detect one.
         let returns = memchr::memchr_iter(b'\r', text.get(..len).unwrap_or_default()).count();
         if returns != request.headers.len() + 2 {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         }
         // Some clients send non-ASCII targets unescaped. `httparse` has already rejected invalid
         // UTF-8.
         if !target.bytes().all(|b| b.is_ascii_graphic() || !b.is_ascii()) {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         }
-        let method = Method::from_bytes(method.as_bytes()).map_err(|_| Flaw::Malformed)?;
+        let method = Method::from_bytes(method.as_bytes()).map_err(|_| ParseError::Malformed)?;
         let target = Span::of(text, target.as_bytes());
         Ok((len, method, target, version(minor), lines_of(text, request.headers)))
     })?;
@@ -197,7 +197,7 @@ pub(crate) fn parse_response(
     bytes_max: usize,
     folded: bool,
     limits: &Limits,
-) -> Result<(ResponseHead, Version), Flaw> {
+) -> Result<(ResponseHead, Version), ParseError> {
     let text = head_within(input, bytes_max)?;
     if folded {
         let mut whole = unfold(text);
@@ -208,13 +208,14 @@ pub(crate) fn parse_response(
     }
     let (len, status, phrase, version, lines) = with_headers(limits, |headers| {
         let mut response = httparse::Response::new(&mut []);
-        let parsed = generous().parse_response_with_uninit_headers(&mut response, text, headers)?;
+        let parsed =
+            lenient_config().parse_response_with_uninit_headers(&mut response, text, headers)?;
         let (httparse::Status::Complete(len), Some(code), Some(minor)) =
             (parsed, response.code, response.version)
         else {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         };
-        let status = StatusCode::from_u16(code).map_err(|_| Flaw::Malformed)?;
+        let status = StatusCode::from_u16(code).map_err(|_| ParseError::Malformed)?;
         let phrase = Span::of(text, response.reason.unwrap_or_default().as_bytes());
         Ok((len, status, phrase, version(minor), lines_of(text, response.headers)))
     })?;
@@ -224,15 +225,15 @@ pub(crate) fn parse_response(
 
 /// Returns the prefix of `input` that must contain the head. Rejects a leading empty line, because
 /// `httparse` would skip any number of them.
-fn head_within(input: &[u8], bytes_max: usize) -> Result<&[u8], Flaw> {
+fn head_within(input: &[u8], bytes_max: usize) -> Result<&[u8], ParseError> {
     match input.get(..bytes_max).unwrap_or(input) {
-        [b'\r' | b'\n', ..] => Err(Flaw::Malformed),
+        [b'\r' | b'\n', ..] => Err(ParseError::Malformed),
         text => Ok(text),
     }
 }
 
 /// Returns the lenient parser configuration for responses.
-pub(super) fn generous() -> httparse::ParserConfig {
+pub(super) fn lenient_config() -> httparse::ParserConfig {
     let mut config = httparse::ParserConfig::default();
     config.allow_spaces_after_header_name_in_responses(true);
     config.allow_multiple_spaces_in_response_status_delimiters(true);
@@ -264,12 +265,14 @@ pub(crate) fn parse_trailers(
     input: &mut BytesMut,
     len: usize,
     limits: &Limits,
-) -> Result<Fields, Flaw> {
-    let text = input.get(..len).ok_or(Flaw::Malformed)?;
+) -> Result<Fields, ParseError> {
+    let text = input.get(..len).ok_or(ParseError::Malformed)?;
     let mut headers = alloc::vec![httparse::EMPTY_HEADER; limits.head_fields];
     let lines = match httparse::parse_headers(text, &mut headers)? {
         httparse::Status::Complete((end, headers)) if end == len => lines_of(text, headers),
-        httparse::Status::Complete(_) | httparse::Status::Partial => return Err(Flaw::Malformed),
+        httparse::Status::Complete(_) | httparse::Status::Partial => {
+            return Err(ParseError::Malformed);
+        }
     };
     Ok(Fields::from_text(cut(input, len), lines))
 }
@@ -344,12 +347,12 @@ fn size(fields: &Fields) -> usize {
 /// allocates only if the head has more headers.
 fn with_headers<'b, T>(
     limits: &Limits,
-    parse: impl Fn(&mut [MaybeUninit<Header<'b>>]) -> Result<T, Flaw>,
-) -> Result<T, Flaw> {
+    parse: impl Fn(&mut [MaybeUninit<Header<'b>>]) -> Result<T, ParseError>,
+) -> Result<T, ParseError> {
     let mut few = [const { MaybeUninit::uninit() }; STACK_FIELDS];
     let count = STACK_FIELDS.min(limits.head_fields);
     match parse(few.get_mut(..count).unwrap_or_default()) {
-        Err(Flaw::TooLarge) if limits.head_fields > count => {}
+        Err(ParseError::TooLarge) if limits.head_fields > count => {}
         parsed => return parsed,
     }
     let mut many = Vec::new();

@@ -24,7 +24,7 @@ pub fn strip_hop_by_hop(fields: &mut Fields, upgrade: bool) {
 /// Like [`strip_hop_by_hop`], but also removes the fields for which `ours` returns `true`. `ours`
 /// is not called for known end-to-end fields.
 pub(crate) fn strip(fields: &mut Fields, upgrade: bool, ours: impl Fn(&[u8]) -> bool) {
-    let named = Named::by(fields);
+    let named = ConnectionOptions::by(fields);
     let is_upgrade = |name: &[u8]| is(name, b"upgrade");
     fields.retain_of_hop(|name| {
         if is_upgrade(name) { upgrade } else { !is_hop_by_hop(name) && !ours(name) }
@@ -69,7 +69,7 @@ pub(crate) fn keeps_trailers(fields: &Fields) -> bool {
 /// same user.
 pub(crate) fn signs_in_connection(fields: &Fields) -> bool {
     let mut values = fields.all("authorization").chain(fields.all("proxy-authorization"));
-    values.any(|list| elements(list).any(is_of_connection))
+    values.any(|list| elements(list).any(is_connection_bound))
 }
 
 /// Returns whether a response is an NTLM or Negotiate challenge, which the client must answer on
@@ -77,10 +77,10 @@ pub(crate) fn signs_in_connection(fields: &Fields) -> bool {
 pub(crate) fn is_challenge(head: &ResponseHead) -> bool {
     let mut schemes = head.fields.all("www-authenticate").flat_map(elements);
     head.status == StatusCode::UNAUTHORIZED
-        && schemes.any(|scheme| is_of_connection(scheme) && scheme.contains(&b' '))
+        && schemes.any(|scheme| is_connection_bound(scheme) && scheme.contains(&b' '))
 }
 
-fn is_of_connection(credentials: &[u8]) -> bool {
+fn is_connection_bound(credentials: &[u8]) -> bool {
     let scheme = credentials.split(u8::is_ascii_whitespace).next().unwrap_or_default();
     is(scheme, b"ntlm") || is(scheme, b"negotiate")
 }
@@ -88,9 +88,9 @@ fn is_of_connection(credentials: &[u8]) -> bool {
 /// The field names that a `Connection` header lists, in lowercase and sorted. Excludes `close`,
 /// `keep-alive`, and the protected fields `Content-Length` and `Host`.
 #[derive(PartialEq, Eq, Debug, Default)]
-pub(crate) struct Named(Vec<Vec<u8>>);
+pub(crate) struct ConnectionOptions(Vec<Vec<u8>>);
 
-impl Named {
+impl ConnectionOptions {
     /// Collects the names from a head's `Connection` headers. They also apply to the message's
     /// trailers.
     pub(crate) fn by(fields: &Fields) -> Self {
@@ -123,7 +123,7 @@ impl Named {
 
 /// Returns whether `Connection` has at most [`OPTIONS_MAX`] options. No legitimate message lists
 /// more options than a head can have fields.
-pub(crate) fn has_few_options(fields: &Fields) -> bool {
+pub(crate) fn connection_options_within_limit(fields: &Fields) -> bool {
     let lists = || fields.all("connection");
     lists().map(<[u8]>::len).sum::<usize>() <= OPTIONS_MAX
         || lists().flat_map(elements).nth(OPTIONS_MAX).is_none()
@@ -132,7 +132,7 @@ pub(crate) fn has_few_options(fields: &Fields) -> bool {
 /// Removes the fields that are not allowed in trailers (RFC 9110, section 6.5.1). A recipient that
 /// merges trailers into the headers would otherwise treat them as if they had been checked.
 pub fn strip_trailers(fields: &mut Fields) {
-    fields.retain(|name, _| may_trail(name));
+    fields.retain(|name, _| is_allowed_in_trailers(name));
 }
 
 /// Like [`strip_trailers`], for a response. Trailers with `grpc-status` are gRPC metadata, which
@@ -146,8 +146,8 @@ pub(crate) fn strip_response_trailers(fields: &mut Fields) {
 
 /// Returns whether a field is allowed in trailers. Framing, routing, hop-by-hop, forwarding,
 /// authentication and message control fields are not.
-pub(crate) fn may_trail(name: &[u8]) -> bool {
-    const EARLY: [&[u8]; 32] = [
+pub(crate) fn is_allowed_in_trailers(name: &[u8]) -> bool {
+    const HEAD_ONLY: [&[u8]; 32] = [
         b"age",
         b"authorization",
         b"cache-control",
@@ -181,7 +181,7 @@ pub(crate) fn may_trail(name: &[u8]) -> bool {
         b"warning",
         b"www-authenticate",
     ];
-    let early = EARLY.iter().any(|other| reads_as(name, other));
+    let early = HEAD_ONLY.iter().any(|other| reads_as(name, other));
     !early && !is_hop_by_hop(name) && !is_pico(name) && !tells_of_client(name)
 }
 
@@ -240,7 +240,7 @@ pub(crate) fn overrides(name: &[u8]) -> bool {
 
 /// Returns whether a field name is a variant of a framing header, such as `Content_Length`, which
 /// some services would mistake for the real header.
-pub(crate) fn seems_to_frame(name: &[u8]) -> bool {
+pub(crate) fn resembles_framing_header(name: &[u8]) -> bool {
     let seems = |other: &[u8]| reads_as(name, other) && !is(name, other);
     match name.len() {
         14 => seems(b"content-length"),
@@ -260,11 +260,11 @@ pub(crate) fn reads_as(name: &[u8], other: &[u8]) -> bool {
     let may_be = |at: usize| {
         name.get(at).zip(other.get(at)).is_none_or(|(a, b)| a | 0x20 == *b || *b == b'-')
     };
-    name.len() == other.len() && may_be(0) && may_be(2) && same_variable(name, other)
+    name.len() == other.len() && may_be(0) && may_be(2) && eq_normalized(name, other)
 }
 
 #[inline(never)]
-fn same_variable(name: &[u8], other: &[u8]) -> bool {
+fn eq_normalized(name: &[u8], other: &[u8]) -> bool {
     let plain =
         |byte: &u8| if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' };
     equal(name, other) || name.iter().zip(other).all(|(byte, known)| plain(byte) == *known)

@@ -9,7 +9,7 @@ use alloc::collections::VecDeque;
 use bytes::BytesMut;
 
 /// Constructors and accessors for the actions that the client and the server share.
-pub(super) trait Common: PartialEq {
+pub(super) trait CommonAction: PartialEq {
     /// The action that sends FIN once the outbox is empty.
     const FINISH: Self;
 
@@ -64,7 +64,7 @@ macro_rules! common {
             }
         }
 
-        impl Common for super::$side::Action {
+        impl CommonAction for super::$side::Action {
             const FINISH: Self = Self::Finish;
 
             fn data(stream: StreamId, bytes: BytesMut, end: bool) -> Self {
@@ -109,7 +109,7 @@ common!(client, |stream, reason, started| Self::Failed { stream, reason, started
 common!(server, |stream, reason, _| Self::Canceled(stream, reason));
 
 /// Queues a `Data` action. Small pieces are merged into the previous action of the same stream.
-pub(super) fn push_data<A: Common>(
+pub(super) fn push_data<A: CommonAction>(
     actions: &mut VecDeque<A>,
     id: StreamId,
     more: BytesMut,
@@ -118,7 +118,7 @@ pub(super) fn push_data<A: Common>(
     if let Some((other, bytes, end)) = actions.back_mut().and_then(A::as_data)
         && other == id
         && !*end
-        && (more.is_empty() || bytes.len() + more.len() <= JOINED_MAX)
+        && (more.is_empty() || bytes.len() + more.len() <= MERGED_MAX)
     {
         bytes.extend_from_slice(&more);
         *end = last;
@@ -127,7 +127,7 @@ pub(super) fn push_data<A: Common>(
     actions.push_back(A::data(id, more, last));
 }
 
-pub(super) fn push_taken<A: Common>(actions: &mut VecDeque<A>, id: StreamId, count: usize) {
+pub(super) fn push_taken<A: CommonAction>(actions: &mut VecDeque<A>, id: StreamId, count: usize) {
     match actions.back_mut().and_then(A::as_taken) {
         Some((other, taken)) if other == id => *taken += count,
         _ => actions.push_back(A::taken(id, count)),
@@ -136,4 +136,4 @@ pub(super) fn push_taken<A: Common>(actions: &mut VecDeque<A>, id: StreamId, cou
 
 /// Maximum size of a merged `Data` action. Copying a few pages is cheaper than passing another
 /// action through every layer above.
-const JOINED_MAX: usize = 4 * COPY_MAX;
+const MERGED_MAX: usize = 4 * COPY_MAX;

@@ -7,7 +7,7 @@ use crate::time::Instant;
 
 /// A token bucket for one category of frames.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Budget {
+pub(super) struct TokenBucket {
     left: u64,
     most: u64,
     /// The number of tokens added per second.
@@ -15,21 +15,21 @@ pub(super) struct Budget {
     since: Instant,
 }
 
-impl Budget {
+impl TokenBucket {
     /// Creates the bucket for stream resets that the peer sends or provokes.
-    pub(super) fn of_resets(now: Instant) -> Self {
+    pub(super) fn for_resets(now: Instant) -> Self {
         Self { left: 1000, most: 1000, refill: 33, since: now }
     }
 
     /// Creates the bucket for PING, SETTINGS, PRIORITY, empty and unknown frames, and small window
     /// updates.
-    pub(super) fn of_frames(now: Instant) -> Self {
+    pub(super) fn for_frames(now: Instant) -> Self {
         Self { left: 10_000, most: 10_000, refill: 330, since: now }
     }
 
     /// Creates the bucket for resets that we send as a client. Netty servers allow 200 in 30
     /// seconds, and other servers allow more.
-    pub(super) fn of_own_resets(now: Instant) -> Self {
+    pub(super) fn for_own_resets(now: Instant) -> Self {
         Self { left: 90, most: 90, refill: 3, since: now }
     }
 
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn who_has_spent_all_may_go_on_with_time_and_with_what_is_of_use() {
         let start = Instant::ZERO;
-        let mut budget = Budget::of_resets(start);
+        let mut budget = TokenBucket::for_resets(start);
         let spent = (0..2000).take_while(|_| budget.spend(start)).count();
         assert_eq!(spent, 1000);
         budget.earn(2);

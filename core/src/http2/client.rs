@@ -11,18 +11,18 @@
 //! [`http1::client`]: crate::http1::client
 
 use super::StreamId;
-use super::connection::{Connection, Moved, Side};
-use super::ending::Life;
+use super::connection::{Activity, Connection, Side};
+use super::ending::Lifecycle;
 use super::flow::Incoming;
 use super::frame::{Code, MAX_31};
 use super::receiving::Event;
-use super::section::{Flaw, Section};
+use super::section::{ParseError, Section};
 use super::settings;
 use super::silence::Silence;
-use super::stream::Late;
+use super::stream::Timeout;
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::http1::framing;
-use crate::http1::rules::{self, Named};
+use crate::http1::rules::{self, ConnectionOptions};
 use crate::limits::Limits;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
@@ -139,7 +139,7 @@ impl Machine {
             (settings::INITIAL_WINDOW_SIZE, conn.stream_window()),
             (settings::MAX_HEADER_LIST_SIZE, conn.limits.head_bytes),
         ]);
-        conn.widen();
+        conn.replenish_window();
         Self { conn, scheme: "http" }
     }
 
@@ -186,7 +186,7 @@ impl Machine {
     /// Returns whether the connection is closing or has run out of stream IDs, so that new requests
     /// need another connection.
     pub fn is_leaving(&self) -> bool {
-        self.conn.eof || self.conn.life != Life::Open || self.conn.last >= MAX_31 - 1
+        self.conn.eof || self.conn.lifecycle != Lifecycle::Open || self.conn.last >= MAX_31 - 1
     }
 
     /// Returns whether the server has sent a valid HTTP/2 frame. If the connection fails before
@@ -199,7 +199,7 @@ impl Machine {
     /// liveness probe. It may be overloaded or unreachable. Prefer another connection until the
     /// server sends data again.
     pub fn is_silent(&self) -> bool {
-        self.conn.silence == Silence::Kept
+        self.conn.silence == Silence::Unresponsive
     }
 
     /// Returns whether no request is in progress and the outbox is empty.
@@ -218,18 +218,18 @@ impl Machine {
         if self.next_stream() != Some(id) {
             return;
         }
-        let patience = self.conn.limits.response_timeout;
+        let read_timeout = self.conn.limits.response_timeout;
         let window = self.conn.stream_window();
         let stream = self.conn.open(id, Incoming::expected(window));
         stream.is_head = head.method == Method::HEAD;
-        stream.patience = patience;
+        stream.read_timeout = read_timeout;
         let length = framing::content_length(&head.fields);
         let begun = length.is_ok_and(|length| stream.outgoing.begin(length, end).is_ok());
         if !begun {
             return self.conn.fail(id, Reason::BadFraming, false);
         }
         let sender = &mut self.conn.sender;
-        let named = Named::by(&head.fields);
+        let named = ConnectionOptions::by(&head.fields);
         sender.begin();
         sender.field(b":method", head.method.as_str().as_bytes());
         sender.field(b":scheme", self.scheme.as_bytes());
@@ -248,7 +248,7 @@ impl Machine {
             sender.field(b"te", b"trailers");
         }
         sender.put_block(id, end);
-        self.conn.expect_word();
+        self.conn.start_silence_timer();
     }
 
     fn read(&mut self) {
@@ -264,19 +264,19 @@ impl Machine {
                     self.conn.watch(stream);
                     continue;
                 }
-                Err(Flaw::Malformed) => Code::Protocol,
-                Err(Flaw::Late) => Code::StreamClosed,
+                Err(ParseError::Malformed) => Code::Protocol,
+                Err(ParseError::Late) => Code::StreamClosed,
                 // The headers exceed the limits, so later hops would not accept them either.
-                Err(Flaw::Refused(_)) => Code::Cancel,
+                Err(ParseError::Refused(_)) => Code::Cancel,
             };
-            if let Err(code) = self.conn.break_stream(stream, code) {
+            if let Err(code) = self.conn.stream_error(stream, code) {
                 self.conn.refuse(code);
             }
         }
     }
 
     /// Handles a received response head.
-    fn respond(&mut self, id: StreamId, section: Section, end: bool) -> Result<(), Flaw> {
+    fn respond(&mut self, id: StreamId, section: Section, end: bool) -> Result<(), ParseError> {
         let stall = self.conn.limits.stall_timeout;
         let now = self.conn.clock.now();
         let Some(stream) = self.conn.live(id) else { return Ok(()) };
@@ -284,7 +284,7 @@ impl Machine {
         if head.status.is_informational() {
             stream.interim += 1;
             if end || stream.interim > INTERIM_MAX {
-                return Err(Flaw::Malformed);
+                return Err(ParseError::Malformed);
             }
             self.conn.actions.push_back(Action::Response { stream: id, head, end });
             return Ok(());
@@ -293,22 +293,22 @@ impl Machine {
         let length = if framing::is_bodiless(head.status, &method) {
             Some(0)
         } else {
-            framing::content_length(&head.fields).map_err(|_| Flaw::Malformed)?
+            framing::content_length(&head.fields).map_err(|_| ParseError::Malformed)?
         };
-        head.fields.retain(|name, _| !rules::seems_to_frame(name));
+        head.fields.retain(|name, _| !rules::resembles_framing_header(name));
         stream.answered = true;
-        (stream.patience, stream.waits_in) = (stall, now);
+        (stream.read_timeout, stream.read_wait_start) = (stall, now);
         // In gRPC, the end of the response ends the call, so the rest of the request is not needed.
         let reads_on = head.status.is_success() && !super::is_grpc(&head.fields);
-        let held = reads_on && !stream.outgoing.is_told();
+        let held = reads_on && !stream.outgoing.is_forwarded();
         stream.incoming.hold_end(held);
-        stream.incoming.begin(length, end && !held).map_err(|_| Flaw::Malformed)?;
+        stream.incoming.begin(length, end && !held).map_err(|_| ParseError::Malformed)?;
         if end && held {
-            stream.incoming.finish(None).map_err(|_| Flaw::Malformed)?;
+            stream.incoming.finish(None).map_err(|_| ParseError::Malformed)?;
         }
         self.conn.actions.push_back(Action::Response { stream: id, head, end: end && !held });
         if end {
-            self.conn.heard_all(id);
+            self.conn.on_receive_end(id);
         }
         Ok(())
     }
@@ -329,43 +329,43 @@ impl crate::Machine for Machine {
                 self.conn.end_silence();
                 self.conn.receive(bytes);
                 self.read();
-                Moved::In
+                Activity::In
             }
             Input::Eof | Input::Truncated => {
                 self.conn.end_input();
-                Moved::Neither
+                Activity::Neither
             }
             Input::Lost => {
-                self.conn.lose(Reason::ConnectionLost);
-                Moved::Neither
+                self.conn.close_lost(Reason::ConnectionLost);
+                Activity::Neither
             }
             Input::Sent(count) => self.conn.sent(count),
             Input::Request { stream, head, end } => {
                 self.request(stream, &head, end);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Data { stream, bytes, end } => {
                 self.conn.write(stream, bytes, end);
                 named = Some(stream);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Trailers(stream, fields) => {
                 self.conn.write_trailers(stream, fields);
                 named = Some(stream);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Abort(stream) => {
                 self.abort(stream);
-                Moved::Neither
+                Activity::Neither
             }
             Input::Credit(stream, count) => {
                 self.conn.credit(stream, count);
                 named = Some(stream);
-                Moved::Neither
+                Activity::Neither
             }
             Input::Drain => {
                 self.conn.drain();
-                Moved::Neither
+                Activity::Neither
             }
         };
         self.conn.settle(moved);
@@ -376,19 +376,19 @@ impl crate::Machine for Machine {
 
     fn tick(&mut self, now: Instant) {
         self.conn.clock.advance(now);
-        while self.conn.fire() {
-            self.conn.settle(Moved::Neither);
+        while self.conn.on_timeout() {
+            self.conn.settle(Activity::Neither);
         }
-        while let Some((id, late)) = self.conn.next_late() {
+        while let Some((id, late)) = self.conn.next_timeout() {
             let answered = self.conn.live(id).is_some_and(|stream| stream.answered);
             let reason = match late {
-                Late::Sending if answered => Reason::BodyTimeout,
-                Late::Sending => Reason::UpstreamTimeout,
-                Late::Taking | Late::Ending => Reason::WriteTimeout,
+                Timeout::Read if answered => Reason::BodyTimeout,
+                Timeout::Read => Reason::UpstreamTimeout,
+                Timeout::Write | Timeout::Linger => Reason::WriteTimeout,
             };
             self.conn.reset(id, Code::Cancel);
             self.conn.fail(id, reason, true);
-            self.conn.settle(Moved::Neither);
+            self.conn.settle(Activity::Neither);
         }
     }
 

@@ -5,15 +5,15 @@
 //! logic that depends on message heads. The *parent* is the component that owns the state machine.
 
 use super::StreamId;
-use super::actions::{Common, push_data, push_taken};
-use super::budget::Budget;
-use super::ending::{Life, Timer};
-use super::flow::{Incoming, Mismatch, Outgoing, Piece};
+use super::actions::{CommonAction, push_data, push_taken};
+use super::budget::TokenBucket;
+use super::ending::{Lifecycle, Timer};
+use super::flow::{Incoming, LengthMismatch, Outgoing, Piece};
 use super::frame::{self, Code, Kind};
 use super::hpack::Decoder;
 use super::pending_resets::PendingResets;
 use super::receiving::{Block, Reading};
-use super::section::{Flaw, Section};
+use super::section::{ParseError, Section};
 use super::sending::Sender;
 use super::settings;
 use super::silence::Silence;
@@ -37,7 +37,7 @@ pub(super) struct Connection<A> {
     pub(super) side: Side,
     pub(super) timers: Timers<Timer>,
     /// The timer queue for per-stream timeouts.
-    pub(super) agenda: Agenda<StreamId>,
+    pub(super) stream_timers: Agenda<StreamId>,
     pub(super) input: BytesMut,
     pub(super) reading: Reading,
     /// Whether the peer has sent a valid HTTP/2 frame.
@@ -48,7 +48,7 @@ pub(super) struct Connection<A> {
     pub(super) decoder: Decoder,
     /// The field count and byte size of the previous request head, used to preallocate the next
     /// one.
-    pub(super) extent: (usize, usize),
+    pub(super) size_hint: (usize, usize),
     /// The number of SETTINGS frames that the peer has not acknowledged yet.
     pub(super) unacknowledged: u32,
     pub(super) pending_resets: PendingResets,
@@ -68,10 +68,10 @@ pub(super) struct Connection<A> {
     pub(super) window: usize,
     /// The peer's limit on concurrent streams.
     pub(super) streams_max: u32,
-    pub(super) resets: Budget,
-    pub(super) frames: Budget,
+    pub(super) resets: TokenBucket,
+    pub(super) frames: TokenBucket,
     pub(super) actions: VecDeque<A>,
-    pub(super) life: Life,
+    pub(super) lifecycle: Lifecycle,
     pub(super) eof: bool,
     /// The deadline for discarding the peer's input during a lingering close.
     pub(super) discard_until: Option<Instant>,
@@ -88,15 +88,15 @@ pub(super) enum Side {
 
 /// The kind of progress that the current input made, which decides which timers restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Moved {
+pub(super) enum Activity {
     In,
     Out,
     /// The parent submitted part of an outgoing message.
-    Said,
+    Submitted,
     Neither,
 }
 
-impl<A: Common> Connection<A> {
+impl<A: CommonAction> Connection<A> {
     pub(super) fn new(now: Instant, limits: Arc<Limits>, side: Side) -> Self {
         let reading = if side == Side::Server { Reading::Preface } else { Reading::Settings };
         let mut clock = Monotonic::default();
@@ -106,14 +106,14 @@ impl<A: Common> Connection<A> {
             clock,
             side,
             timers: Timers::new(),
-            agenda: Agenda::new(),
+            stream_timers: Agenda::new(),
             input: BytesMut::new(),
             reading,
             greeted: false,
             silence: Silence::None,
             block: None,
             decoder: Decoder::new(),
-            extent: (0, 0),
+            size_hint: (0, 0),
             unacknowledged: 0,
             pending_resets: PendingResets::new(now),
             progress: false,
@@ -124,10 +124,10 @@ impl<A: Common> Connection<A> {
             last: 0,
             window: WINDOW,
             streams_max: STREAMS_MAX,
-            resets: Budget::of_resets(now),
-            frames: Budget::of_frames(now),
+            resets: TokenBucket::for_resets(now),
+            frames: TokenBucket::for_frames(now),
             actions: VecDeque::new(),
-            life: Life::Open,
+            lifecycle: Lifecycle::Open,
             eof: false,
             discard_until: None,
             lost: 0,
@@ -187,7 +187,7 @@ impl<A: Common> Connection<A> {
         let now = self.clock.now();
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if stream.incoming.credit(more) {
-            stream.waits_in = now;
+            stream.read_wait_start = now;
         }
         self.deliver(id);
         self.grant(id);
@@ -201,9 +201,11 @@ impl<A: Common> Connection<A> {
             return;
         };
         if !stream.outgoing.waits() {
-            stream.waits_out = now;
+            stream.write_wait_start = now;
         }
-        if stream.lingers.is_some() && now >= stream.waits_in + self.limits.linger_timeout / 2 {
+        if stream.lingers.is_some()
+            && now >= stream.read_wait_start + self.limits.linger_timeout / 2
+        {
             // The request continues for longer than data in flight can explain, so its client is
             // not waiting for the end of the response. Allow longer pauses.
             stream.lingers = Some(self.limits.discard_timeout);
@@ -225,7 +227,7 @@ impl<A: Common> Connection<A> {
             return;
         };
         if !stream.outgoing.waits() {
-            stream.waits_out = now;
+            stream.write_wait_start = now;
         }
         match self.side {
             Side::Client => rules::strip_trailers(&mut fields),
@@ -238,7 +240,7 @@ impl<A: Common> Connection<A> {
 
     /// Schedules the stream for sending, or resets it if the body's length differs from the
     /// declared length.
-    fn wrote(&mut self, id: StreamId, written: Result<(), Mismatch>) {
+    fn wrote(&mut self, id: StreamId, written: Result<(), LengthMismatch>) {
         if written.is_ok() {
             return self.sender.wake(id);
         }
@@ -248,11 +250,11 @@ impl<A: Common> Connection<A> {
 
     /// Returns the stream unless it is unknown or closed.
     pub(super) fn live(&mut self, id: StreamId) -> Option<&mut Stream> {
-        self.streams.get_mut(&id).filter(|stream| !stream.is_over())
+        self.streams.get_mut(&id).filter(|stream| !stream.is_closed())
     }
 
     /// Moves frames from the ready streams to the outbox, round-robin, until the outbox is full.
-    pub(super) fn pump(&mut self) {
+    pub(super) fn send_ready(&mut self) {
         while self.sender.outbox.len() < self.limits.outbox_bytes
             && let Some(id) = self.sender.next_turn()
         {
@@ -263,7 +265,7 @@ impl<A: Common> Connection<A> {
             };
             let last = if let Some((len, last)) = self.sender.put_data(id, &mut stream.outgoing) {
                 // A frame that is small only because of the peer's window earns the peer no tokens.
-                if len >= SMALL || !stream.outgoing.waits() {
+                if len >= SMALL_WINDOW || !stream.outgoing.waits() {
                     self.frames.earn(2);
                 }
                 last
@@ -281,11 +283,11 @@ impl<A: Common> Connection<A> {
                 }
                 continue;
             };
-            stream.waits_out = now;
+            stream.write_wait_start = now;
             self.sender.turn = id;
             if last {
                 self.sender.rest(id);
-                self.said_all(id);
+                self.on_send_end(id);
             }
         }
     }
@@ -296,38 +298,38 @@ impl<A: Common> Connection<A> {
         id: StreamId,
         section: Section,
         end: bool,
-    ) -> Result<(), Flaw> {
+    ) -> Result<(), ParseError> {
         let side = self.side;
         let Some(stream) = self.live(id) else { return Ok(()) };
         if !stream.incoming.is_open() {
-            return Err(Flaw::Late);
+            return Err(ParseError::Late);
         }
         let fields = section.into_trailers(side)?;
         if !end || stream.upgrade != Upgrade::No {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         }
         let ended = stream.incoming.finish(Some(fields).filter(|fields| !fields.is_empty()));
-        ended.map_err(|_| Flaw::Malformed)?;
-        self.heard_all(id);
+        ended.map_err(|_| ParseError::Malformed)?;
+        self.on_receive_end(id);
         Ok(())
     }
 
     /// Handles `count` bytes that the socket has accepted, and updates the streams that they belong
     /// to.
-    pub(super) fn sent(&mut self, count: usize) -> Moved {
+    pub(super) fn sent(&mut self, count: usize) -> Activity {
         let moved = self.sender.sent(count);
-        while let Some(mark) = self.sender.next_gone() {
+        while let Some(mark) = self.sender.next_sent() {
             let Some(stream) = self.streams.get_mut(&mark.stream) else { continue };
             stream.progress = stream.progress.max(Progress::Begun);
             if mark.last {
-                (stream.progress, stream.waits_in) = (Progress::Gone, self.clock.now());
+                (stream.progress, stream.read_wait_start) = (Progress::Sent, self.clock.now());
             }
             if mark.taken > 0 {
                 push_taken(&mut self.actions, mark.stream, mark.taken);
                 if self.side == Side::Client && stream.lingers.is_some() {
                     // Restart the linger timeout, because the parent can only send more after this
                     // `Taken`.
-                    stream.waits_out = self.clock.now();
+                    stream.write_wait_start = self.clock.now();
                 }
             }
             self.check_over(mark.stream);
@@ -335,12 +337,12 @@ impl<A: Common> Connection<A> {
                 self.watch(mark.stream);
             }
         }
-        if moved { Moved::Out } else { Moved::Neither }
+        if moved { Activity::Out } else { Activity::Neither }
     }
 
     /// Emits `Finished` and removes the stream if both directions are complete and fully sent.
     fn check_over(&mut self, id: StreamId) {
-        let over = |stream: &Stream| stream.progress == Progress::Gone && stream.is_told();
+        let over = |stream: &Stream| stream.progress == Progress::Sent && stream.is_forwarded();
         if self.streams.get(&id).is_some_and(over) {
             if self.forget(id).is_some_and(|stream| !stream.refused) {
                 self.resets.earn(1);
@@ -352,13 +354,13 @@ impl<A: Common> Connection<A> {
     /// Removes a stream's state without notifying the peer or the parent.
     pub(super) fn forget(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
-        self.agenda.forget(id);
+        self.stream_timers.forget(id);
         self.sender.rest(id);
         Some(stream)
     }
 
     pub(super) fn poll(&mut self) -> Option<A> {
-        let grown = self.actions.capacity() > ACTIONS_KEPT;
+        let grown = self.actions.capacity() > ACTIONS_CAPACITY_MAX;
         next_action(&mut self.actions, grown)
     }
 
@@ -368,7 +370,7 @@ impl<A: Common> Connection<A> {
     /// data alone never fills the outbox that far.
     pub(super) fn room(&self) -> usize {
         let full = self.sender.outbox.len() > self.limits.outbox_bytes.saturating_mul(2);
-        let over = self.eof || self.life == Life::Closed;
+        let over = self.eof || self.lifecycle == Lifecycle::Closed;
         if full || over { 0 } else { READ_MAX }
     }
 
@@ -377,7 +379,7 @@ impl<A: Common> Connection<A> {
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.life == Life::Closed
+        self.lifecycle == Lifecycle::Closed
     }
 
     /// Returns whether the connection was closed with unsent data in the outbox.
@@ -394,10 +396,10 @@ pub(super) const WINDOW: usize = 65_535;
 const STREAMS_MAX: u32 = 100;
 
 /// Window updates of fewer bytes count as overhead in the flood protection.
-pub(super) const SMALL: usize = 256;
+pub(super) const SMALL_WINDOW: usize = 256;
 
 /// An empty action queue is deallocated if its capacity exceeds this number.
-const ACTIONS_KEPT: usize = 32;
+const ACTIONS_CAPACITY_MAX: usize = 32;
 
 /// Maximum number of bytes to read from the socket at once.
 const READ_MAX: usize = 64 * 1024;

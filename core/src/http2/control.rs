@@ -2,13 +2,13 @@
 //! 9113, section 6).
 
 use super::StreamId;
-use super::actions::Common;
-use super::connection::{Connection, SMALL, Side};
-use super::ending::{LEAVING, Life};
+use super::actions::CommonAction;
+use super::connection::{Connection, SMALL_WINDOW, Side};
+use super::ending::{Lifecycle, SHUTDOWN_PING};
 use super::frame::{self, ACK, Code, Head, Kind, MAX_31};
 use super::settings;
 
-impl<A: Common> Connection<A> {
+impl<A: CommonAction> Connection<A> {
     /// Handles a frame that carries neither headers nor data.
     pub(super) fn control(&mut self, head: Head, payload: &[u8]) -> Result<(), Code> {
         let of_connection = matches!(head.kind, Kind::Settings | Kind::Ping | Kind::GoAway);
@@ -25,8 +25,8 @@ impl<A: Common> Connection<A> {
                 Ok(())
             }
             (Kind::Ping, 8) if head.has(ACK) => {
-                if payload == LEAVING {
-                    self.leave();
+                if payload == SHUTDOWN_PING {
+                    self.send_final_goaway();
                 }
                 self.spend_frame()
             }
@@ -43,16 +43,16 @@ impl<A: Common> Connection<A> {
                 Ok(())
             }
             (Kind::Priority, 5) if frame::number(payload) == head.stream => {
-                let unborn = self.is_unborn(head.stream);
+                let unborn = self.is_idle_stream(head.stream);
                 if unborn {
                     Err(Code::Protocol)
                 } else {
-                    self.break_stream(head.stream, Code::Protocol)
+                    self.stream_error(head.stream, Code::Protocol)
                 }
             }
             (Kind::Priority, 5) | (Kind::GoAway, 8..) | (Kind::Other, _) => self.spend_frame(),
-            (Kind::Priority, _) if self.is_unborn(head.stream) => Err(Code::FrameSize),
-            (Kind::Priority, _) => self.break_stream(head.stream, Code::FrameSize),
+            (Kind::Priority, _) if self.is_idle_stream(head.stream) => Err(Code::FrameSize),
+            (Kind::Priority, _) => self.stream_error(head.stream, Code::FrameSize),
             (Kind::Settings | Kind::Ping | Kind::WindowUpdate | Kind::Reset | Kind::GoAway, _) => {
                 Err(Code::FrameSize)
             }
@@ -69,7 +69,7 @@ impl<A: Common> Connection<A> {
         let Some(left) = self.unacknowledged.checked_sub(1) else { return self.spend_frame() };
         self.unacknowledged = left;
         if left == 0 && self.pending_resets.is_full() {
-            self.pending_resets.read();
+            self.pending_resets.acknowledge();
             self.put_resets();
         }
         Ok(())
@@ -108,7 +108,7 @@ impl<A: Common> Connection<A> {
         }
         // Charge each change: one frame can contain thousands, and each one touches every stream.
         self.spend_frame()?;
-        for (id, stream) in self.streams.iter_mut().filter(|(_, stream)| !stream.is_over()) {
+        for (id, stream) in self.streams.iter_mut().filter(|(_, stream)| !stream.is_closed()) {
             stream.outgoing.window += more;
             if stream.outgoing.window > i64::from(MAX_31) {
                 return Err(Code::FlowControl);
@@ -117,14 +117,14 @@ impl<A: Common> Connection<A> {
         }
         // Send immediately, so that the output does not depend on how the input was split across
         // reads.
-        self.pump();
+        self.send_ready();
         Ok(())
     }
 
     /// Handles `WINDOW_UPDATE` for a stream, or for the connection if `id` is 0 (RFC 9113, section
     /// 6.9).
     fn grow_window(&mut self, id: StreamId, more: u32) -> Result<(), Code> {
-        if usize::try_from(more).is_ok_and(|more| more < SMALL) {
+        if usize::try_from(more).is_ok_and(|more| more < SMALL_WINDOW) {
             self.spend_frame()?;
         }
         let most = i64::from(MAX_31);
@@ -137,29 +137,29 @@ impl<A: Common> Connection<A> {
             if held_up {
                 let waiting = self.streams.iter().filter(|(_, stream)| stream.outgoing.waits());
                 waiting.for_each(|(id, _)| self.sender.wake(*id));
-                self.pump();
+                self.send_ready();
             }
             return Ok(());
         }
-        if self.is_unborn(id) {
+        if self.is_idle_stream(id) {
             return Err(Code::Protocol);
         }
         let Some(stream) = self.live(id) else { return Ok(()) };
         stream.outgoing.window += i64::from(more);
         if more == 0 {
-            return self.break_stream(id, Code::Protocol);
+            return self.stream_error(id, Code::Protocol);
         }
         if stream.outgoing.window > most {
-            return self.break_stream(id, Code::FlowControl);
+            return self.stream_error(id, Code::FlowControl);
         }
         self.sender.wake(id);
-        self.pump();
+        self.send_ready();
         Ok(())
     }
 
     /// Handles a `RST_STREAM` frame from the peer.
     fn take_reset(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Code> {
-        if self.is_unborn(id) {
+        if self.is_idle_stream(id) {
             return Err(Code::Protocol);
         }
         self.pending_resets.forget(id);
@@ -168,21 +168,21 @@ impl<A: Common> Connection<A> {
         // we open.
         let is_ours = self.side == Side::Client && self.streams.contains_key(&id);
         self.stop_lingering(id);
-        self.fail(id, self.gone(), !refused);
+        self.fail(id, self.abandoned_reason(), !refused);
         if is_ours { Ok(()) } else { self.spend_reset() }
     }
 
     /// Handles a stream error by the peer: resets the stream and notifies the parent.
-    pub(super) fn break_stream(&mut self, id: StreamId, code: Code) -> Result<(), Code> {
+    pub(super) fn stream_error(&mut self, id: StreamId, code: Code) -> Result<(), Code> {
         self.reset(id, code);
-        self.fail(id, self.blame(code), true);
+        self.fail(id, self.reason_for(code), true);
         self.spend_reset()
     }
 
     /// Returns whether a stream is in the idle state, meaning that it was never opened. Always
     /// `false` in the last phase of a graceful shutdown, when new stream IDs are no longer tracked.
-    pub(super) fn is_unborn(&self, id: StreamId) -> bool {
-        self.life != Life::Leaving && (id > self.last || id.is_multiple_of(2))
+    pub(super) fn is_idle_stream(&self, id: StreamId) -> bool {
+        self.lifecycle != Lifecycle::Draining && (id > self.last || id.is_multiple_of(2))
     }
 
     pub(super) fn spend_reset(&mut self) -> Result<(), Code> {

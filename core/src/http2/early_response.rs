@@ -9,15 +9,15 @@
 //! end is held back until the request body has been sent.
 
 use super::StreamId;
-use super::actions::Common;
+use super::actions::CommonAction;
 use super::connection::{Connection, Side};
 use super::frame::{self, Code, Kind};
 use super::stream::{Progress, Upgrade};
 use core::time::Duration;
 
-impl<A: Common> Connection<A> {
+impl<A: CommonAction> Connection<A> {
     /// Handles the end of the outgoing message, once its last frame is in the outbox.
-    pub(super) fn said_all(&mut self, id: StreamId) {
+    pub(super) fn on_send_end(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if self.side == Side::Client {
             stream.lingers = None;
@@ -41,7 +41,7 @@ impl<A: Common> Connection<A> {
     }
 
     /// Handles the end of the incoming message.
-    pub(super) fn heard_all(&mut self, id: StreamId) {
+    pub(super) fn on_receive_end(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match self.side {
             Side::Server if stream.lingers.take().is_some() => {
@@ -53,9 +53,9 @@ impl<A: Common> Connection<A> {
             Side::Client if stream.incoming.holds_end() => {
                 self.linger(id, self.limits.linger_timeout);
             }
-            Side::Client if !stream.outgoing.is_told() => {
+            Side::Client if !stream.outgoing.is_forwarded() => {
                 stream.outgoing.discard();
-                stream.progress = Progress::Gone;
+                stream.progress = Progress::Sent;
                 // Use `CANCEL`, because some servers mistake a `NO_ERROR` reset for the end of the
                 // body.
                 self.reset(id, Code::Cancel);
@@ -74,7 +74,7 @@ impl<A: Common> Connection<A> {
         }
         if self.side == Side::Client {
             stream.outgoing.discard();
-            stream.progress = Progress::Gone;
+            stream.progress = Progress::Sent;
             stream.incoming.hold_end(false);
         }
         self.deliver(id);
@@ -83,7 +83,8 @@ impl<A: Common> Connection<A> {
     fn linger(&mut self, id: StreamId, span: Duration) {
         if let Some(stream) = self.streams.get_mut(&id) {
             let now = self.clock.now();
-            (stream.lingers, stream.waits_in, stream.waits_out) = (Some(span), now, now);
+            (stream.lingers, stream.read_wait_start, stream.write_wait_start) =
+                (Some(span), now, now);
             self.watch(id);
         }
     }

@@ -6,14 +6,14 @@
 //!
 //! - [`drain`](Connection::drain) lets open streams complete.
 //! - [`refuse`](Connection::refuse) sends GOAWAY with an error code.
-//! - [`lose`](Connection::lose) closes immediately and sends nothing.
+//! - [`close_lost`](Connection::close_lost) closes immediately and sends nothing.
 
 use super::StreamId;
-use super::actions::Common;
-use super::connection::{Connection, Moved, Side};
+use super::actions::CommonAction;
+use super::connection::{Activity, Connection, Side};
 use super::frame::{self, Code, Kind, MAX_31};
 use super::receiving::Reading;
-use super::stream::{Late, Progress, Stream};
+use super::stream::{Progress, Stream, Timeout};
 use crate::reason::Reason;
 use crate::time::Instant;
 use crate::timers::Agenda;
@@ -24,12 +24,12 @@ use core::time::Duration;
 
 /// The lifecycle state of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Life {
+pub(super) enum Lifecycle {
     Open,
     /// The first GOAWAY of a graceful shutdown was sent, but the peer may not have received it yet.
-    Warned,
+    GoAwaySent,
     /// The connection is draining: open streams continue, but no new stream starts.
-    Leaving,
+    Draining,
     /// All output is queued, and FIN follows it.
     Closing(Reason),
     Closed,
@@ -45,7 +45,7 @@ pub(super) enum Timer {
     /// Limits the wait for the peer to read queued data.
     Write,
     /// Limits the wait for the peer to acknowledge the PING that follows the first GOAWAY.
-    Warned,
+    GoAwaySent,
     /// Limits the time without progress after the peer's FIN.
     HalfClose,
     /// Limits the wait for the peer's FIN after ours.
@@ -54,7 +54,7 @@ pub(super) enum Timer {
     Silence,
 }
 
-impl<A: Common> Connection<A> {
+impl<A: CommonAction> Connection<A> {
     /// Sends `RST_STREAM`, and ignores frames that the peer sends on the stream before it receives
     /// the reset.
     pub(super) fn reset(&mut self, id: StreamId, code: Code) {
@@ -91,11 +91,11 @@ impl<A: Common> Connection<A> {
     /// Notifies the parent that an exchange has failed, unless its stream is already closed.
     pub(super) fn fail(&mut self, id: StreamId, reason: Reason, started: bool) {
         if self.live(id).is_some() {
-            self.give_up(id, reason, started);
+            self.fail_stream(id, reason, started);
         }
     }
 
-    fn give_up(&mut self, id: StreamId, reason: Reason, started: bool) {
+    fn fail_stream(&mut self, id: StreamId, reason: Reason, started: bool) {
         let Some(stream) = self.forget(id) else { return };
         if self.side == Side::Server {
             self.canceled.insert(id);
@@ -118,7 +118,7 @@ impl<A: Common> Connection<A> {
         });
         let missing: Vec<(StreamId, bool)> = missing.collect();
         for (id, started) in missing {
-            self.give_up(id, reason, started);
+            self.fail_stream(id, reason, started);
         }
     }
 
@@ -126,13 +126,13 @@ impl<A: Common> Connection<A> {
     /// closes.
     pub(super) fn refuse(&mut self, code: Code) {
         self.put_goaway(self.last, code);
-        let reason = self.blame(code);
-        self.fail_all(reason, |stream| !stream.is_over());
+        let reason = self.reason_for(code);
+        self.fail_all(reason, |stream| !stream.is_closed());
         self.finish(reason);
     }
 
     /// Returns the reason that is reported to the parent when the peer causes the error `code`.
-    pub(super) fn blame(&self, code: Code) -> Reason {
+    pub(super) fn reason_for(&self, code: Code) -> Reason {
         match self.side {
             Side::Client => Reason::BadResponse,
             Side::Server => code.reason(),
@@ -150,8 +150,8 @@ impl<A: Common> Connection<A> {
     /// Starts a graceful close: FIN follows the queued data, and the connection lingers so that the
     /// peer can read it.
     fn finish(&mut self, reason: Reason) {
-        if !matches!(self.life, Life::Closing(_) | Life::Closed) {
-            self.life = Life::Closing(reason);
+        if !matches!(self.lifecycle, Lifecycle::Closing(_) | Lifecycle::Closed) {
+            self.lifecycle = Lifecycle::Closing(reason);
             self.reading = Reading::Discard;
             self.block = None;
             self.actions.push_back(A::FINISH);
@@ -164,26 +164,26 @@ impl<A: Common> Connection<A> {
     /// PING. It sends the final GOAWAY, with the last stream ID, after the PING is acknowledged
     /// (RFC 9113, section 6.8).
     pub(super) fn drain(&mut self) {
-        if self.life != Life::Open {
+        if self.lifecycle != Lifecycle::Open {
             return;
         }
         if self.side == Side::Client {
             // Delay the GOAWAY, because a server that receives it might drop unanswered requests.
-            self.life = Life::Leaving;
+            self.lifecycle = Lifecycle::Draining;
             return;
         }
-        self.life = Life::Warned;
+        self.lifecycle = Lifecycle::GoAwaySent;
         self.put_goaway(MAX_31, Code::NoError);
-        frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &LEAVING);
-        self.timers.set(Timer::Warned, self.clock.now() + self.limits.linger_timeout);
+        frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &SHUTDOWN_PING);
+        self.timers.set(Timer::GoAwaySent, self.clock.now() + self.limits.linger_timeout);
     }
 
     /// Sends the final GOAWAY of a graceful shutdown, once the peer has had time to receive the
     /// first one.
-    pub(super) fn leave(&mut self) {
-        if self.life == Life::Warned {
-            self.life = Life::Leaving;
-            self.timers.clear(Timer::Warned);
+    pub(super) fn send_final_goaway(&mut self) {
+        if self.lifecycle == Lifecycle::GoAwaySent {
+            self.lifecycle = Lifecycle::Draining;
+            self.timers.clear(Timer::GoAwaySent);
             self.put_goaway(self.last, Code::NoError);
         }
     }
@@ -192,13 +192,13 @@ impl<A: Common> Connection<A> {
     pub(super) fn end_input(&mut self) {
         self.eof = true;
         // Streams whose response completed before the request do not fail.
-        let missing = |stream: &Stream| !stream.incoming.has_ended() && !stream.is_over();
+        let missing = |stream: &Stream| !stream.incoming.has_ended() && !stream.is_closed();
         let unsent = self.streams.values().any(|stream| stream.progress == Progress::Unsent);
         if self.side == Side::Client && unsent && self.streams.values().all(missing) {
             // Close without flushing, so that an unsent request can be retried elsewhere.
-            return self.lose(Reason::ConnectionLost);
+            return self.close_lost(Reason::ConnectionLost);
         }
-        self.fail_all(self.gone(), missing);
+        self.fail_all(self.abandoned_reason(), missing);
     }
 
     /// Handles GOAWAY from the server: fails the streams above `last` as not started, and starts no
@@ -209,21 +209,21 @@ impl<A: Common> Connection<A> {
             self.stop_lingering(id);
             self.fail(id, Reason::ConnectionLost, false);
         }
-        if matches!(self.life, Life::Open | Life::Warned) {
-            self.life = Life::Leaving;
+        if matches!(self.lifecycle, Lifecycle::Open | Lifecycle::GoAwaySent) {
+            self.lifecycle = Lifecycle::Draining;
         }
     }
 
     /// Returns whether the connection is draining and needs no more frames from the peer. Checked
     /// before each frame, so that the result does not depend on how the input was split across
     /// reads.
-    pub(super) fn has_said_all(&self) -> bool {
-        self.life == Life::Leaving && self.streams.values().all(Stream::is_told)
+    pub(super) fn is_drained(&self) -> bool {
+        self.lifecycle == Lifecycle::Draining && self.streams.values().all(Stream::is_forwarded)
     }
 
     /// Returns the reason that is reported for a stream that the peer abandoned. If the peer is a
     /// client, it has canceled its request.
-    pub(super) fn gone(&self) -> Reason {
+    pub(super) fn abandoned_reason(&self) -> Reason {
         match self.side {
             Side::Client => Reason::ConnectionLost,
             Side::Server => Reason::Canceled,
@@ -231,23 +231,24 @@ impl<A: Common> Connection<A> {
     }
 
     /// Closes a connection that has failed or is unusable.
-    pub(super) fn lose(&mut self, reason: Reason) {
-        let told = if reason == Reason::ConnectionLost { self.gone() } else { reason };
-        self.close(reason, told);
+    pub(super) fn close_lost(&mut self, reason: Reason) {
+        let stream_reason =
+            if reason == Reason::ConnectionLost { self.abandoned_reason() } else { reason };
+        self.close(reason, stream_reason);
     }
 
     /// Closes the connection immediately with `reason`, and fails the remaining streams with the
     /// second reason.
-    fn close(&mut self, reason: Reason, told: Reason) {
-        if self.life == Life::Closed {
+    fn close(&mut self, reason: Reason, stream_reason: Reason) {
+        if self.lifecycle == Lifecycle::Closed {
             return;
         }
-        self.life = Life::Closed;
-        self.fail_all(told, |_| true);
+        self.lifecycle = Lifecycle::Closed;
+        self.fail_all(stream_reason, |_| true);
         self.reading = Reading::Discard;
         self.input = BytesMut::new();
         self.timers.clear_all();
-        self.agenda = Agenda::new();
+        self.stream_timers = Agenda::new();
         self.lost = self.sender.clear();
         if self.lost > 0 {
             // Withdraw the FIN, so that truncated output does not appear complete.
@@ -257,42 +258,45 @@ impl<A: Common> Connection<A> {
     }
 
     /// Sends pending data, advances the shutdown if nothing is left to do, and updates the timers.
-    pub(super) fn settle(&mut self, moved: Moved) {
-        self.pump();
+    pub(super) fn settle(&mut self, moved: Activity) {
+        self.send_ready();
         let quiet = self.streams.is_empty() && self.sender.outbox.is_empty();
-        match self.life {
-            Life::Closed => return,
-            Life::Leaving if self.streams.is_empty() => {
+        match self.lifecycle {
+            Lifecycle::Closed => return,
+            Lifecycle::Draining if self.streams.is_empty() => {
                 if self.side == Side::Client && !self.eof {
                     self.put_goaway(0, Code::NoError);
                 }
                 self.finish(Reason::Closed);
             }
-            Life::Open | Life::Warned | Life::Leaving if self.eof && quiet => {
+            Lifecycle::Open | Lifecycle::GoAwaySent | Lifecycle::Draining if self.eof && quiet => {
                 self.finish(Reason::Closed);
             }
-            Life::Open | Life::Warned | Life::Leaving | Life::Closing(_) => {}
+            Lifecycle::Open
+            | Lifecycle::GoAwaySent
+            | Lifecycle::Draining
+            | Lifecycle::Closing(_) => {}
         }
-        if let Life::Closing(reason) = self.life
+        if let Lifecycle::Closing(reason) = self.lifecycle
             && self.sender.outbox.is_empty()
         {
             if self.eof {
-                return self.close(reason, self.gone());
+                return self.close(reason, self.abandoned_reason());
             }
             let now = self.clock.now();
             let last = *self.discard_until.get_or_insert(now + self.limits.discard_timeout);
             let linger = now + self.limits.linger_timeout;
-            if moved == Moved::In || self.timers.get(Timer::Linger).is_none() {
+            if moved == Activity::In || self.timers.get(Timer::Linger).is_none() {
                 self.timers.set(Timer::Linger, last.min(linger));
             }
         }
         self.set_timers(moved);
     }
 
-    fn set_timers(&mut self, moved: Moved) {
+    fn set_timers(&mut self, moved: Activity) {
         let limits = Arc::clone(&self.limits);
         let waits = !self.sender.outbox.is_empty();
-        self.time(Timer::Write, waits, moved == Moved::Out, limits.write_timeout);
+        self.time(Timer::Write, waits, moved == Activity::Out, limits.write_timeout);
         let progress = core::mem::take(&mut self.progress);
         // Tolerate a longer network stall while open streams depend on the connection.
         let alone = self.streams.is_empty();
@@ -304,14 +308,14 @@ impl<A: Common> Connection<A> {
         // Shorten the timer if the last stream has ended since it started.
         let sooner = self.timers.get(Timer::Frame).is_some_and(|at| at > self.clock.now() + rest);
         self.time(Timer::Frame, self.is_amid_frame(), progress || sooner, rest);
-        let open = !matches!(self.life, Life::Closing(_));
+        let open = !matches!(self.lifecycle, Lifecycle::Closing(_));
         // Only servers have an idle timer. A client's parent decides how long to keep an idle
         // connection.
         let serves = self.side == Side::Server;
         let idle = open && serves && self.streams.is_empty();
         self.time(Timer::Idle, idle, false, limits.idle_timeout);
         let half = open && serves && self.eof && !waits;
-        let any = matches!(moved, Moved::Out | Moved::Said);
+        let any = matches!(moved, Activity::Out | Activity::Submitted);
         self.time(Timer::HalfClose, half, any, limits.half_close_timeout);
     }
 
@@ -328,19 +332,19 @@ impl<A: Common> Connection<A> {
     pub(super) fn watch(&mut self, id: StreamId) {
         let stream = self.streams.get(&id);
         let late = stream.and_then(|stream| stream.deadline(&self.limits));
-        self.agenda.want(id, late.map(|(at, _)| at));
+        self.stream_timers.want(id, late.map(|(at, _)| at));
     }
 
     /// Returns the next stream that has timed out, and the kind of timeout.
-    pub(super) fn next_late(&mut self) -> Option<(StreamId, Late)> {
+    pub(super) fn next_timeout(&mut self) -> Option<(StreamId, Timeout)> {
         let now = self.clock.now();
-        while let Some(id) = self.agenda.pop(now) {
+        while let Some(id) = self.stream_timers.pop(now) {
             let Some(stream) = self.streams.get_mut(&id) else { continue };
             let lingers = self.side == Side::Client && stream.lingers.is_some();
             if self.sender.is_ready(id) || lingers && self.sender.holds(id) {
                 // Restart the wait: the stream is blocked by other streams or the socket, not by
                 // its window or the parent.
-                stream.waits_out = now;
+                stream.write_wait_start = now;
             }
             match stream.deadline(&self.limits) {
                 Some((at, late)) if at <= now => return Some((id, late)),
@@ -351,40 +355,43 @@ impl<A: Common> Connection<A> {
     }
 
     /// Handles one expired connection-level timer. Returns `false` if none has expired.
-    pub(super) fn fire(&mut self) -> bool {
+    pub(super) fn on_timeout(&mut self) -> bool {
         let Some(timer) = self.timers.pop(self.clock.now()) else { return false };
         match timer {
             Timer::Frame => {
                 let serves = self.side == Side::Server;
                 let reason = if serves { Reason::HeadTimeout } else { Reason::UpstreamTimeout };
                 self.put_goaway(self.last, Code::NoError);
-                self.fail_all(reason, |stream| !stream.is_over());
+                self.fail_all(reason, |stream| !stream.is_closed());
                 self.finish(reason);
             }
             Timer::Idle => {
                 self.put_goaway(self.last, Code::NoError);
                 self.finish(Reason::IdleTimeout);
             }
-            Timer::Write => self.lose(Reason::WriteTimeout),
-            Timer::Warned => self.leave(),
-            Timer::Silence => self.doubt(),
-            Timer::HalfClose => self.lose(Reason::ConnectionLost),
+            Timer::Write => self.close_lost(Reason::WriteTimeout),
+            Timer::GoAwaySent => self.send_final_goaway(),
+            Timer::Silence => self.on_silence_timeout(),
+            Timer::HalfClose => self.close_lost(Reason::ConnectionLost),
             Timer::Linger => {
-                let reason =
-                    if let Life::Closing(reason) = self.life { reason } else { Reason::Closed };
-                self.close(reason, self.gone());
+                let reason = if let Lifecycle::Closing(reason) = self.lifecycle {
+                    reason
+                } else {
+                    Reason::Closed
+                };
+                self.close(reason, self.abandoned_reason());
             }
         }
         true
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        [self.timers.deadline(), self.agenda.deadline()].into_iter().flatten().min()
+        [self.timers.deadline(), self.stream_timers.deadline()].into_iter().flatten().min()
     }
 }
 
 /// The payload of the PING whose acknowledgment proves that the peer has received the first GOAWAY.
-pub(super) const LEAVING: [u8; 8] = *b"leaving\0";
+pub(super) const SHUTDOWN_PING: [u8; 8] = *b"leaving\0";
 
 /// Minimum capacity of the list of recently reset streams. A peer receives a reset long before it
 /// can open this many more streams.

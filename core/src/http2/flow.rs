@@ -17,7 +17,7 @@ pub(super) enum End {
     Plain,
     Trailers(Box<Fields>),
     /// The end of the body has been passed on, to the parent or to the outbox.
-    Told,
+    Forwarded,
 }
 
 /// A body that is received from the peer.
@@ -30,7 +30,7 @@ pub(super) struct Incoming {
     /// The stream's receive window: the number of bytes that the peer may still send.
     window: usize,
     /// The number of bytes remaining, if the head declares a length.
-    lacking: Option<u64>,
+    remaining: Option<u64>,
     end: End,
     /// Whether delivery is paused until the parent accepts or declines an upgrade.
     paused: bool,
@@ -50,13 +50,13 @@ pub(super) enum Piece {
 impl Incoming {
     /// Creates an incoming body with a receive window of `window` bytes and an optional declared
     /// length. If `end` is set, the message has no body.
-    pub(super) fn new(window: usize, lacking: Option<u64>, end: bool) -> Self {
-        let end = if end { End::Told } else { End::Open };
+    pub(super) fn new(window: usize, remaining: Option<u64>, end: bool) -> Self {
+        let end = if end { End::Forwarded } else { End::Open };
         Self {
             held: BytesMut::new(),
             credit: 0,
             window,
-            lacking,
+            remaining,
             end,
             paused: false,
             dropped: false,
@@ -71,12 +71,12 @@ impl Incoming {
 
     /// Starts the body when its head arrives, with an optional declared length. If `end` is set,
     /// the message has no body.
-    pub(super) fn begin(&mut self, lacking: Option<u64>, end: bool) -> Result<(), Code> {
-        if end && lacking.is_some_and(|lacking| lacking > 0) {
+    pub(super) fn begin(&mut self, remaining: Option<u64>, end: bool) -> Result<(), Code> {
+        if end && remaining.is_some_and(|remaining| remaining > 0) {
             return Err(Code::Protocol);
         }
-        self.lacking = lacking;
-        self.end = if end { End::Told } else { End::Open };
+        self.remaining = remaining;
+        self.end = if end { End::Forwarded } else { End::Open };
         Ok(())
     }
 
@@ -107,9 +107,9 @@ impl Incoming {
             return Err(if self.has_ended() { Code::StreamClosed } else { Code::Protocol });
         }
         self.window = self.window.checked_sub(count).ok_or(Code::FlowControl)?;
-        if let Some(lacking) = &mut self.lacking {
+        if let Some(remaining) = &mut self.remaining {
             let data = u64::try_from(count.saturating_sub(padding)).unwrap_or(u64::MAX);
-            *lacking = lacking.checked_sub(data).ok_or(Code::Protocol)?;
+            *remaining = remaining.checked_sub(data).ok_or(Code::Protocol)?;
         }
         Ok(())
     }
@@ -132,7 +132,7 @@ impl Incoming {
         if !self.is_open() {
             return Err(Code::StreamClosed);
         }
-        if self.lacking.is_some_and(|lacking| lacking > 0) {
+        if self.remaining.is_some_and(|remaining| remaining > 0) {
             return Err(Code::Protocol);
         }
         self.end = trailers.map_or(End::Plain, |fields| End::Trailers(Box::new(fields)));
@@ -148,7 +148,7 @@ impl Incoming {
 
     /// Returns the next piece to deliver to the parent, within credit.
     pub(super) fn take(&mut self) -> Option<Piece> {
-        let last = usize::from(self.holds_end && self.lacking == Some(0));
+        let last = usize::from(self.holds_end && self.remaining == Some(0));
         let count = self.held.len().saturating_sub(last).min(self.allowed());
         if self.paused || self.dropped || count == 0 && !self.held.is_empty() {
             return None;
@@ -161,14 +161,14 @@ impl Incoming {
         if !self.held.is_empty() || self.holds_end {
             return (count > 0).then_some(Piece::Data(bytes, false));
         }
-        match core::mem::replace(&mut self.end, End::Told) {
+        match core::mem::replace(&mut self.end, End::Forwarded) {
             End::Plain => Some(Piece::Data(bytes, true)),
             end @ End::Trailers(_) if !bytes.is_empty() => {
                 self.end = end;
                 Some(Piece::Data(bytes, false))
             }
             End::Trailers(fields) => Some(Piece::Trailers(*fields)),
-            end @ (End::Before | End::Open | End::Told) => {
+            end @ (End::Before | End::Open | End::Forwarded) => {
                 self.end = end;
                 (!bytes.is_empty()).then_some(Piece::Data(bytes, false))
             }
@@ -228,8 +228,8 @@ impl Incoming {
 
     /// Returns whether nothing is left to deliver, because the body was delivered completely or is
     /// discarded.
-    pub(super) fn is_told(&self) -> bool {
-        self.dropped || matches!(self.end, End::Told)
+    pub(super) fn is_forwarded(&self) -> bool {
+        self.dropped || matches!(self.end, End::Forwarded)
     }
 }
 
@@ -243,7 +243,7 @@ pub(super) struct Outgoing {
     /// (RFC 9113, section 6.9.2).
     pub(super) window: i64,
     /// The number of bytes that the parent still has to submit, if the head declares a length.
-    lacking: Option<u64>,
+    remaining: Option<u64>,
     end: End,
     /// Whether the message must not have a body, so that submitted data is discarded.
     pub(super) bodiless: bool,
@@ -251,7 +251,7 @@ pub(super) struct Outgoing {
 
 /// The error for a body whose length differs from the declared length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Mismatch;
+pub(super) struct LengthMismatch;
 
 impl Outgoing {
     /// Creates an outgoing body with a send window of `window` bytes.
@@ -260,7 +260,7 @@ impl Outgoing {
             queue: VecDeque::new(),
             queued: 0,
             window,
-            lacking: None,
+            remaining: None,
             end: End::Before,
             bodiless: false,
         }
@@ -268,23 +268,27 @@ impl Outgoing {
 
     /// Starts the body when its head is sent, with an optional declared length. If `end` is set,
     /// the message has no body.
-    pub(super) fn begin(&mut self, lacking: Option<u64>, end: bool) -> Result<(), Mismatch> {
-        if end && lacking.is_some_and(|lacking| lacking > 0) {
-            return Err(Mismatch);
+    pub(super) fn begin(
+        &mut self,
+        remaining: Option<u64>,
+        end: bool,
+    ) -> Result<(), LengthMismatch> {
+        if end && remaining.is_some_and(|remaining| remaining > 0) {
+            return Err(LengthMismatch);
         }
-        self.lacking = lacking;
-        self.end = if end { End::Told } else { End::Open };
+        self.remaining = remaining;
+        self.end = if end { End::Forwarded } else { End::Open };
         Ok(())
     }
 
     /// Queues a piece of the body. Fails if it exceeds the declared length.
-    pub(super) fn write(&mut self, bytes: BytesMut) -> Result<(), Mismatch> {
+    pub(super) fn write(&mut self, bytes: BytesMut) -> Result<(), LengthMismatch> {
         if !self.is_open() || bytes.is_empty() || self.bodiless {
             return Ok(());
         }
-        if let Some(lacking) = &mut self.lacking {
+        if let Some(remaining) = &mut self.remaining {
             let count = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-            *lacking = lacking.checked_sub(count).ok_or(Mismatch)?;
+            *remaining = remaining.checked_sub(count).ok_or(LengthMismatch)?;
         }
         self.queued = self.queued.saturating_add(bytes.len());
         match self.queue.back_mut() {
@@ -295,12 +299,12 @@ impl Outgoing {
     }
 
     /// Ends the body. Fails if it is shorter than declared.
-    pub(super) fn finish(&mut self, trailers: Option<Fields>) -> Result<(), Mismatch> {
+    pub(super) fn finish(&mut self, trailers: Option<Fields>) -> Result<(), LengthMismatch> {
         if !self.is_open() {
             return Ok(());
         }
-        if self.lacking.is_some_and(|lacking| lacking > 0) {
-            return Err(Mismatch);
+        if self.remaining.is_some_and(|remaining| remaining > 0) {
+            return Err(LengthMismatch);
         }
         self.end = trailers.map_or(End::Plain, |fields| End::Trailers(Box::new(fields)));
         Ok(())
@@ -333,7 +337,7 @@ impl Outgoing {
         self.queued = self.queued.saturating_sub(count);
         self.window -= i64::try_from(count).unwrap_or(i64::MAX);
         if self.queued == 0 && matches!(self.end, End::Plain) {
-            self.end = End::Told;
+            self.end = End::Forwarded;
         }
     }
 
@@ -342,9 +346,9 @@ impl Outgoing {
         if self.queued > 0 || !matches!(self.end, End::Trailers(_)) {
             return None;
         }
-        match core::mem::replace(&mut self.end, End::Told) {
+        match core::mem::replace(&mut self.end, End::Forwarded) {
             End::Trailers(fields) => Some(*fields),
-            End::Before | End::Open | End::Plain | End::Told => None,
+            End::Before | End::Open | End::Plain | End::Forwarded => None,
         }
     }
 
@@ -352,7 +356,7 @@ impl Outgoing {
     pub(super) fn discard(&mut self) {
         self.queue = VecDeque::new();
         self.queued = 0;
-        self.end = End::Told;
+        self.end = End::Forwarded;
     }
 
     /// Returns whether the parent may still submit body data.
@@ -361,8 +365,8 @@ impl Outgoing {
     }
 
     /// Returns whether the whole body has been moved to the outbox or discarded.
-    pub(super) fn is_told(&self) -> bool {
-        matches!(self.end, End::Told)
+    pub(super) fn is_forwarded(&self) -> bool {
+        matches!(self.end, End::Forwarded)
     }
 
     /// Returns whether data or the end of the body is waiting to be framed.

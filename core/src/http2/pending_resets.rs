@@ -6,7 +6,7 @@
 //! to acknowledge each batch.
 
 use super::StreamId;
-use super::budget::Budget;
+use super::budget::TokenBucket;
 use crate::time::Instant;
 use alloc::collections::VecDeque;
 
@@ -17,13 +17,13 @@ pub(super) struct PendingResets {
     /// limit.
     waiting: VecDeque<StreamId>,
     /// The number of resets sent since the server last acknowledged a batch.
-    told: usize,
-    budget: Budget,
+    batch_len: usize,
+    budget: TokenBucket,
 }
 
 impl PendingResets {
     pub(super) fn new(now: Instant) -> Self {
-        Self { waiting: VecDeque::new(), told: 0, budget: Budget::of_own_resets(now) }
+        Self { waiting: VecDeque::new(), batch_len: 0, budget: TokenBucket::for_own_resets(now) }
     }
 
     /// Queues the reset for a canceled request.
@@ -45,18 +45,18 @@ impl PendingResets {
     /// Returns the next stream to reset, unless the current batch is full.
     pub(super) fn next(&mut self) -> Option<StreamId> {
         let next = if self.is_full() { None } else { self.waiting.pop_front() };
-        self.told += usize::from(next.is_some());
+        self.batch_len += usize::from(next.is_some());
         next
     }
 
     /// Returns whether the server must acknowledge the current batch before more resets are sent.
     pub(super) const fn is_full(&self) -> bool {
-        self.told >= TOLD_MAX
+        self.batch_len >= BATCH_MAX
     }
 
     /// Starts a new batch after the server has acknowledged the previous one.
-    pub(super) const fn read(&mut self) {
-        self.told = 0;
+    pub(super) const fn acknowledge(&mut self) {
+        self.batch_len = 0;
     }
 
     /// Returns the number of canceled streams whose reset has not been sent.
@@ -67,4 +67,4 @@ impl PendingResets {
 
 /// Maximum number of resets per batch: half the limit of the `h2` crate, which is the strictest
 /// server.
-const TOLD_MAX: usize = 10;
+const BATCH_MAX: usize = 10;

@@ -1,9 +1,9 @@
 //! Parsing of incoming HTTP/2 frames (RFC 9113, sections 4 to 6).
 
 use super::StreamId;
-use super::actions::Common;
+use super::actions::CommonAction;
 use super::connection::{Connection, Side, WINDOW};
-use super::ending::{Life, Timer};
+use super::ending::{Lifecycle, Timer};
 use super::frame::{
     self, ACK, Code, END_HEADERS, END_STREAM, HEAD_BYTES, Head, Kind, MAX_31, PADDED, PAYLOAD_MAX,
     PRIORITY,
@@ -43,7 +43,7 @@ pub(super) struct Block {
     stream: StreamId,
     end: bool,
     /// Whether the HEADERS frame made the stream depend on itself, which is an error.
-    loops: bool,
+    self_dependent: bool,
     text: BytesMut,
     frames: usize,
 }
@@ -66,7 +66,7 @@ enum Step {
     Event(Event),
 }
 
-impl<A: Common> Connection<A> {
+impl<A: CommonAction> Connection<A> {
     /// Buffers received bytes. Afterwards, call [`next_event`](Self::next_event) until it returns
     /// `None`.
     pub(super) fn receive(&mut self, bytes: BytesMut) {
@@ -76,7 +76,7 @@ impl<A: Common> Connection<A> {
     /// Processes buffered frames until a header block is complete or the input runs out.
     pub(super) fn next_event(&mut self) -> Option<Event> {
         loop {
-            if self.has_said_all() {
+            if self.is_drained() {
                 self.reading = Reading::Discard;
             }
             match self.read() {
@@ -197,24 +197,24 @@ impl<A: Common> Connection<A> {
             return Ok(None);
         }
         let Some(stream) = self.live(id) else {
-            if self.is_unborn(id) {
+            if self.is_idle_stream(id) {
                 return Err(Code::Protocol);
             }
             if self.side == Side::Client {
-                return self.overhear(id, head.has(END_STREAM)).map(|()| None);
+                return self.ignore_late_frame(id, head.has(END_STREAM)).map(|()| None);
             }
-            self.break_stream(id, Code::StreamClosed)?;
+            self.stream_error(id, Code::StreamClosed)?;
             return Ok(None);
         };
         match stream.incoming.begin_frame(head.len, padding) {
             Ok(()) => Ok(Some(id)),
-            Err(code) => self.break_stream(id, code).map(|()| None),
+            Err(code) => self.stream_error(id, code).map(|()| None),
         }
     }
 
     /// Ignores a frame on a stream that this client has abandoned. The server may not have received
     /// the reset yet.
-    fn overhear(&mut self, id: StreamId, end: bool) -> Result<(), Code> {
+    fn ignore_late_frame(&mut self, id: StreamId, end: bool) -> Result<(), Code> {
         if end {
             self.pending_resets.forget(id);
         }
@@ -225,12 +225,12 @@ impl<A: Common> Connection<A> {
     /// regardless of the stream's state, so that a stalled stream cannot block the others.
     fn take_window(&mut self, count: usize) -> Result<(), Code> {
         self.window = self.window.checked_sub(count).ok_or(Code::FlowControl)?;
-        self.widen();
+        self.replenish_window();
         Ok(())
     }
 
     /// Sends `WINDOW_UPDATE` for the connection once more than half of its receive window is used.
-    pub(super) fn widen(&mut self) {
+    pub(super) fn replenish_window(&mut self) {
         let most = usize::try_from(MAX_31).unwrap_or(usize::MAX);
         let most = self.limits.window_bytes_max.clamp(WINDOW, most);
         let more = most - self.window.min(most);
@@ -254,8 +254,8 @@ impl<A: Common> Connection<A> {
             let bytes = cut_off(&mut self.input, count);
             let stream = data.stream.and_then(|id| self.streams.get_mut(&id));
             if let Some(stream) = stream.filter(|stream| stream.incoming.is_open()) {
-                stream.waits_in = self.clock.now();
-                stream.permission = Duration::ZERO;
+                stream.read_wait_start = self.clock.now();
+                stream.continue_timeout = Duration::ZERO;
                 stream.incoming.arrive(bytes);
             }
         } else {
@@ -281,10 +281,10 @@ impl<A: Common> Connection<A> {
             && stream.incoming.is_open()
             && let Err(code) = stream.incoming.finish(None)
         {
-            return self.break_stream(id, code);
+            return self.stream_error(id, code);
         }
         if data.end {
-            self.heard_all(id);
+            self.on_receive_end(id);
         }
         self.deliver(id);
         self.grant(id);
@@ -296,7 +296,7 @@ impl<A: Common> Connection<A> {
         if head.stream == 0 {
             return Err(Code::Protocol);
         }
-        let (mut padding, mut loops) = (0, false);
+        let (mut padding, mut self_dependent) = (0, false);
         if head.has(PADDED) {
             padding = usize::from(*payload.first().ok_or(Code::FrameSize)?);
             payload.advance(1);
@@ -305,16 +305,17 @@ impl<A: Common> Connection<A> {
             // Priorities are deprecated and ignored (RFC 9113, section 5.3), but a stream must not
             // depend on itself (RFC 7540, section 5.3.1).
             let priority = payload.get(..5).ok_or(Code::FrameSize)?;
-            loops = frame::number(priority) == head.stream;
+            self_dependent = frame::number(priority) == head.stream;
             payload.advance(5);
         }
         payload.truncate(payload.len().checked_sub(padding).ok_or(Code::Protocol)?);
         let end = head.has(END_STREAM);
         if head.has(END_HEADERS) {
-            return self.section(head.stream, end, loops, &payload);
+            return self.section(head.stream, end, self_dependent, &payload);
         }
         unpin(&mut payload);
-        self.block = Some(Block { stream: head.stream, end, loops, text: payload, frames: 1 });
+        self.block =
+            Some(Block { stream: head.stream, end, self_dependent, text: payload, frames: 1 });
         Ok(Step::More)
     }
 
@@ -333,7 +334,7 @@ impl<A: Common> Connection<A> {
         }
         let Some(block) = self.block.take() else { return Err(Code::Protocol) };
         self.progress = true;
-        self.section(block.stream, block.end, block.loops, &block.text)
+        self.section(block.stream, block.end, block.self_dependent, &block.text)
     }
 
     /// Decodes a complete header block. Blocks of ignored streams are decoded too, because later
@@ -343,13 +344,13 @@ impl<A: Common> Connection<A> {
         &mut self,
         stream: StreamId,
         end: bool,
-        loops: bool,
+        self_dependent: bool,
         block: &[u8],
     ) -> Result<Step, Code> {
-        let (count, bytes) = self.extent;
+        let (count, bytes) = self.size_hint;
         let mut section = Section::with_capacity(count + SPARE_FIELDS, bytes + SPARE_BYTES);
-        if loops {
-            section.spoil();
+        if self_dependent {
+            section.mark_malformed();
         }
         let limits = &self.limits;
         let read = self.decoder.decode(block, |name, value| section.add(name, value, limits));
@@ -358,20 +359,20 @@ impl<A: Common> Connection<A> {
             return Ok(Step::More);
         }
         if self.live(stream).is_none() {
-            if self.side == Side::Client && !self.is_unborn(stream) {
-                return self.overhear(stream, end).map(|()| Step::More);
+            if self.side == Side::Client && !self.is_idle_stream(stream) {
+                return self.ignore_late_frame(stream, end).map(|()| Step::More);
             }
             if self.side == Side::Client || stream <= self.last || stream.is_multiple_of(2) {
                 return Err(Code::Protocol);
             }
-            if self.life == Life::Leaving {
+            if self.lifecycle == Lifecycle::Draining {
                 // The final GOAWAY already informs the client that this stream will not be
                 // processed.
                 self.ignore(stream);
                 return Ok(Step::More);
             }
-            let (count, bytes) = section.extent();
-            self.extent = (count.min(EXTENT_MAX.0), bytes.min(EXTENT_MAX.1));
+            let (count, bytes) = section.size_hint();
+            self.size_hint = (count.min(SIZE_HINT_MAX.0), bytes.min(SIZE_HINT_MAX.1));
             self.last = stream;
             self.timers.clear(Timer::Idle);
         }
@@ -388,4 +389,4 @@ const SPARE_FIELDS: usize = 8;
 const SPARE_BYTES: usize = 384;
 
 /// Upper bounds for the field count and byte size that are used to preallocate a head.
-const EXTENT_MAX: (usize, usize) = (100, 4096);
+const SIZE_HINT_MAX: (usize, usize) = (100, 4096);

@@ -21,7 +21,7 @@ pub(super) struct Section {
     pseudo: [Option<Span>; PSEUDO.len()],
     /// The section's size so far, as defined in RFC 9113, section 6.5.2.
     size: usize,
-    flaw: Option<Flaw>,
+    flaw: Option<ParseError>,
     /// Whether leading or trailing whitespace was removed from a value. In a request, only gRPC may
     /// have such whitespace.
     trimmed: bool,
@@ -29,7 +29,7 @@ pub(super) struct Section {
 
 /// The reason why a field section was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Flaw {
+pub(super) enum ParseError {
     /// The section is malformed, so the stream is reset.
     Malformed,
     /// The section arrived after the peer had ended the stream.
@@ -40,7 +40,7 @@ pub(super) enum Flaw {
 
 /// A validated request head and the properties derived from it.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct ParsedRequest {
     pub(super) head: RequestHead,
     /// The declared length of the body, if any.
     pub(super) length: Option<u64>,
@@ -56,8 +56,8 @@ impl Section {
     }
 
     /// Marks the section as malformed, regardless of its fields.
-    pub(super) const fn spoil(&mut self) {
-        self.flaw = Some(Flaw::Malformed);
+    pub(super) const fn mark_malformed(&mut self) {
+        self.flaw = Some(ParseError::Malformed);
     }
 
     /// Adds a decoded field. After the first error, further fields are ignored.
@@ -69,9 +69,9 @@ impl Section {
         if self.size > limits.head_bytes || self.fields.len() >= limits.head_fields {
             let target = name == b":path" && value.len() > limits.head_bytes / 2;
             let reason = if target { Reason::TargetTooLong } else { Reason::HeadTooLarge };
-            self.flaw = Some(Flaw::Refused(reason));
+            self.flaw = Some(ParseError::Refused(reason));
         } else if !self.keep(name, value) {
-            self.flaw = Some(Flaw::Malformed);
+            self.flaw = Some(ParseError::Malformed);
         }
     }
 
@@ -93,7 +93,7 @@ impl Section {
         }
         let lower = !name.iter().any(u8::is_ascii_uppercase);
         let trailers = name == b"te" && value.eq_ignore_ascii_case(b"trailers");
-        let hop = name == b"te" || is_of_connection(name);
+        let hop = name == b"te" || is_connection_specific(name);
         if !lower || !valid_name(name) || hop && !trailers {
             return false;
         }
@@ -105,7 +105,7 @@ impl Section {
     /// Returns whether the section is a HEAD request, whose response has no body.
     pub(super) fn is_head(&self) -> bool {
         let [method, ..] = self.pseudo;
-        self.said(method) == Some(b"HEAD")
+        self.pseudo_value(method) == Some(b"HEAD")
     }
 
     /// Returns whether the fields stored so far have a gRPC content type.
@@ -114,7 +114,7 @@ impl Section {
     }
 
     /// Returns the section's field count and byte size, for preallocating the next section.
-    pub(super) fn extent(&self) -> (usize, usize) {
+    pub(super) fn size_hint(&self) -> (usize, usize) {
         (self.fields.len(), self.size.saturating_sub(self.fields.len() * FIELD_BYTES))
     }
 
@@ -124,26 +124,26 @@ impl Section {
         mut self,
         end: bool,
         key: impl FnOnce() -> String,
-    ) -> Result<Asked, Flaw> {
+    ) -> Result<ParsedRequest, ParseError> {
         if self.trimmed && !self.is_grpc() {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         }
         self.check()?;
         let [method, scheme, authority, path, protocol, status] = self.pseudo;
-        let method = self.said(method).ok_or(Flaw::Malformed)?;
-        let mut method = Method::from_bytes(method).map_err(|_| Flaw::Malformed)?;
+        let method = self.pseudo_value(method).ok_or(ParseError::Malformed)?;
+        let mut method = Method::from_bytes(method).map_err(|_| ParseError::Malformed)?;
         if status.is_some() || protocol.is_some() && method != Method::CONNECT {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         }
         if method == Method::CONNECT && protocol.is_none() {
             let whole = scheme.is_none() && path.is_none() && authority.is_some();
-            return Err(if whole { NOT_IMPLEMENTED } else { Flaw::Malformed });
+            return Err(if whole { NOT_IMPLEMENTED } else { ParseError::Malformed });
         }
-        let scheme = self.said(scheme).ok_or(Flaw::Malformed)?;
+        let scheme = self.pseudo_value(scheme).ok_or(ParseError::Malformed)?;
         if ![&b"http"[..], b"https"].iter().any(|known| known.eq_ignore_ascii_case(scheme)) {
-            return Err(Flaw::Refused(Reason::BadRequest));
+            return Err(ParseError::Refused(Reason::BadRequest));
         }
-        let target = self.target(path.ok_or(Flaw::Malformed)?)?;
+        let target = self.target(path.ok_or(ParseError::Malformed)?)?;
         self.take_host(authority)?;
         self.join_cookies();
         if self.fields.get("te").is_some() {
@@ -161,83 +161,83 @@ impl Section {
             self.fields.push(b"sec-websocket-key", key().as_bytes());
         }
         let head = RequestHead::from_text(method, target, self.fields);
-        let body = framing::request(&head, Version::HTTP_2).map_err(Flaw::Refused)?;
+        let body = framing::request(&head, Version::HTTP_2).map_err(ParseError::Refused)?;
         let length = match body {
             framing::Body::Length(length) => Some(length),
             framing::Body::None | framing::Body::Chunked | framing::Body::UntilClose => None,
         };
         if upgrade && (end || length.is_some()) || end && length.is_some_and(|length| length > 0) {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         }
         if !end && head.method == Method::TRACE {
-            return Err(Flaw::Refused(Reason::BadRequest));
+            return Err(ParseError::Refused(Reason::BadRequest));
         }
-        Ok(Asked { head, length, upgrade })
+        Ok(ParsedRequest { head, length, upgrade })
     }
 
     /// Converts the section to a response head (RFC 9113, section 8.3.2).
-    pub(super) fn into_response(self) -> Result<ResponseHead, Flaw> {
+    pub(super) fn into_response(self) -> Result<ResponseHead, ParseError> {
         self.check()?;
         let [method, scheme, authority, path, protocol, status] = self.pseudo;
         let asks = [method, scheme, authority, path, protocol].iter().any(Option::is_some);
-        let status = self.said(status).filter(|status| status.len() == 3 && !asks);
+        let status = self.pseudo_value(status).filter(|status| status.len() == 3 && !asks);
         let status = status.and_then(|status| StatusCode::from_bytes(status).ok());
         // HTTP/2 does not support 101 Switching Protocols (RFC 9113, section 8.6).
         let status = status.filter(|status| *status != StatusCode::SWITCHING_PROTOCOLS);
-        let status = status.ok_or(Flaw::Malformed)?;
+        let status = status.ok_or(ParseError::Malformed)?;
         let phrase = status.canonical_reason().unwrap_or_default();
         Ok(ResponseHead::new(status, phrase.as_bytes(), self.fields))
     }
 
     /// Converts the section to trailers (RFC 9113, section 8.1), and removes fields that are only
     /// valid in a head.
-    pub(super) fn into_trailers(mut self, reader: Side) -> Result<Fields, Flaw> {
+    pub(super) fn into_trailers(mut self, reader: Side) -> Result<Fields, ParseError> {
         self.check()?;
         if self.pseudo.iter().any(Option::is_some) {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         }
         match reader {
             Side::Client => rules::strip_response_trailers(&mut self.fields),
-            Side::Server if self.trimmed => return Err(Flaw::Malformed),
+            Side::Server if self.trimmed => return Err(ParseError::Malformed),
             Side::Server => rules::strip_trailers(&mut self.fields),
         }
         Ok(self.fields)
     }
 
-    fn check(&self) -> Result<(), Flaw> {
+    fn check(&self) -> Result<(), ParseError> {
         self.flaw.map_or(Ok(()), Err)
     }
 
-    fn said(&self, pseudo: Option<Span>) -> Option<&[u8]> {
+    fn pseudo_value(&self, pseudo: Option<Span>) -> Option<&[u8]> {
         pseudo.map(|span| self.fields.at(span))
     }
 
     /// Converts `:path` to a request target in origin form, or `*` for OPTIONS. As in HTTP/1,
     /// non-ASCII characters that a client sent unescaped are percent-encoded.
-    fn target(&mut self, path: Span) -> Result<Span, Flaw> {
+    fn target(&mut self, path: Span) -> Result<Span, ParseError> {
         let text = self.fields.at(path);
         if !matches!(text, [b'/', ..] | b"*") {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         }
         if valid_target(text) {
             return Ok(path);
         }
         let escaped = escape(text);
         if core::str::from_utf8(text).is_err() || !valid_target(&escaped) {
-            return Err(Flaw::Refused(Reason::BadRequest));
+            return Err(ParseError::Refused(Reason::BadRequest));
         }
         Ok(self.fields.append(&escaped))
     }
 
     /// Inserts `:authority` as the first header, `host`. If the request has both, they must match,
     /// or different recipients could route it to different hosts.
-    fn take_host(&mut self, authority: Option<Span>) -> Result<(), Flaw> {
+    fn take_host(&mut self, authority: Option<Span>) -> Result<(), ParseError> {
         let Some(authority) = authority else { return Ok(()) };
         let named = self.fields.at(authority);
         let differs = |host: &[u8]| !host.eq_ignore_ascii_case(named);
         let twice = self.fields.all("host").nth(1).is_some();
         if !valid_authority(named) || twice || self.fields.get("host").is_some_and(differs) {
-            return Err(Flaw::Malformed);
+            return Err(ParseError::Malformed);
         }
         self.fields.retain(|name, _| name != b"host");
         self.fields.push_at(b"host", authority);
@@ -259,13 +259,13 @@ impl Section {
 }
 
 /// Returns whether a field is connection-specific, which HTTP/2 forbids (RFC 9113, section 8.2.2).
-fn is_of_connection(name: &[u8]) -> bool {
+fn is_connection_specific(name: &[u8]) -> bool {
     const NAMES: [&[u8]; 5] =
         [b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"];
     NAMES.contains(&name)
 }
 
-const NOT_IMPLEMENTED: Flaw = Flaw::Refused(Reason::NotImplemented);
+const NOT_IMPLEMENTED: ParseError = ParseError::Refused(Reason::NotImplemented);
 
 /// The known pseudo-headers (RFC 9113, sections 8.3.1 and 8.3.2; RFC 8441, section 4).
 const PSEUDO: [&[u8]; 6] =

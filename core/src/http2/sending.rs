@@ -15,7 +15,7 @@ use bytes::Buf as _;
 pub(super) struct Sender {
     pub(super) outbox: Outbox,
     /// The total number of bytes that the socket has accepted.
-    gone: u64,
+    bytes_sent: u64,
     /// Markers for the stream frames in the outbox, oldest first.
     marks: VecDeque<Mark>,
     encoder: Encoder,
@@ -47,7 +47,7 @@ impl Sender {
     pub(super) fn new() -> Self {
         Self {
             outbox: Outbox::new(),
-            gone: 0,
+            bytes_sent: 0,
             marks: VecDeque::new(),
             encoder: Encoder::new(),
             block: Vec::new(),
@@ -84,7 +84,7 @@ impl Sender {
             (kind, flags) = (Kind::Continuation, 0);
         }
         self.mark(stream, 0, end);
-        if self.block.capacity() > BLOCK_KEPT {
+        if self.block.capacity() > BLOCK_CAPACITY_MAX {
             self.block = Vec::new();
         }
     }
@@ -140,19 +140,19 @@ impl Sender {
     pub(super) fn sent(&mut self, count: usize) -> bool {
         let count = count.min(self.outbox.len());
         self.outbox.advance(count);
-        self.gone += u64::try_from(count).unwrap_or_default();
+        self.bytes_sent += u64::try_from(count).unwrap_or_default();
         count > 0
     }
 
     /// Removes and returns the marker of the next frame that the socket has accepted completely.
-    pub(super) fn next_gone(&mut self) -> Option<Mark> {
-        self.marks.pop_front_if(|mark| mark.at <= self.gone)
+    pub(super) fn next_sent(&mut self) -> Option<Mark> {
+        self.marks.pop_front_if(|mark| mark.at <= self.bytes_sent)
     }
 
     /// Returns the streams with frames in the committed part of the outbox. Those frames may have
     /// been sent, although the driver has not reported it yet.
     pub(super) fn sealed(&self) -> BTreeSet<StreamId> {
-        let until = self.gone + u64::try_from(self.outbox.committed()).unwrap_or_default();
+        let until = self.bytes_sent + u64::try_from(self.outbox.committed()).unwrap_or_default();
         self.marks.iter().take_while(|mark| mark.at <= until).map(|mark| mark.stream).collect()
     }
 
@@ -169,7 +169,7 @@ impl Sender {
     }
 
     fn mark(&mut self, stream: StreamId, taken: usize, last: bool) {
-        let at = self.gone + u64::try_from(self.outbox.len()).unwrap_or_default();
+        let at = self.bytes_sent + u64::try_from(self.outbox.len()).unwrap_or_default();
         self.marks.push_back(Mark { at, stream, taken, last });
     }
 }
@@ -178,4 +178,4 @@ impl Sender {
 pub(super) const WINDOW: i64 = 65_535;
 
 /// The header block buffer is deallocated after use if its capacity exceeds this size.
-const BLOCK_KEPT: usize = 4096;
+const BLOCK_CAPACITY_MAX: usize = 4096;

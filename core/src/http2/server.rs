@@ -23,15 +23,15 @@
 //! [`http1::server`]: crate::http1::server
 
 use super::StreamId;
-use super::connection::{Connection, Moved, Side};
+use super::connection::{Activity, Connection, Side};
 use super::flow::Incoming;
 use super::frame::Code;
 use super::receiving::Event;
-use super::section::{Asked, Flaw, Section};
+use super::section::{ParseError, ParsedRequest, Section};
 use super::settings;
-use super::stream::{Late, Upgrade};
+use super::stream::{Timeout, Upgrade};
 use crate::head::{Fields, ResponseHead};
-use crate::http1::rules::{self, Named};
+use crate::http1::rules::{self, ConnectionOptions};
 use crate::http1::{framing, server::Request};
 use crate::limits::Limits;
 use crate::outbox::Outbox;
@@ -150,7 +150,7 @@ impl Machine {
             (settings::MAX_HEADER_LIST_SIZE, conn.limits.head_bytes),
             (settings::ENABLE_CONNECT_PROTOCOL, 1),
         ]);
-        conn.widen();
+        conn.replenish_window();
         Self { conn, keys: seed.roll(), wall: None }
     }
 
@@ -173,7 +173,8 @@ impl Machine {
     /// waiting for `100 Continue`. `body_timeout` limits this wait.
     pub fn owes_body(&self, stream: StreamId) -> bool {
         let stream = self.conn.streams.get(&stream);
-        stream.is_some_and(|stream| stream.incoming.is_wanted() && stream.permission.is_zero())
+        stream
+            .is_some_and(|stream| stream.incoming.is_wanted() && stream.continue_timeout.is_zero())
     }
 
     /// Returns whether all progress depends on the client, which has to read output or continue
@@ -211,10 +212,10 @@ impl Machine {
             };
             let code = match taken {
                 Ok(()) => continue,
-                Err(Flaw::Malformed) => Code::Protocol,
-                Err(Flaw::Late) => Code::StreamClosed,
-                Err(Flaw::Refused(Reason::StreamLimit)) => Code::RefusedStream,
-                Err(Flaw::Refused(reason)) => {
+                Err(ParseError::Malformed) => Code::Protocol,
+                Err(ParseError::Late) => Code::StreamClosed,
+                Err(ParseError::Refused(Reason::StreamLimit)) => Code::RefusedStream,
+                Err(ParseError::Refused(reason)) => {
                     if !known {
                         let window = self.conn.stream_window();
                         let stream = self.conn.open(stream, Incoming::new(window, None, end));
@@ -229,27 +230,27 @@ impl Machine {
                     continue;
                 }
             };
-            if let Err(code) = self.conn.break_stream(stream, code) {
+            if let Err(code) = self.conn.stream_error(stream, code) {
                 self.conn.refuse(code);
             }
         }
     }
 
     /// Validates a request head and opens its stream.
-    fn begin(&mut self, id: StreamId, section: Section, end: bool) -> Result<(), Flaw> {
+    fn begin(&mut self, id: StreamId, section: Section, end: bool) -> Result<(), ParseError> {
         let conn = &mut self.conn;
         let limits = Arc::clone(&conn.limits);
         if conn.streams.len() + conn.canceled.len() >= streams_max(&limits) {
-            return Err(Flaw::Refused(Reason::StreamLimit));
+            return Err(ParseError::Refused(Reason::StreamLimit));
         }
-        let asked = section.into_request(end, || handshake::key(&mut self.keys))?;
-        let Asked { head, length, upgrade } = asked;
+        let parsed = section.into_request(end, || handshake::key(&mut self.keys))?;
+        let ParsedRequest { head, length, upgrade } = parsed;
         let stream = conn.open(id, Incoming::new(conn.stream_window(), length, end));
         stream.is_head = head.method == Method::HEAD;
         stream.is_grpc = super::is_grpc(&head.fields);
-        stream.patience = limits.body_timeout;
+        stream.read_timeout = limits.body_timeout;
         if !end && head.fields.has_token("expect", "100-continue") {
-            stream.permission = limits.response_timeout.min(limits.idle_timeout);
+            stream.continue_timeout = limits.response_timeout.min(limits.idle_timeout);
         }
         if upgrade {
             stream.upgrade = Upgrade::Offered;
@@ -278,10 +279,10 @@ impl Machine {
             return;
         };
         let switches = head.status == StatusCode::SWITCHING_PROTOCOLS;
-        if stream.permission > Duration::ZERO {
+        if stream.continue_timeout > Duration::ZERO {
             // The client no longer waits for `100 Continue`, so the body timeout starts now.
-            stream.permission = Duration::ZERO;
-            stream.waits_in = self.conn.clock.now();
+            stream.continue_timeout = Duration::ZERO;
+            stream.read_wait_start = self.conn.clock.now();
         }
         if head.status.is_informational() && !switches {
             return self.put_head(id, head, head.status, false);
@@ -294,7 +295,7 @@ impl Machine {
             }
             stream.upgrade = Upgrade::Granted;
             // Disable the body timeout, because a WebSocket client may only listen.
-            stream.patience = Duration::MAX;
+            stream.read_timeout = Duration::MAX;
             stream.incoming.pause(false);
             let _ = stream.outgoing.begin(None, false);
             self.put_head(id, head, StatusCode::OK, false);
@@ -302,7 +303,7 @@ impl Machine {
         }
         // A long-lived bidirectional call gets its response before the request ends, so allow
         // longer pauses in the request body from now on.
-        stream.patience = stream.patience.max(self.conn.limits.stall_timeout);
+        stream.read_timeout = stream.read_timeout.max(self.conn.limits.stall_timeout);
         let method = if stream.is_head { Method::HEAD } else { Method::GET };
         stream.outgoing.bodiless = framing::is_bodiless(head.status, &method);
         let length = framing::content_length(&head.fields).ok().flatten();
@@ -316,14 +317,14 @@ impl Machine {
         }
         self.put_head(id, head, head.status, end);
         if end {
-            self.conn.said_all(id);
+            self.conn.on_send_end(id);
         }
     }
 
     /// Writes a response head without its hop-by-hop headers.
     fn put_head(&mut self, id: StreamId, head: &ResponseHead, status: StatusCode, end: bool) {
         let sender = &mut self.conn.sender;
-        let named = Named::by(&head.fields);
+        let named = ConnectionOptions::by(&head.fields);
         let interim = head.status.is_informational();
         let bare = interim || status == StatusCode::NO_CONTENT;
         sender.begin();
@@ -365,48 +366,48 @@ impl crate::Machine for Machine {
             Input::Received(bytes) => {
                 self.conn.receive(bytes);
                 self.read();
-                Moved::In
+                Activity::In
             }
             Input::Eof | Input::Truncated => {
                 self.conn.end_input();
-                Moved::Neither
+                Activity::Neither
             }
             Input::Lost => {
-                self.conn.lose(Reason::ConnectionLost);
-                Moved::Neither
+                self.conn.close_lost(Reason::ConnectionLost);
+                Activity::Neither
             }
             Input::Sent(count) => self.conn.sent(count),
             Input::Respond { stream, head, end } => {
                 self.respond(stream, &head, end);
                 named = Some(stream);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Data { stream, bytes, end } => {
                 self.conn.write(stream, bytes, end);
                 named = Some(stream);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Trailers(stream, fields) => {
                 self.conn.write_trailers(stream, fields);
                 named = Some(stream);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Abort(stream) => {
                 self.abort(stream);
-                Moved::Neither
+                Activity::Neither
             }
             Input::Credit(stream, count) => {
                 self.conn.credit(stream, count);
                 named = Some(stream);
-                Moved::Neither
+                Activity::Neither
             }
             Input::Wall(wall) => {
                 self.wall = Some(wall);
-                Moved::Neither
+                Activity::Neither
             }
             Input::Drain => {
                 self.conn.drain();
-                Moved::Neither
+                Activity::Neither
             }
         };
         self.conn.settle(moved);
@@ -417,20 +418,20 @@ impl crate::Machine for Machine {
 
     fn tick(&mut self, now: Instant) {
         self.conn.clock.advance(now);
-        while self.conn.fire() {
-            self.conn.settle(Moved::Neither);
+        while self.conn.on_timeout() {
+            self.conn.settle(Activity::Neither);
         }
-        while let Some((id, late)) = self.conn.next_late() {
+        while let Some((id, late)) = self.conn.next_timeout() {
             match late {
-                Late::Sending => self.refuse(id, Reason::BodyTimeout),
-                Late::Ending => self.conn.reset(id, Code::NoError),
-                Late::Taking => {
+                Timeout::Read => self.refuse(id, Reason::BodyTimeout),
+                Timeout::Linger => self.conn.reset(id, Code::NoError),
+                Timeout::Write => {
                     self.conn.reset(id, Code::Cancel);
                     self.conn.fail(id, Reason::WriteTimeout, true);
                 }
             }
             self.conn.watch(id);
-            self.conn.settle(Moved::Neither);
+            self.conn.settle(Activity::Neither);
         }
     }
 

@@ -5,9 +5,9 @@
 //! probe is an empty SETTINGS frame, which every server acknowledges as soon as it reads it. PING
 //! is unsuitable because gRPC servers close the connection after a few of them.
 
-use super::actions::Common;
+use super::actions::CommonAction;
 use super::connection::Connection;
-use super::ending::{Life, Timer};
+use super::ending::{Lifecycle, Timer};
 
 /// The state of the liveness check that follows a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,14 +15,14 @@ pub(super) enum Silence {
     /// The server has sent data since the last request, or still has time to do so.
     None,
     /// A liveness probe was sent.
-    Asked,
+    Probed,
     /// The server did not answer the probe in time.
-    Kept,
+    Unresponsive,
 }
 
-impl<A: Common> Connection<A> {
+impl<A: CommonAction> Connection<A> {
     /// Starts the silence timer after a request, unless a liveness check is already in progress.
-    pub(super) fn expect_word(&mut self) {
+    pub(super) fn start_silence_timer(&mut self) {
         if self.silence == Silence::None && self.timers.get(Timer::Silence).is_none() {
             self.timers.set(Timer::Silence, self.clock.now() + self.limits.silence_timeout);
         }
@@ -36,16 +36,16 @@ impl<A: Common> Connection<A> {
 
     /// Handles the silence timer: sends a probe the first time, and marks the server as
     /// unresponsive the second time.
-    pub(super) fn doubt(&mut self) {
-        if self.life != Life::Open {
+    pub(super) fn on_silence_timeout(&mut self) {
+        if self.lifecycle != Lifecycle::Open {
             return;
         }
         if self.silence == Silence::None {
-            self.silence = Silence::Asked;
+            self.silence = Silence::Probed;
             self.set(&[]);
             self.timers.set(Timer::Silence, self.clock.now() + self.limits.silence_timeout);
         } else {
-            self.silence = Silence::Kept;
+            self.silence = Silence::Unresponsive;
         }
     }
 }

@@ -24,16 +24,16 @@ pub(super) struct Stream {
     pub(super) upgrade: Upgrade,
     pub(super) progress: Progress,
     /// Maximum wait for the peer to send more on this stream.
-    pub(super) patience: Duration,
+    pub(super) read_timeout: Duration,
     /// Extra time for a client that may be waiting for `100 Continue`.
-    pub(super) permission: Duration,
+    pub(super) continue_timeout: Duration,
     /// If the response is complete and the request is not: how long to wait for the request to end,
     /// measured from the last data sent.
     pub(super) lingers: Option<Duration>,
     /// When the wait for the peer to send more started.
-    pub(super) waits_in: Instant,
+    pub(super) read_wait_start: Instant,
     /// When the wait for the peer to accept more data started.
-    pub(super) waits_out: Instant,
+    pub(super) write_wait_start: Instant,
 }
 
 /// How much of a stream's outgoing message has been written to the socket.
@@ -41,7 +41,7 @@ pub(super) struct Stream {
 pub(super) enum Progress {
     Unsent,
     Begun,
-    Gone,
+    Sent,
 }
 
 /// Whether a stream carries another protocol through extended CONNECT (RFC 8441).
@@ -65,37 +65,37 @@ impl Stream {
             interim: 0,
             upgrade: Upgrade::No,
             progress: Progress::Unsent,
-            patience: Duration::MAX,
-            permission: Duration::ZERO,
+            read_timeout: Duration::MAX,
+            continue_timeout: Duration::ZERO,
             lingers: None,
-            waits_in: now,
-            waits_out: now,
+            read_wait_start: now,
+            write_wait_start: now,
         }
     }
 
     /// Returns whether the stream is closed at the protocol level. Received data may still be
     /// buffered for the parent.
-    pub(super) fn is_over(&self) -> bool {
-        self.is_told() || self.outgoing.is_told() && self.incoming.has_ended()
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_forwarded() || self.outgoing.is_forwarded() && self.incoming.has_ended()
     }
 
     /// Returns whether both directions have been passed on completely and the stream is not
     /// lingering.
-    pub(super) fn is_told(&self) -> bool {
-        self.outgoing.is_told() && self.incoming.is_told() && self.lingers.is_none()
+    pub(super) fn is_forwarded(&self) -> bool {
+        self.outgoing.is_forwarded() && self.incoming.is_forwarded() && self.lingers.is_none()
     }
 
     /// Returns the stream's earliest timeout and its kind, if the stream is waiting for the peer.
-    pub(super) fn deadline(&self, limits: &Limits) -> Option<(Instant, Late)> {
+    pub(super) fn deadline(&self, limits: &Limits) -> Option<(Instant, Timeout)> {
         // The response timeout starts once the whole request has been written to the socket.
-        let due = self.incoming.is_expected() && self.progress == Progress::Gone;
+        let due = self.incoming.is_expected() && self.progress == Progress::Sent;
         let wanted = self.incoming.is_wanted() || due;
-        let patience = self.patience.saturating_add(self.permission);
-        let sends = wanted.then(|| (self.waits_in + patience, Late::Sending));
+        let read_timeout = self.read_timeout.saturating_add(self.continue_timeout);
+        let sends = wanted.then(|| (self.read_wait_start + read_timeout, Timeout::Read));
         let takes = if self.outgoing.waits() {
-            Some((self.waits_out + limits.write_timeout, Late::Taking))
+            Some((self.write_wait_start + limits.write_timeout, Timeout::Write))
         } else {
-            self.lingers.map(|span| (self.waits_out + span, Late::Ending))
+            self.lingers.map(|span| (self.write_wait_start + span, Timeout::Linger))
         };
         sends.into_iter().chain(takes).min()
     }
@@ -103,9 +103,9 @@ impl Stream {
 
 /// The kind of timeout that expired on a stream.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Late {
-    Sending,
-    Taking,
+pub(super) enum Timeout {
+    Read,
+    Write,
     /// The request did not end in time after its response was complete.
-    Ending,
+    Linger,
 }

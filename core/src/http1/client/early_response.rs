@@ -5,7 +5,7 @@
 //! the exchange, so that end is held back until the request body has been sent.
 
 use super::{Action, Machine};
-use crate::http1::connection::{Moved, Reading, Timer, Writing};
+use crate::http1::connection::{Activity, Reading, Timer, Writing};
 use crate::http1::framing::Body;
 use crate::limits::Limits;
 use crate::time::Instant;
@@ -19,7 +19,7 @@ pub(super) struct HeldEnd {
     since: Instant,
     /// Whether request data kept arriving for longer than data in flight can explain. If so, the
     /// client is not waiting for the end of the response.
-    sends_on: bool,
+    still_uploading: bool,
     /// The number of bytes that the socket has accepted since the response ended.
     pub(super) taken: usize,
 }
@@ -51,27 +51,32 @@ impl Machine {
             _ => conn.actions.pop_back(),
         };
         let since = conn.clock.now();
-        self.held_end =
-            action.map(|action| Box::new(HeldEnd { action, since, sends_on: false, taken: 0 }));
+        self.held_end = action
+            .map(|action| Box::new(HeldEnd { action, since, still_uploading: false, taken: 0 }));
     }
 
     /// Returns whether the end of the response is still held back. Releases it once the request
     /// body ends, or the server sends data or FIN.
-    pub(super) fn keep_holding(&mut self, moved: Moved) -> bool {
+    pub(super) fn keep_holding(&mut self, moved: Activity) -> bool {
         let (Some(held), conn) = (&mut self.held_end, &mut self.conn) else { return false };
         if !matches!(conn.writing, Writing::Body(_)) || conn.eof || !conn.input.is_empty() {
             self.release_end();
             return false;
         }
         let Limits { linger_timeout, discard_timeout, .. } = *conn.limits;
-        held.sends_on |=
-            moved == Moved::Said && conn.clock.now() >= held.since + linger_timeout / 2;
+        held.still_uploading |=
+            moved == Activity::Submitted && conn.clock.now() >= held.since + linger_timeout / 2;
         let pauses = conn.outbox.is_empty();
-        let patience = if pauses && held.sends_on { discard_timeout } else { linger_timeout };
+        let timeout = if pauses && held.still_uploading { discard_timeout } else { linger_timeout };
         // A server that is evidently reading gets `write_timeout`, like one that has not responded
         // yet.
         let doubtful = pauses || held.taken <= BUFFERED_MAX;
-        conn.time(Timer::Linger, doubtful, matches!(moved, Moved::Out | Moved::Said), patience);
+        conn.time(
+            Timer::Linger,
+            doubtful,
+            matches!(moved, Activity::Out | Activity::Submitted),
+            timeout,
+        );
         true
     }
 

@@ -1,7 +1,7 @@
 //! Completion, errors and timeouts for the HTTP/1 client.
 
 use super::{Action, Machine};
-use crate::http1::connection::{Moved, Reading, Timer, Writing};
+use crate::http1::connection::{Activity, Reading, Timer, Writing};
 use crate::http1::defect::{Cause, Defect};
 use crate::reason::Reason;
 use alloc::boxed::Box;
@@ -39,7 +39,7 @@ impl Machine {
     /// with FIN.
     pub(super) fn abort(&mut self) {
         let uploaded = self.exchange.has_body && self.exchange.sent;
-        let whole = self.conn.writing == Writing::Done && self.conn.untaken == 0;
+        let whole = self.conn.writing == Writing::Done && self.conn.unreported == 0;
         if !(uploaded && whole && self.is_awaiting_head()) {
             self.conn.close(Reason::Canceled);
         } else if self.conn.outbox.is_empty() {
@@ -51,7 +51,7 @@ impl Machine {
     }
 
     /// Fails the exchange because the response is invalid.
-    pub(super) fn refuse(&mut self, defect: Defect) {
+    pub(super) fn reject_response(&mut self, defect: Defect) {
         self.defect = Some(Box::new(defect));
         self.fail(Reason::BadResponse);
     }
@@ -59,14 +59,14 @@ impl Machine {
     /// Handles an unexpected end of the connection. If the connection was reused and no response
     /// byte arrived, the server is assumed to have closed it before it saw the request (RFC 9112,
     /// section 9.3.1).
-    pub(super) fn lose(&mut self) {
+    pub(super) fn close_lost(&mut self) {
         let started = self.exchange.answered || self.exchange.sent && !self.reused;
-        self.defect = self.broke_off().filter(|_| started).map(Defect::of_all).map(Box::new);
+        self.defect = self.truncation_cause().filter(|_| started).map(Defect::of_all).map(Box::new);
         self.fail_as(Reason::ConnectionLost, started);
     }
 
     /// Returns which part of the response is missing when the connection ends.
-    fn broke_off(&self) -> Option<Cause> {
+    fn truncation_cause(&self) -> Option<Cause> {
         match self.conn.reading {
             Reading::Head(_) if self.conn.input.is_empty() => Some(Cause::Silence),
             Reading::Head(_) => Some(Cause::ShortHead),
@@ -82,7 +82,7 @@ impl Machine {
     }
 
     /// Handles an expired timer.
-    pub(super) fn fire(&mut self, timer: Timer) {
+    pub(super) fn on_timeout(&mut self, timer: Timer) {
         match timer {
             Timer::Head => self.fail(Reason::UpstreamTimeout),
             Timer::Body => self.fail(Reason::BodyTimeout),
@@ -93,18 +93,18 @@ impl Machine {
     }
 
     /// Starts, restarts or stops the write, response and body timers.
-    pub(super) fn set_timers(&mut self, moved: Moved) {
+    pub(super) fn set_timers(&mut self, moved: Activity) {
         let conn = &mut self.conn;
         if conn.is_closed() {
             return;
         }
-        let out = moved == Moved::Out;
+        let out = moved == Activity::Out;
         let write = !conn.outbox.is_empty();
         conn.time(Timer::Write, write, out, conn.limits.write_timeout);
         let response = matches!(conn.reading, Reading::Head(_)) && !write;
         conn.time(Timer::Head, response, out, conn.limits.response_timeout);
         let body = conn.wants_body();
-        conn.time(Timer::Body, body, moved == Moved::In, conn.limits.stall_timeout);
+        conn.time(Timer::Body, body, moved == Activity::In, conn.limits.stall_timeout);
     }
 
     fn fail_as(&mut self, reason: Reason, started: bool) {

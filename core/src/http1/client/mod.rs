@@ -11,7 +11,7 @@ mod ending;
 mod reading;
 mod writing;
 
-use super::connection::{Connection, Moved, Reading};
+use super::connection::{Activity, Connection, Reading};
 use super::defect::Defect;
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::http1::framing::Body;
@@ -211,44 +211,44 @@ impl crate::Machine for Machine {
         // Record this first, because closing the connection discards the outbox.
         self.exchange.sent = self.has_sent();
         let moved = match input {
-            Input::Received(bytes) if bytes.is_empty() => Moved::Neither,
+            Input::Received(bytes) if bytes.is_empty() => Activity::Neither,
             Input::Received(bytes) => {
                 self.receive(bytes);
-                Moved::In
+                Activity::In
             }
             Input::Eof => {
                 self.conn.eof = true;
-                Moved::In
+                Activity::In
             }
             Input::Lost => {
-                self.lose();
-                Moved::Neither
+                self.close_lost();
+                Activity::Neither
             }
             Input::Sent(count) => self.sent(count),
             Input::Request { head, end, upgrade } => {
                 self.request(&head, end, upgrade);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Data { bytes, end } => {
                 let written = self.conn.write(bytes, end);
                 self.check_length(written);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Trailers(fields) => {
                 let written = self.conn.write_end(Some(&fields));
                 self.check_length(written);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Abort => {
                 self.abort();
-                Moved::Neither
+                Activity::Neither
             }
             Input::Credit(count) => {
                 self.conn.credit = self.conn.credit.saturating_add(count);
                 if matches!(self.conn.reading, Reading::Head(_)) {
                     return;
                 }
-                Moved::Neither
+                Activity::Neither
             }
         };
         self.settle(moved);
@@ -258,7 +258,7 @@ impl crate::Machine for Machine {
         let now = self.conn.clock.advance(now);
         self.exchange.sent = self.has_sent();
         while let Some(timer) = self.conn.timers.pop(now) {
-            self.fire(timer);
+            self.on_timeout(timer);
         }
     }
 
@@ -273,7 +273,7 @@ impl crate::Machine for Machine {
 
 impl Machine {
     /// Parses buffered input, emits the resulting actions and updates the timers.
-    fn settle(&mut self, moved: Moved) {
+    fn settle(&mut self, moved: Activity) {
         self.read();
         self.hold_end();
         unpin(&mut self.conn.input);
@@ -284,9 +284,9 @@ impl Machine {
         self.set_timers(moved);
     }
 
-    fn sent(&mut self, count: usize) -> Moved {
+    fn sent(&mut self, count: usize) -> Activity {
         let moved = self.conn.sent(count);
-        self.exchange.sent |= moved == Moved::Out;
+        self.exchange.sent |= moved == Activity::Out;
         if let Some(held) = &mut self.held_end {
             held.taken = held.taken.saturating_add(count);
         }

@@ -2,9 +2,9 @@
 
 use super::{Action, Machine};
 use crate::head::ResponseHead;
-use crate::http1::connection::{Broken, Connection, Reading, Writing};
+use crate::http1::connection::{BodyError, Connection, Reading, Writing};
 use crate::http1::defect::{Cause, Defect};
-use crate::http1::head::{self, Start, Syntax};
+use crate::http1::head::{self, HeadProgress, Syntax};
 use crate::http1::{framing, rules};
 use crate::reason::Reason;
 use bytes::BytesMut;
@@ -18,7 +18,7 @@ impl Machine {
     /// connection.
     pub(super) fn receive(&mut self, bytes: BytesMut) {
         if self.reused && !self.exchange.sent {
-            return self.lose();
+            return self.close_lost();
         }
         self.exchange.answered = true;
         self.conn.input.unsplit(bytes);
@@ -33,9 +33,9 @@ impl Machine {
                 (begun || self.conn.eof) && !self.switches_early() && self.read_head()
             }
             Reading::Body(_) => self.conn.read_body().unwrap_or_else(|broken| {
-                self.refuse(Defect::of_all(match broken {
-                    Broken::Flawed(_) => Cause::Chunk,
-                    Broken::Short => Cause::ShortBody,
+                self.reject_response(Defect::of_all(match broken {
+                    BodyError::Invalid(_) => Cause::Chunk,
+                    BodyError::Short => Cause::ShortBody,
                 }));
                 false
             }),
@@ -73,16 +73,16 @@ impl Machine {
             Ok(None) => {
                 match (*eof, input.is_empty()) {
                     (false, _) => {}
-                    (true, true) => self.lose(),
+                    (true, true) => self.close_lost(),
                     (true, false) => {
                         let defect = Defect::of_head(input, limits.head_fields);
-                        self.refuse(defect);
+                        self.reject_response(defect);
                     }
                 }
                 return false;
             }
             Err(_) => {
-                self.refuse(Defect::of_all(Cause::TooLong));
+                self.reject_response(Defect::of_all(Cause::TooLong));
                 return false;
             }
         };
@@ -92,31 +92,31 @@ impl Machine {
         } else {
             let head = input.get(..end).unwrap_or_default();
             let defect = Defect::of_head(head, limits.head_fields);
-            self.refuse(defect);
+            self.reject_response(defect);
         }
         true
     }
 
     /// Handles a complete response head.
     fn respond(&mut self, head: ResponseHead, version: Version) {
-        if !rules::has_few_options(&head.fields) {
-            self.refuse(Defect::of_field("Connection", Cause::Options));
+        if !rules::connection_options_within_limit(&head.fields) {
+            self.reject_response(Defect::of_field("Connection", Cause::Options));
         } else if head.status == StatusCode::SWITCHING_PROTOCOLS {
             self.switch(head);
         } else if head.status.is_informational() {
             self.respond_interim(head);
         } else {
-            self.respond_finally(head, version);
+            self.respond_final(head, version);
         }
     }
 
     fn respond_interim(&mut self, head: ResponseHead) {
         self.exchange.interim += 1;
         if self.exchange.interim > INTERIM_MAX {
-            return self.refuse(Defect::of_all(Cause::Interim));
+            return self.reject_response(Defect::of_all(Cause::Interim));
         }
         self.exchange.awaits_continue &= head.status != StatusCode::CONTINUE;
-        self.conn.reading = Reading::Head(Start::default());
+        self.conn.reading = Reading::Head(HeadProgress::default());
         self.conn.actions.push_back(Action::Response { head, end: false });
     }
 
@@ -125,36 +125,38 @@ impl Machine {
     fn switch(&mut self, head: ResponseHead) {
         let granted = framing::grants(&head.fields, &self.exchange.offered);
         if self.conn.writing != Writing::Awaiting || !granted {
-            return self.refuse(Defect::of_field("Upgrade", Cause::Switch));
+            return self.reject_response(Defect::of_field("Upgrade", Cause::Switch));
         }
         self.conn.reading = Reading::Raw;
         self.conn.writing = Writing::Raw;
         self.conn.actions.push_back(Action::Response { head, end: false });
     }
 
-    fn respond_finally(&mut self, mut head: ResponseHead, version: Version) {
+    fn respond_final(&mut self, mut head: ResponseHead, version: Version) {
         let says = |name| head.fields.get(name).is_some();
         let codings = head.fields.all("transfer-encoding").count();
         let doubtful = codings > usize::from(!says("content-length"));
         let body = match framing::response(&mut head, version, &self.exchange.method) {
             Ok(body) => body,
             Err(_) if head.fields.get("transfer-encoding").is_some() => {
-                return self.refuse(Defect::of_field("Transfer-Encoding", Cause::Coding));
+                return self.reject_response(Defect::of_field("Transfer-Encoding", Cause::Coding));
             }
-            Err(_) => return self.refuse(Defect::of_field("Content-Length", Cause::Length)),
+            Err(_) => {
+                return self.reject_response(Defect::of_field("Content-Length", Cause::Length));
+            }
         };
         if self.conn.writing == Writing::Awaiting {
             self.conn.writing = Writing::Done;
         }
-        let lasting = framing::persists(&head.fields, version);
+        let persistent = framing::is_persistent(&head.fields, version);
         let clear =
             body != framing::Body::UntilClose && !self.exchange.awaits_continue && !doubtful;
-        self.exchange.persist &= lasting && clear;
+        self.exchange.persist &= persistent && clear;
         let success = head.status.is_success();
         let reads_on = self.exchange.persist && (success || rules::is_challenge(&head));
         self.exchange.accepted = reads_on.then_some(body);
         self.exchange.refused = self.exchange.has_body && !success;
-        self.conn.reading = Reading::behind_head(body, &head.fields, Syntax::Lenient);
+        self.conn.reading = Reading::after_head(body, &head.fields, Syntax::Lenient);
         self.conn.actions.push_back(Action::Response { head, end: body.is_empty() });
     }
 }

@@ -2,10 +2,10 @@
 
 use super::{Exchange, Machine};
 use crate::head::{RequestHead, elements};
-use crate::http1::body::{Encoder, Mismatch};
+use crate::http1::body::{Encoder, LengthMismatch};
 use crate::http1::connection::{Reading, Writing};
 use crate::http1::framing::{self, Body};
-use crate::http1::head::{self, Start};
+use crate::http1::head::{self, HeadProgress};
 use crate::http1::rules;
 use crate::reason::Reason;
 
@@ -24,7 +24,7 @@ impl Machine {
             let offered = head.fields.all("upgrade").flat_map(elements).map(framing::protocol_name);
             self.exchange.offered = offered.map(<[u8]>::to_vec).collect();
         }
-        self.conn.reading = Reading::Head(Start::default());
+        self.conn.reading = Reading::Head(HeadProgress::default());
         self.conn.credit = 0;
         let bare = end || upgrade;
         let body = match framing::content_length(&head.fields) {
@@ -59,20 +59,20 @@ impl Machine {
             (true, _) if body.is_empty() => Writing::Awaiting,
             (false, true) => Writing::Done,
             _ if self.exchange.awaits_continue => Writing::Body(Encoder::new(body)),
-            _ => Writing::Body(Encoder::behind_head(body, &mut self.conn.outbox)),
+            _ => Writing::Body(Encoder::after_head(body, &mut self.conn.outbox)),
         };
     }
 
     /// Handles the result of writing request data. Fails the exchange if the body's length differs
     /// from the declared length.
-    pub(super) fn check_length(&mut self, written: Result<bool, Mismatch>) {
+    pub(super) fn check_length(&mut self, written: Result<bool, LengthMismatch>) {
         match written {
             // Raw bytes may follow the body if the server accepts the upgrade.
             Ok(true) if !self.exchange.offered.is_empty() && self.is_awaiting_head() => {
                 self.conn.writing = Writing::Awaiting;
             }
             Ok(_) => {}
-            Err(Mismatch) => self.fail(Reason::BadFraming),
+            Err(LengthMismatch) => self.fail(Reason::BadFraming),
         }
     }
 

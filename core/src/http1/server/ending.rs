@@ -3,15 +3,15 @@
 //! These are the ways to end a connection, from the most to the least graceful:
 //!
 //! - [`finish`](Machine::finish) flushes the response, sends FIN and lingers.
-//! - [`refuse`](Machine::refuse) asks the parent for an error response first.
+//! - [`reject`](Machine::reject) asks the parent for an error response first.
 //! - [`abort`](Machine::abort) truncates the response in a way that the client can detect.
 //! - [`Connection::close`](crate::http1::connection::Connection::close) closes immediately.
 //!
 //! [`cancel`](Machine::cancel) only notifies the parent.
 
-use super::{Action, Life, Machine};
+use super::{Action, Lifecycle, Machine};
 use crate::http1::body::Encoder;
-use crate::http1::connection::{Moved, Reading, Timer, Writing};
+use crate::http1::connection::{Activity, Reading, Timer, Writing};
 use crate::limits::Limits;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
@@ -32,8 +32,8 @@ impl Machine {
         self.conn.actions.push_back(Action::Finished);
         // If the response had no `Connection: close`, the client may already have sent another
         // request. Serve that request even while draining.
-        let asks = !matches!(&self.conn.input[..], [] | b"\r" | b"\r\n");
-        if !self.exchange.persist || self.draining && !asks {
+        let has_next_request = !matches!(&self.conn.input[..], [] | b"\r" | b"\r\n");
+        if !self.exchange.persist || self.draining && !has_next_request {
             self.finish(Reason::Closed);
             self.discard_input();
             self.read();
@@ -46,18 +46,18 @@ impl Machine {
     /// Starts a graceful close: FIN follows the queued data, and the connection lingers so that the
     /// client can read the response.
     pub(super) fn finish(&mut self, reason: Reason) {
-        match self.life {
-            Life::Fresh | Life::Kept => {
-                self.life = Life::Closing(reason);
+        match self.lifecycle {
+            Lifecycle::Fresh | Lifecycle::Reused => {
+                self.lifecycle = Lifecycle::Closing(reason);
                 self.conn.actions.push_back(Action::Finish);
             }
-            Life::Closing(_) => {}
+            Lifecycle::Closing(_) => {}
         }
     }
 
     /// Rejects the client's request. Asks the parent for an error response, or aborts the response
     /// if it has already started.
-    pub(super) fn refuse(&mut self, reason: Reason) {
+    pub(super) fn reject(&mut self, reason: Reason) {
         match self.conn.writing {
             Writing::Idle | Writing::Awaiting => {
                 if matches!(self.conn.reading, Reading::Head(_))
@@ -103,20 +103,20 @@ impl Machine {
     pub(super) fn cancel(&mut self, reason: Reason) {
         if self.conn.writing != Writing::Idle {
             let gone = reason == Reason::ConnectionLost;
-            let told = if gone { Reason::Canceled } else { reason };
-            self.conn.actions.push_back(Action::Canceled(told));
+            let reported = if gone { Reason::Canceled } else { reason };
+            self.conn.actions.push_back(Action::Canceled(reported));
         }
     }
 
     /// Cancels the exchange and closes a connection that has failed or is unusable.
-    pub(super) fn lose(&mut self) {
+    pub(super) fn close_lost(&mut self) {
         self.cancel(Reason::ConnectionLost);
         self.conn.close(Reason::ConnectionLost);
     }
 
     /// Cancels the exchange of a client that sent FIN and appears to have abandoned its request.
     /// The previous response still reaches the client.
-    pub(super) fn client_left(&mut self) {
+    pub(super) fn on_client_abandoned(&mut self) {
         self.cancel(Reason::ConnectionLost);
         if self.conn.writing == Writing::Awaiting {
             // The outbox holds only interim responses, which the client will not read.
@@ -129,10 +129,10 @@ impl Machine {
 
     /// Starts or extends the lingering close. A client that is still sending may not be reading,
     /// and a TCP reset would destroy the response.
-    fn linger(&mut self, moved: Moved) {
+    fn linger(&mut self, moved: Activity) {
         let (now, limits) = (self.conn.clock.now(), &self.conn.limits);
         let last = *self.discard_until.get_or_insert(now + limits.discard_timeout);
-        if moved == Moved::In || self.conn.timers.get(Timer::Linger).is_none() {
+        if moved == Activity::In || self.conn.timers.get(Timer::Linger).is_none() {
             let pause =
                 if self.is_early && !self.draining { limits.body_timeout } else { Duration::ZERO };
             self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(pause)));
@@ -141,15 +141,15 @@ impl Machine {
 
     /// Once the outbox of a closing connection is empty, closes it if the client has sent FIN, and
     /// otherwise lingers.
-    pub(super) fn check_closing(&mut self, moved: Moved) {
+    pub(super) fn check_closing(&mut self, moved: Activity) {
         if !self.conn.outbox.is_empty() {
             return;
         }
-        match (self.life, &self.conn.reading, self.conn.writing) {
-            (Life::Closing(reason), Reading::Discard, Writing::Idle) if self.conn.eof => {
+        match (self.lifecycle, &self.conn.reading, self.conn.writing) {
+            (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) if self.conn.eof => {
                 self.conn.close(reason);
             }
-            (Life::Closing(_), Reading::Discard, Writing::Idle) => self.linger(moved),
+            (Lifecycle::Closing(_), Reading::Discard, Writing::Idle) => self.linger(moved),
             (_, Reading::RawDone, Writing::RawDone) => self.conn.close(Reason::Closed),
             _ => {}
         }
@@ -159,19 +159,19 @@ impl Machine {
     pub(super) fn drain(&mut self) {
         self.draining = true;
         let soon = self.conn.clock.now() + self.conn.limits.linger_timeout;
-        match (&self.conn.reading, self.life) {
+        match (&self.conn.reading, self.lifecycle) {
             // A client that has just connected is about to send a request, and might not retry it
             // elsewhere if the connection closes.
-            (Reading::Head(start), Life::Fresh) if !start.begun => {
+            (Reading::Head(start), Lifecycle::Fresh) if !start.begun => {
                 let at = self.conn.timers.get(Timer::Head).unwrap_or(soon).min(soon);
                 self.conn.timers.set(Timer::Head, at);
             }
-            (Reading::Head(start), Life::Kept) if !start.begun => {
+            (Reading::Head(start), Lifecycle::Reused) if !start.begun => {
                 self.conn.timers.clear(Timer::Head);
                 self.discard_input();
                 self.finish(Reason::Closed);
             }
-            (_, Life::Closing(_)) if self.conn.timers.get(Timer::Linger) > Some(soon) => {
+            (_, Lifecycle::Closing(_)) if self.conn.timers.get(Timer::Linger) > Some(soon) => {
                 self.conn.timers.set(Timer::Linger, soon);
             }
             _ => {}
@@ -179,48 +179,48 @@ impl Machine {
     }
 
     /// Handles an expired timer.
-    pub(super) fn fire(&mut self, timer: Timer) {
-        match (timer, &self.conn.reading, self.life) {
+    pub(super) fn on_timeout(&mut self, timer: Timer) {
+        match (timer, &self.conn.reading, self.lifecycle) {
             (Timer::Head, Reading::Head(start), _) if start.begun => {
-                self.refuse(Reason::HeadTimeout);
+                self.reject(Reason::HeadTimeout);
             }
             (Timer::Head, _, _) if self.draining => self.conn.close_by_fin(Reason::Draining),
-            (Timer::Head, _, Life::Fresh) => self.conn.close_by_fin(Reason::HeadTimeout),
+            (Timer::Head, _, Lifecycle::Fresh) => self.conn.close_by_fin(Reason::HeadTimeout),
             (Timer::Head, _, _) => self.conn.close_by_fin(Reason::IdleTimeout),
-            (Timer::Body, _, _) => self.refuse(Reason::BodyTimeout),
+            (Timer::Body, _, _) => self.reject(Reason::BodyTimeout),
             (Timer::Write, _, _) => {
                 self.cancel(Reason::WriteTimeout);
                 self.conn.close(Reason::WriteTimeout);
             }
-            (Timer::HalfClose, _, _) => self.client_left(),
-            (Timer::Linger, _, Life::Closing(reason)) => self.conn.close(reason),
+            (Timer::HalfClose, _, _) => self.on_client_abandoned(),
+            (Timer::Linger, _, Lifecycle::Closing(reason)) => self.conn.close(reason),
             (Timer::Linger, _, _) => self.conn.close(Reason::Closed),
         }
     }
 
     /// Starts, restarts or stops the body, write and half-close timers.
-    pub(super) fn set_timers(&mut self, moved: Moved) {
+    pub(super) fn set_timers(&mut self, moved: Activity) {
         if self.conn.is_closed() {
             return;
         }
-        let patience = self.patience();
+        let read_timeout = self.read_timeout();
         let conn = &mut self.conn;
-        conn.time(Timer::Body, conn.wants_body(), moved == Moved::In, patience);
+        conn.time(Timer::Body, conn.wants_body(), moved == Activity::In, read_timeout);
         let write = !conn.outbox.is_empty();
-        conn.time(Timer::Write, write, moved == Moved::Out, conn.limits.write_timeout);
+        conn.time(Timer::Write, write, moved == Activity::Out, conn.limits.write_timeout);
         // The half-close timer runs only while the response is incomplete and the outbox is empty.
         // A complete response leaves nothing to cancel. While data is queued, the write timeout
         // applies instead: the client is still there, or it would have reset the connection.
         let open = matches!(conn.writing, Writing::Awaiting | Writing::Body(_));
         let half = conn.eof && open && !write;
-        let any = matches!(moved, Moved::Out | Moved::Said);
+        let any = matches!(moved, Activity::Out | Activity::Submitted);
         conn.time(Timer::HalfClose, half, any, conn.limits.half_close_timeout);
     }
 
     /// Returns the maximum wait for more of the request body. A client that is waiting for `100
     /// Continue` also gets the service's response timeout, capped at `idle_timeout` because it may
     /// be unlimited.
-    fn patience(&self) -> Duration {
+    fn read_timeout(&self) -> Duration {
         let Limits { body_timeout, response_timeout, idle_timeout, .. } = *self.conn.limits;
         let continued_in =
             if self.exchange.expects { response_timeout.min(idle_timeout) } else { Duration::ZERO };

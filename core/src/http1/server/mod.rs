@@ -11,8 +11,8 @@ mod ending;
 mod reading;
 mod writing;
 
-use super::connection::{Connection, Moved, Reading, Timer, Writing};
-use super::head::Start;
+use super::connection::{Activity, Connection, Reading, Timer, Writing};
+use super::head::HeadProgress;
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::limits::Limits;
 use crate::outbox::{Outbox, unpin};
@@ -130,7 +130,7 @@ pub struct Request {
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Machine {
     conn: Connection<Action>,
-    life: Life,
+    lifecycle: Lifecycle,
     exchange: Exchange,
     /// Whether the connection closes after the current exchange.
     draining: bool,
@@ -148,11 +148,11 @@ pub struct Machine {
 
 /// The lifecycle state of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Life {
+enum Lifecycle {
     /// No request has arrived yet.
     Fresh,
     /// The connection has carried at least one request.
-    Kept,
+    Reused,
     /// The last response is queued and FIN is requested. Further input is discarded.
     Closing(Reason),
 }
@@ -173,11 +173,11 @@ struct Exchange {
 impl Machine {
     /// Creates the state machine for a newly accepted connection.
     pub fn new(now: Instant, limits: Arc<Limits>) -> Self {
-        let mut conn = Connection::new(now, limits, Reading::Head(Start::default()));
+        let mut conn = Connection::new(now, limits, Reading::Head(HeadProgress::default()));
         conn.timers.set(Timer::Head, conn.clock.now() + conn.limits.head_timeout);
         Self {
             conn,
-            life: Life::Fresh,
+            lifecycle: Lifecycle::Fresh,
             exchange: Exchange::default(),
             draining: false,
             last: false,
@@ -242,7 +242,7 @@ impl Machine {
     }
 
     /// Parses buffered input, emits the resulting actions and updates the timers.
-    fn settle(&mut self, moved: Moved) {
+    fn settle(&mut self, moved: Activity) {
         while !self.conn.is_closed() {
             self.read();
             self.conn.report_taken();
@@ -268,54 +268,54 @@ impl crate::Machine for Machine {
         let moved = match input {
             Input::Received(bytes) => {
                 self.conn.input.unsplit(bytes);
-                Moved::In
+                Activity::In
             }
             Input::Eof => {
                 self.conn.eof = true;
-                Moved::In
+                Activity::In
             }
             Input::Truncated if self.conn.writing != Writing::Raw => {
                 (self.conn.eof, self.truncated) = (true, true);
-                Moved::In
+                Activity::In
             }
             Input::Truncated | Input::Lost => {
-                self.lose();
-                Moved::Neither
+                self.close_lost();
+                Activity::Neither
             }
             Input::Sent(count) => self.conn.sent(count),
             Input::Respond { head, end } => {
                 self.respond(&head, end);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Data { bytes, end } => {
                 let written = self.conn.write(bytes, end);
                 self.wrote(written);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Trailers(fields) => {
                 let written = self.conn.write_end(Some(&fields));
                 self.wrote(written);
-                Moved::Said
+                Activity::Submitted
             }
             Input::Abort => {
                 self.abort(Reason::Canceled);
-                Moved::Neither
+                Activity::Neither
             }
             Input::Credit(count) => {
                 self.conn.credit = self.conn.credit.saturating_add(count);
-                Moved::Neither
+                Activity::Neither
             }
             Input::Last => {
                 self.last = true;
-                Moved::Neither
+                Activity::Neither
             }
             Input::Wall(wall) => {
                 self.wall = Some(wall);
-                Moved::Neither
+                Activity::Neither
             }
             Input::Drain => {
                 self.drain();
-                Moved::Neither
+                Activity::Neither
             }
         };
         self.settle(moved);
@@ -324,8 +324,8 @@ impl crate::Machine for Machine {
     fn tick(&mut self, now: Instant) {
         let now = self.conn.clock.advance(now);
         while let Some(timer) = self.conn.timers.pop(now) {
-            self.fire(timer);
-            self.settle(Moved::Neither);
+            self.on_timeout(timer);
+            self.settle(Activity::Neither);
         }
     }
 

@@ -1,10 +1,10 @@
 //! Reading requests from an HTTP/1 client.
 
-use super::{Action, Exchange, Life, Machine, Request};
+use super::{Action, Exchange, Lifecycle, Machine, Request};
 use crate::head::{RequestHead, valid_name};
-use crate::http1::connection::{Broken, Reading, Timer, Writing};
+use crate::http1::connection::{BodyError, Reading, Timer, Writing};
 use crate::http1::framing;
-use crate::http1::head::{self, Flaw, Start, Syntax};
+use crate::http1::head::{self, HeadProgress, ParseError, Syntax};
 use crate::reason::Reason;
 use bytes::BytesMut;
 use core::time::Duration;
@@ -31,8 +31,8 @@ impl Machine {
     pub(super) fn await_head(&mut self) {
         self.exchange = Exchange::default();
         self.conn.writing = Writing::Idle;
-        self.conn.reading = Reading::Head(Start::default());
-        self.time_head(self.conn.limits.idle_timeout);
+        self.conn.reading = Reading::Head(HeadProgress::default());
+        self.set_head_timer(self.conn.limits.idle_timeout);
     }
 
     /// Discards all further input from the client.
@@ -40,11 +40,11 @@ impl Machine {
         self.conn.reading = Reading::Discard;
     }
 
-    fn time_head(&mut self, span: Duration) {
+    fn set_head_timer(&mut self, span: Duration) {
         self.conn.timers.set(Timer::Head, self.conn.clock.now() + span);
     }
 
-    fn read_head(&mut self, mut start: Start) -> bool {
+    fn read_head(&mut self, mut start: HeadProgress) -> bool {
         if !start.skip_empty_line(&mut self.conn.input) {
             self.conn.reading = Reading::Head(start);
             if self.conn.eof {
@@ -54,20 +54,20 @@ impl Machine {
         }
         if !start.begun {
             start.begun = true;
-            if self.life != Life::Fresh || self.draining {
-                self.time_head(self.conn.limits.head_timeout);
+            if self.lifecycle != Lifecycle::Fresh || self.draining {
+                self.set_head_timer(self.conn.limits.head_timeout);
             }
         }
         let bytes_max = self.conn.limits.head_bytes;
         if !self.conn.input.get(..1).is_some_and(valid_name) {
-            self.refuse(Reason::BadRequest);
+            self.reject(Reason::BadRequest);
             return true;
         }
         if start.search.is_new() && self.parse(bytes_max).is_ok() {
             return true;
         }
         match start.search.find(&self.conn.input, bytes_max, Syntax::Strict) {
-            Ok(Some(end)) => self.parse(end).unwrap_or_else(|flaw| self.refuse(flaw.reason())),
+            Ok(Some(end)) => self.parse(end).unwrap_or_else(|flaw| self.reject(flaw.reason())),
             Ok(None) => {
                 self.conn.reading = Reading::Head(start);
                 if self.conn.eof {
@@ -75,18 +75,18 @@ impl Machine {
                 }
                 return false;
             }
-            Err(Flaw::TooLarge) => {
+            Err(ParseError::TooLarge) => {
                 let within = self.conn.input.get(..bytes_max).unwrap_or_default();
                 let target = start.search.is_in_first_line() && within.contains(&b' ');
-                self.refuse(if target { Reason::TargetTooLong } else { Reason::HeadTooLarge });
+                self.reject(if target { Reason::TargetTooLong } else { Reason::HeadTooLarge });
             }
-            Err(Flaw::Malformed) => self.refuse(Reason::BadRequest),
+            Err(ParseError::Malformed) => self.reject(Reason::BadRequest),
         }
         true
     }
 
     /// Parses a request head of at most `bytes_max` bytes and starts its exchange.
-    fn parse(&mut self, bytes_max: usize) -> Result<(), Flaw> {
+    fn parse(&mut self, bytes_max: usize) -> Result<(), ParseError> {
         let parsed = head::parse_request(&mut self.conn.input, bytes_max, &self.conn.limits);
         parsed.map(|(head, version)| self.begin(head, version))
     }
@@ -96,7 +96,7 @@ impl Machine {
         self.exchange = Exchange {
             version,
             method: head.method.clone(),
-            persist: framing::persists(&head.fields, version),
+            persist: framing::is_persistent(&head.fields, version),
             expects: false,
             offers: false,
         };
@@ -104,15 +104,15 @@ impl Machine {
             Ok(body) => body,
             Err(reason) => {
                 self.discard_input();
-                return self.refuse(reason);
+                return self.reject(reason);
             }
         };
         let upgrade = framing::offers(&head, version, body, self.conn.limits.replay_bytes);
-        let behind = Reading::behind_head(body, &head.fields, Syntax::Strict);
+        let behind = Reading::after_head(body, &head.fields, Syntax::Strict);
         self.conn.reading = if upgrade && body.is_empty() { Reading::Offer } else { behind };
         self.exchange.offers = upgrade;
         self.exchange.expects = framing::expects(&head, version, body);
-        self.life = Life::Kept;
+        self.lifecycle = Lifecycle::Reused;
         self.conn.writing = Writing::Awaiting;
         self.conn.credit = 0;
         self.conn.timers.clear(Timer::Head);
@@ -143,13 +143,13 @@ impl Machine {
                 }
                 return more;
             }
-            Err(Broken::Flawed(Flaw::Malformed)) => self.refuse(Reason::BadFraming),
-            Err(Broken::Flawed(Flaw::TooLarge)) => self.refuse(Reason::HeadTooLarge),
-            Err(Broken::Short) => {
+            Err(BodyError::Invalid(ParseError::Malformed)) => self.reject(Reason::BadFraming),
+            Err(BodyError::Invalid(ParseError::TooLarge)) => self.reject(Reason::HeadTooLarge),
+            Err(BodyError::Short) => {
                 // A client that has received a response head may stop sending the body and still
                 // expect the rest of the response (RFC 9112, section 9.5).
                 if matches!(self.conn.writing, Writing::Idle | Writing::Awaiting) {
-                    self.client_left();
+                    self.on_client_abandoned();
                 }
                 return false;
             }

@@ -2,7 +2,7 @@
 
 use super::Machine;
 use crate::head::ResponseHead;
-use crate::http1::body::{Encoder, Mismatch};
+use crate::http1::body::{Encoder, LengthMismatch};
 use crate::http1::connection::{Reading, Timer, Writing};
 use crate::http1::framing::{self, Body};
 use crate::http1::{head, rules};
@@ -20,21 +20,21 @@ impl Machine {
             self.switch(head);
         } else if head.status.is_informational() {
             if head.status == StatusCode::CONTINUE {
-                self.ask_for_body();
+                self.start_body_timeout();
             }
             self.respond_interim(head);
         } else {
-            self.respond_finally(head, end);
+            self.respond_final(head, end);
         }
     }
 
     /// Handles the result of writing response data: ends a complete response, or aborts one whose
     /// length differs from the declared length.
-    pub(super) fn wrote(&mut self, written: Result<bool, Mismatch>) {
+    pub(super) fn wrote(&mut self, written: Result<bool, LengthMismatch>) {
         match written {
             Ok(true) => self.end_response(),
             Ok(false) => {}
-            Err(Mismatch) => self.abort(Reason::BadResponse),
+            Err(LengthMismatch) => self.abort(Reason::BadResponse),
         }
     }
 
@@ -52,7 +52,7 @@ impl Machine {
     fn respond_interim(&mut self, head: &ResponseHead) {
         let known = self.exchange.version == Version::HTTP_11;
         if known && !matches!(self.conn.reading, Reading::Discard) {
-            head::put_response(&mut self.conn.outbox, head, |name| !is_ours(name), &[]);
+            head::put_response(&mut self.conn.outbox, head, |name| !is_managed_header(name), &[]);
         }
     }
 
@@ -63,23 +63,23 @@ impl Machine {
             self.cancel(Reason::BadResponse);
             return self.conn.close(Reason::BadResponse);
         }
-        let keep = |name: &[u8]| !is_ours(name) || is_upgrade(name);
+        let keep = |name: &[u8]| !is_managed_header(name) || is_upgrade(name);
         head::put_response(&mut self.conn.outbox, head, keep, &[CONNECTION_UPGRADE]);
         self.conn.reading = Reading::Raw;
         self.conn.writing = Writing::Raw;
         if self.truncated {
-            self.lose();
+            self.close_lost();
         }
     }
 
     /// Records that the client no longer waits for `100 Continue`, and restarts the body timeout.
-    fn ask_for_body(&mut self) {
+    fn start_body_timeout(&mut self) {
         if core::mem::take(&mut self.exchange.expects) {
             self.conn.timers.clear(Timer::Body);
         }
     }
 
-    fn respond_finally(&mut self, head: &ResponseHead, end: bool) {
+    fn respond_final(&mut self, head: &ResponseHead, end: bool) {
         let bodiless = framing::is_bodiless(head.status, &self.exchange.method);
         let length = framing::content_length(&head.fields).ok().flatten();
         let old = self.exchange.version == Version::HTTP_10;
@@ -96,7 +96,7 @@ impl Machine {
             (Body::None | Body::UntilClose | Body::Length(_), _) => b"",
         };
         self.decide_persistence(head, body, end);
-        self.ask_for_body();
+        self.start_body_timeout();
         let connection: &[u8] = match (self.exchange.persist, old) {
             (false, _) => b"Connection: close\r\n",
             (true, true) => b"Connection: keep-alive\r\n",
@@ -109,7 +109,7 @@ impl Machine {
         let keep = |name: &[u8]| match () {
             () if rules::is(name, b"content-length") => measured,
             () if is_upgrade(name) => required,
-            () => !is_ours(name),
+            () => !is_managed_header(name),
         };
         let dated = head.fields.get("date").is_some();
         let date = self.wall.filter(|_| !dated).map(|wall| format!("Date: {wall}\r\n"));
@@ -121,7 +121,7 @@ impl Machine {
             keep,
             &[date, framing, upgrade, connection],
         );
-        self.conn.writing = Writing::Body(Encoder::behind_head(body, &mut self.conn.outbox));
+        self.conn.writing = Writing::Body(Encoder::after_head(body, &mut self.conn.outbox));
         if end {
             let written = self.conn.write_end(None);
             self.wrote(written);
@@ -158,7 +158,7 @@ impl Machine {
 
 /// Returns whether the state machine controls this header itself instead of copying it from the
 /// response.
-fn is_ours(name: &[u8]) -> bool {
+fn is_managed_header(name: &[u8]) -> bool {
     let framing = rules::is(name, b"content-length");
     framing || is_upgrade(name) || rules::is_hop_by_hop(name)
 }

@@ -23,7 +23,7 @@ impl Decoder {
     pub(in crate::http2) fn decode(
         &mut self,
         mut block: &[u8],
-        mut show: impl FnMut(&[u8], &[u8]),
+        mut on_field: impl FnMut(&[u8], &[u8]),
     ) -> Result<(), Malformed> {
         let mut begun = false;
         while let Some(first) = block.first().copied() {
@@ -31,7 +31,7 @@ impl Decoder {
                 0x80.. => {
                     let index = integer(&mut block, 7)?;
                     let (name, value) = self.table.get(index).ok_or(Malformed)?;
-                    show(name, value);
+                    on_field(name, value);
                 }
                 0x20..0x40 if begun => return Err(Malformed),
                 0x20..0x40 => {
@@ -46,7 +46,7 @@ impl Decoder {
                     let kept = first >= 0x40;
                     let name_len = self.literal(&mut block, if kept { 6 } else { 4 })?;
                     let (name, value) = self.text.split_at_checked(name_len).ok_or(Malformed)?;
-                    show(name, value);
+                    on_field(name, value);
                     if kept {
                         self.table.insert(name, value);
                     }
@@ -54,7 +54,7 @@ impl Decoder {
             }
             begun = true;
         }
-        if self.text.capacity() > TEXT_KEPT {
+        if self.text.capacity() > TEXT_CAPACITY_MAX {
             self.text = Vec::new();
         }
         Ok(())
@@ -115,4 +115,4 @@ fn string(block: &mut &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
 }
 
 /// The scratch buffer is deallocated after a block if its capacity exceeds this size.
-const TEXT_KEPT: usize = 4096;
+const TEXT_CAPACITY_MAX: usize = 4096;

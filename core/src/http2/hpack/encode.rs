@@ -41,11 +41,11 @@ impl Encoder {
     /// Encodes one field. The name must be lowercase.
     pub(in crate::http2) fn field(&mut self, name: &[u8], value: &[u8], out: &mut Vec<u8>) {
         let found = self.table.find(name, value);
-        let (prefix, pattern) = match (found, memory(name, value)) {
+        let (prefix, pattern) = match (found, indexing(name, value)) {
             (Found::Field(index), _) => return integer(index, 7, 0x80, out),
-            (_, Memory::Keep) => (6, 0x40),
-            (_, Memory::Pass) => (4, 0x00),
-            (_, Memory::Never) => (4, 0x10),
+            (_, Indexing::Incremental) => (6, 0x40),
+            (_, Indexing::Without) => (4, 0x00),
+            (_, Indexing::Never) => (4, 0x10),
         };
         match found {
             Found::Name(index) => integer(index, prefix, pattern, out),
@@ -62,25 +62,25 @@ impl Encoder {
 }
 
 /// The indexing mode of a literal field (RFC 7541, section 6.2).
-enum Memory {
+enum Indexing {
     /// Incremental indexing: the field is added to the dynamic table.
-    Keep,
+    Incremental,
     /// Without indexing: the field is not added to the dynamic table.
-    Pass,
+    Without,
     /// Never indexed: no later hop may index the field either (RFC 7541, section 7.1.3). An
     /// attacker who can add fields could otherwise recover a secret piece by piece from the
     /// compression state.
     Never,
 }
 
-fn memory(name: &[u8], value: &[u8]) -> Memory {
+fn indexing(name: &[u8], value: &[u8]) -> Indexing {
     match name {
-        b"authorization" | b"cookie" | b"proxy-authorization" | b"set-cookie" => Memory::Never,
+        b"authorization" | b"cookie" | b"proxy-authorization" | b"set-cookie" => Indexing::Never,
         // These values usually differ in every message, so indexing them would waste table space.
         b":path" | b"age" | b"content-length" | b"content-range" | b"etag" | b"if-none-match"
-        | b"last-modified" | b"location" | b"x-request-id" => Memory::Pass,
-        _ if name.len() + value.len() + ENTRY_BYTES > TABLE_BYTES / 2 => Memory::Pass,
-        _ => Memory::Keep,
+        | b"last-modified" | b"location" | b"x-request-id" => Indexing::Without,
+        _ if name.len() + value.len() + ENTRY_BYTES > TABLE_BYTES / 2 => Indexing::Without,
+        _ => Indexing::Incremental,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of how streams and connections end.
 
 use super::kit::{GET, List, POST, Rig, goaway, reset};
-use crate::http2::ending::LEAVING;
+use crate::http2::ending::SHUTDOWN_PING;
 use crate::http2::frame::{ACK, Code, END_STREAM, Kind, number};
 use crate::http2::server::{Action, Input};
 use crate::limits::Limits;
@@ -86,10 +86,10 @@ fn a_server_that_leaves_answers_what_was_under_way() {
     rig.input(Input::Drain);
     let frames = rig.frames();
     assert_eq!(number(&frames[0].payload), (1 << 31) - 1);
-    assert_eq!(frames[1].payload, LEAVING);
+    assert_eq!(frames[1].payload, SHUTDOWN_PING);
     // This request was in flight when the client received the first GOAWAY.
     rig.head(3, GET, true);
-    rig.send(Kind::Ping, ACK, 0, &LEAVING);
+    rig.send(Kind::Ping, ACK, 0, &SHUTDOWN_PING);
     assert_eq!(number(&rig.frames()[0].payload), 3);
     rig.head(5, POST, false);
     rig.data(5, b"too late", true);
@@ -110,7 +110,7 @@ fn an_early_answer_comes_without_a_reset_also_from_a_server_that_leaves() {
     let mut rig = Rig::new();
     rig.head(1, POST, false);
     rig.input(Input::Drain);
-    rig.send(Kind::Ping, ACK, 0, &LEAVING);
+    rig.send(Kind::Ping, ACK, 0, &SHUTDOWN_PING);
     rig.frames();
     rig.respond(1, 403, &[], true);
     assert_eq!(rig.ended(), []);
