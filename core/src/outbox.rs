@@ -1,34 +1,35 @@
-//! Bytes on their way out of a machine.
+//! The write buffer of a state machine, and helpers that avoid retaining large read buffers.
 
 use crate::short_bytes::ExtendShort as _;
 use alloc::collections::VecDeque;
 use bytes::{Buf, BytesMut};
 use core::cell::Cell;
 
-/// What a connection has to send: small writes gathered in one buffer, large ones kept as they
-/// were read.
+/// A connection's write buffer: the bytes that are waiting to be sent.
 ///
-/// The driver writes its [`pieces`](Outbox::pieces) in one vectored call and reports how much the
-/// socket took; for tests it is a [`Buf`]. An empty
-/// outbox holds no memory.
+/// Small writes are coalesced in one buffer, and large ones are queued without copying. The driver
+/// writes the [`pieces`](Outbox::pieces) with one vectored call and reports how many bytes the
+/// socket accepted. Tests can read the outbox as a [`Buf`]. An empty outbox holds no memory.
 #[derive(Debug, Default)]
+#[doc(alias = "WriteBuffer")]
 pub struct Outbox {
-    /// Finished segments, oldest first; none is empty.
+    /// Completed segments, oldest first. No segment is empty.
     segments: VecDeque<BytesMut>,
-    /// Where small writes gather; younger than every segment.
+    /// The buffer that coalesces small writes. Its bytes follow all segments.
     tail: BytesMut,
     len: usize,
-    /// How often it has become empty.
+    /// The number of times that the outbox has become empty.
     emptied: u32,
     /// Bytes at the front that are to stay as they are.
     committed: Cell<usize>,
 }
 
-/// Payloads up to this size are copied: a short slice must not pin the buffer it was read into.
+/// Payloads of up to this many bytes are copied, so that a short slice does not keep a whole read
+/// buffer alive.
 pub const COPY_MAX: usize = 1024;
 
-/// Copies what is left of a read if that is little, or nothing: even an empty slice holds the whole
-/// buffer that it was read into.
+/// Releases the read buffer behind `input` by copying the remainder, if that is small or empty.
+/// Even an empty slice keeps its whole buffer alive.
 pub(crate) fn unpin(input: &mut BytesMut) {
     if input.is_empty() {
         *input = BytesMut::new();
@@ -37,13 +38,14 @@ pub(crate) fn unpin(input: &mut BytesMut) {
     }
 }
 
-/// Takes up to so many bytes off the front. All of them are taken without sharing their buffer, which
-/// would cost an allocation.
+/// Splits off up to `most` bytes from the front. If that is everything, moves the buffer instead of
+/// sharing it, which avoids an allocation.
 pub(crate) fn split_front(bytes: &mut BytesMut, most: usize) -> BytesMut {
     if most < bytes.len() { bytes.split_to(most) } else { core::mem::take(bytes) }
 }
 
-/// Takes `count` bytes off the front: few as a copy, so that they do not pin a whole read.
+/// Removes `count` bytes from the front. A small piece is copied, so that it does not keep the
+/// whole read buffer alive.
 pub(crate) fn cut_off(input: &mut BytesMut, count: usize) -> BytesMut {
     if count > COPY_MAX {
         return split_front(input, count);
@@ -54,35 +56,39 @@ pub(crate) fn cut_off(input: &mut BytesMut, count: usize) -> BytesMut {
     copy
 }
 
-/// Puts a piece of a body behind others: a few bytes as a copy, lest they pin a whole read. Where many wait,
-/// their reader may have stalled, and each might hold a buffer of its own: longer ones are copied too.
+/// Appends a piece of a body to a queue.
+///
+/// A small piece is copied, so that it does not keep a whole read buffer alive. If the queue is
+/// long, medium-sized pieces are copied too, because the reader may have stalled and each piece
+/// could retain a different buffer.
 pub(crate) fn enqueue(queue: &mut VecDeque<BytesMut>, piece: BytesMut) {
     let copied = piece.len() <= COPY_MAX || queue.len() >= SLICES_MAX && piece.len() < SLICE_MIN;
     queue.push_back(if copied { BytesMut::from(&piece[..]) } else { piece });
 }
 
-/// Pieces of a queue that stay slices however short they are, and bytes of those behind them that do.
+/// Once a queue has `SLICES_MAX` pieces, further pieces shorter than `SLICE_MIN` bytes are copied.
 const SLICES_MAX: usize = 8;
 const SLICE_MIN: usize = 8 * 1024;
 
-/// A tail of this size is closed and a new one begun, so that growing it never copies much.
+/// The size at which the tail becomes a segment and a new tail starts, so that growing the tail
+/// never copies much.
 const TAIL_MAX: usize = 16 * 1024;
 
-/// The first allocation of a tail: a usual head, and the longest body that is copied.
+/// The initial capacity of the tail: a typical message head plus the largest body that is copied.
 const TAIL_MIN: usize = 512 + COPY_MAX;
 
 impl Outbox {
-    /// An empty outbox.
+    /// Creates an empty outbox.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Bytes waiting.
+    /// Returns the number of queued bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether nothing waits.
+    /// Returns whether no bytes are queued.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -92,7 +98,7 @@ impl Outbox {
         self.write(bytes.len(), |tail| tail.extend_short(bytes));
     }
 
-    /// Appends copies of several parts, which costs less than one after the other.
+    /// Appends copies of several slices, which is faster than calling [`put`](Self::put) for each.
     pub(crate) fn put_all(&mut self, parts: &[&[u8]]) {
         let count = parts.iter().fold(0, |sum: usize, part| sum.saturating_add(part.len()));
         self.write(count, |tail| {
@@ -102,15 +108,15 @@ impl Outbox {
         });
     }
 
-    /// About so many bytes will be put here, and no more for now: many small buffers cost less than as
-    /// many of the usual size.
+    /// Allocates exactly `count` bytes for an unallocated tail, when no further writes are expected
+    /// soon. Across many connections, this is cheaper than the default capacity.
     pub(crate) fn reserve(&mut self, count: usize) {
         if self.tail.capacity() == 0 {
             self.tail = BytesMut::with_capacity(count);
         }
     }
 
-    /// Lets `write` append something of about `count` bytes.
+    /// Calls `write` to append about `count` bytes to the tail.
     #[inline]
     pub(crate) fn write(&mut self, count: usize, write: impl FnOnce(&mut BytesMut)) {
         if self.tail.len().saturating_add(count) > self.tail.capacity().min(TAIL_MAX) {
@@ -121,7 +127,7 @@ impl Outbox {
         self.len = self.len.saturating_add(self.tail.len().saturating_sub(before));
     }
 
-    /// Appends `bytes`: by reference if they are many, as a copy if they are few.
+    /// Appends `bytes`. A small payload is copied, and a large one is queued by reference.
     pub fn push(&mut self, bytes: BytesMut) {
         if bytes.len() <= COPY_MAX {
             return self.put(&bytes);
@@ -143,8 +149,8 @@ impl Outbox {
         self.committed.get()
     }
 
-    /// Lets `change` rewrite the last `count` bytes, if none of them has gone or is on its way and
-    /// they lie in the tail: it is told the tail and where in it they begin. Else says `false`.
+    /// Lets `change` rewrite the last `count` bytes, passing it the tail and their offset in it.
+    /// Returns `false` instead if any of those bytes is sent, committed or outside the tail.
     pub(crate) fn amend(
         &mut self,
         count: usize,
@@ -160,14 +166,14 @@ impl Outbox {
         true
     }
 
-    /// Moves everything that waits in `other` behind what waits here.
+    /// Moves all bytes from `other` to the end of this outbox.
     pub fn append(&mut self, other: &mut Outbox) {
         while let Some(segment) = other.take() {
             self.push(segment);
         }
     }
 
-    /// Takes the oldest segment out, in one piece.
+    /// Removes and returns the oldest segment.
     pub fn take(&mut self) -> Option<BytesMut> {
         let segment = match self.segments.pop_front() {
             Some(segment) => segment,
@@ -178,7 +184,7 @@ impl Outbox {
         Some(segment)
     }
 
-    /// Takes the oldest segment out, or so many bytes of it if it is longer.
+    /// Removes and returns up to `most` bytes of the oldest segment.
     pub(crate) fn take_some(&mut self, most: usize) -> Option<BytesMut> {
         let front = self.segments.front_mut().unwrap_or(&mut self.tail);
         if front.len() <= most {
@@ -188,19 +194,19 @@ impl Outbox {
         Some(front.split_to(most))
     }
 
-    /// Forgets everything.
+    /// Discards all queued bytes and releases the memory.
     pub fn clear(&mut self) {
         let emptied = self.emptied.wrapping_add(1);
         *self = Self { emptied, ..Self::default() };
     }
 
-    /// How often it has become empty. Whoever looks only now and then can tell by it that it was
-    /// empty in between.
+    /// Returns how many times the outbox has become empty. A caller that polls occasionally can use
+    /// this counter to detect that the outbox was empty in between.
     pub fn emptied(&self) -> u32 {
         self.emptied
     }
 
-    /// Every waiting byte, as the pieces in which it lies.
+    /// Iterates over all queued bytes as slices, in order.
     pub fn pieces(&self) -> impl Iterator<Item = &[u8]> {
         self.segments
             .iter()
@@ -217,7 +223,8 @@ impl Outbox {
         } else if self.tail.capacity() == 0 {
             self.tail = BytesMut::with_capacity(more.max(TAIL_MIN));
         } else if len >= TAIL_MIN {
-            // Many write here: to grow step by step would copy it several times.
+            // The tail receives many writes, so grow it to full size at once to avoid repeated
+            // copying.
             self.tail.reserve(TAIL_MAX - len);
         }
     }
@@ -239,7 +246,7 @@ impl Buf for Outbox {
     }
 
     fn advance(&mut self, count: usize) {
-        assert!(count <= self.len, "a socket took {count} bytes of {} offered", self.len);
+        assert!(count <= self.len, "cannot advance by {count} bytes: only {} are queued", self.len);
         self.len -= count;
         self.committed.set(self.committed.get().saturating_sub(count));
         let mut left = count;

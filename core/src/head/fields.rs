@@ -13,6 +13,7 @@ use core::slice::Iter;
 /// The list is cheap to move, and clones are copy-on-write. This matters because a request passes
 /// through many queues, and a copy is kept for a retry that is rarely needed.
 #[derive(Clone, Default)]
+#[doc(alias = "Headers")]
 pub struct Fields {
     shared: Arc<Shared>,
     /// A Bloom filter of the field names: the union of every field's [`Line::bit`]. Most lookups

@@ -155,6 +155,7 @@ impl Machine {
     }
 
     /// Returns the read capacity: the number of bytes that the state machine can accept now.
+    #[doc(alias = "read_capacity")]
     pub fn room(&self) -> usize {
         self.conn.room()
     }
@@ -185,12 +186,14 @@ impl Machine {
 
     /// Returns whether the connection is closing or has run out of stream IDs, so that new requests
     /// need another connection.
+    #[doc(alias = "is_draining")]
     pub fn is_leaving(&self) -> bool {
         self.conn.eof || self.conn.lifecycle != Lifecycle::Open || self.conn.last >= MAX_31 - 1
     }
 
     /// Returns whether the server has sent a valid HTTP/2 frame. If the connection fails before
     /// that, the server may not support HTTP/2.
+    #[doc(alias = "received_preface")]
     pub fn is_greeted(&self) -> bool {
         self.conn.greeted
     }
@@ -198,6 +201,7 @@ impl Machine {
     /// Returns whether the server is unresponsive: it has sent nothing for a while, even after a
     /// liveness probe. It may be overloaded or unreachable. Prefer another connection until the
     /// server sends data again.
+    #[doc(alias = "is_unresponsive")]
     pub fn is_silent(&self) -> bool {
         self.conn.silence == Silence::Unresponsive
     }
@@ -209,6 +213,7 @@ impl Machine {
 
     /// Returns whether the connection was closed with unsent data. If so, the parent must withdraw
     /// any [`Action::Finish`] that it has queued and the driver has not yet processed.
+    #[doc(alias = "was_truncated")]
     pub fn was_cut(&self) -> bool {
         self.conn.was_cut()
     }

@@ -160,6 +160,7 @@ impl Machine {
     }
 
     /// Returns the read capacity: the number of bytes that the state machine can accept now.
+    #[doc(alias = "read_capacity")]
     pub fn room(&self) -> usize {
         self.conn.room()
     }
@@ -197,6 +198,7 @@ impl Machine {
 
     /// Returns whether the connection was closed with unsent data. If so, the parent must withdraw
     /// any [`Action::Finish`] that it has queued and the driver has not yet processed.
+    #[doc(alias = "was_truncated")]
     pub fn was_cut(&self) -> bool {
         self.conn.was_cut()
     }
