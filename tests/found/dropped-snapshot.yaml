@@ -1,5 +1,5 @@
-# Two snapshots of one log are fetched one after the other, and an answer to the first one comes
-# late: it was taken for the first page of the second one, and what lies before it was missing.
+# Two snapshots of one log are fetched in a row, and a response for the first snapshot arrives late.
+# It was mistaken for the first page of the second snapshot, so the entries before it were missing.
 seed: 577
 shape:
   nodes: 3

@@ -1,5 +1,5 @@
-# A service vanishes from an upgraded connection whose client has sent its FIN: only the system of
-# its agent can find out, by asking.
+# A service disappears from an upgraded connection after the client has sent FIN. Only TCP keepalive
+# on the agent can detect that.
 seed: 53707
 shape: { nodes: 1, workers: 1, agents: 2, endpoints: 1, clients: 1, lanes: 3, zones: 2, drain-delay: 0s }
 link: { latency: 500us, jitter: 5us, loss: 0.05 }

@@ -1,5 +1,6 @@
-# A connection under TLS breaks while its socket has taken a part of what was sealed at once: a whole
-# request among it has arrived, and must not be made again as if it had never left.
+# A TLS connection breaks after its socket has accepted only part of a batch of encrypted data. That
+# part contains a complete request, which has arrived and must not be retried as if it had never
+# been sent.
 seed: 29
 shape: { nodes: 1, workers: 1, agents: 2, endpoints: 1, clients: 1, lanes: 1, tls: true, http2: true, drain-delay: 0s }
 link: { latency: 20us, jitter: 20us }

@@ -1,5 +1,5 @@
-# Somebody's packets were lost while it contradicted that it is dead; all held it so for the rest of the run,
-# because it said so once only.
+# A node's packets were lost while it refuted its own death. It sent the refutation only once, so
+# all other nodes considered it dead for the rest of the run.
 seed: 11
 shape:
   nodes: 100

@@ -1,5 +1,5 @@
-# Halves of a cluster hold each other dead, and nobody else is left: each told only those whom it held
-# alive that it lives.
+# The two halves of a cluster consider each other dead, and no other node remains. Each node sent
+# its refutation only to members that it considered alive.
 seed: 3
 shape:
   nodes: 9

@@ -1,5 +1,5 @@
-# All nodes lose their power for good, and one client's requests wait for each other: the run lasts
-# until the last of them was made and has ended.
+# All nodes lose power permanently, and one client's requests are queued behind each other. The run
+# must continue until the last request has been sent and has finished.
 seed: 55713
 shape: { nodes: 9, workers: 1, agents: 2, endpoints: 2, clients: 1, lanes: 1, keys: true, operator: true, drain-delay: 0s }
 link: { latency: 20us, jitter: 20us, loss: 0.01, rate: 1000000 }

@@ -1,5 +1,5 @@
-# A node that had said its last word offered what it was saying to another once more, from the beginning, because it no
-# longer took note of what had been sent.
+# A node that had already sent its final message offered its pending data to another node again,
+# from the beginning, because it had stopped tracking what had been sent.
 seed: 3628
 shape:
   nodes: 6

@@ -1,5 +1,6 @@
-# One node slept while others learned that another is dead, and then suspected it with nobody to agree: a minute later it
-# still took it for a live one.
+# One node was paused while the others learned that a member had died. It then suspected that
+# member, but no other node confirmed the suspicion, so a minute later it still considered the
+# member alive.
 seed: 48
 shape:
   nodes: 100

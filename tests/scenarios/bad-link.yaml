@@ -1,5 +1,5 @@
-# The link between two of five nodes is bad for a minute: every second packet is lost, and the rest
-# is late. Others reach both, so neither may be held dead, and few requests suffer.
+# For a minute, the link between two of five nodes loses half of its packets and delays the rest.
+# The other nodes can reach both, so neither may be declared dead, and few requests are affected.
 seed: 1
 shape:
   nodes: 5

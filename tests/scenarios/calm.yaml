@@ -1,4 +1,4 @@
-# Nothing goes wrong: a steady load of ten requests a second, as a baseline for the others.
+# A steady load of ten requests per second without faults, as a baseline for the other scenarios.
 seed: 1
 shape:
   agents: 3

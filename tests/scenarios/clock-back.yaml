@@ -1,5 +1,5 @@
-# A node's calendar goes back by a year, and the node is restarted under the same name. The others
-# remember a later start of it, and have to take it in all the same.
+# A node's wall clock is set back by a year, and the node restarts with the same name. The other
+# nodes remember a later start time for it, but must still accept it.
 seed: 1
 shape:
   nodes: 4

@@ -1,6 +1,6 @@
-# Nine nodes in three zones behind a load balancer, and agents of every endpoint in each zone. One
-# zone loses its power for a minute and comes back: the clients, of which every third is there too,
-# go on (clients are outside of what fails), and are served by the other two zones.
+# Nine nodes run in three zones behind a load balancer, with agents for every endpoint in each zone.
+# One zone loses power for a minute and recovers. A third of the clients are in that zone, but
+# clients are exempt from the fault, so they continue and are served by the other two zones.
 seed: 1
 shape:
   nodes: 9

@@ -1,5 +1,6 @@
-# Sixteen nodes and forty agents start at once, with no node that could know anything. Nodes find
-# each other by a name that stands for all of them; and once more, when all of them crash.
+# Sixteen nodes and forty agents start at once, with no existing cluster state. The nodes discover
+# each other through a DNS name that resolves to all of them. Later all nodes crash and must form
+# the cluster again.
 seed: 1
 shape:
   nodes: 16

@@ -1,5 +1,5 @@
-# A firewall lets no datagram pass between nodes for two minutes. Streams pass, so nobody may be
-# held dead, and endpoints stay known.
+# A firewall blocks UDP between nodes for two minutes. TCP still works, so no node may be declared
+# dead, and the routes to all endpoints must remain.
 seed: 1
 shape:
   nodes: 5

@@ -1,6 +1,6 @@
-# Two of six nodes die for good while a third is cut off from the others, which therefore has not
-# heard of it and goes on speaking of them. Nobody may come back to life by what others say, and
-# agents of the dead are soon elsewhere.
+# Two of six nodes die permanently while a third is partitioned from the cluster, so it keeps
+# gossiping that they are alive. The stale gossip must not revive the dead nodes, and their agents
+# must reconnect elsewhere promptly.
 seed: 1
 shape:
   nodes: 6

@@ -1,4 +1,4 @@
-# Agents crash without a word and come back, one of them under another name each time.
+# Agents crash and restart repeatedly, one of them under a new name each time.
 seed: 1
 shape:
   agents: 3

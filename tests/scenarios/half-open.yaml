@@ -1,5 +1,5 @@
-# Connections of agents fall silent and never end: first one direction, then the other, then all
-# at once, as behind a NAT that has forgotten them.
+# Agent connections stall and are never closed: first in one direction, then in the other, then all
+# at once, as when a NAT drops its mappings.
 seed: 1
 shape:
   agents: 3

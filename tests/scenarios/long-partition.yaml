@@ -1,5 +1,5 @@
-# A cluster is cut in two for longer than anybody is remembered who is dead: each half has
-# forgotten the other. It must grow together all the same.
+# A partition splits the cluster for longer than nodes remember dead members, so each half forgets
+# the other. The halves must still merge afterward.
 seed: 1
 shape:
   nodes: 6

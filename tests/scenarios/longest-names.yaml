@@ -1,5 +1,5 @@
-# Every node and every endpoint has the longest name there may be, so that few of them fit into a
-# datagram: none may keep another from being told.
+# Every node and endpoint has a name of the maximum length, so few names fit into one datagram. No
+# update may starve the others.
 seed: 1
 shape:
   nodes: 12

@@ -1,5 +1,5 @@
-# Every second node says things of itself that the others have never heard of, and somebody speaks
-# versions and messages that there are not yet. The rest is understood as before.
+# Every second node gossips metadata that the other nodes do not recognize, and an intruder sends
+# unknown protocol versions and message types. The nodes must still process everything else.
 seed: 1
 shape:
   nodes: 6

@@ -1,5 +1,5 @@
-# For the first minute the name by which nodes look for each other stands for the asker alone. So
-# each is on its own, and they find each other once the name is right.
+# For the first minute, a DNS lookup of the join name returns only the querying node's own address.
+# Each node runs alone until DNS is correct, and the nodes must then discover each other.
 seed: 1
 shape:
   nodes: 4

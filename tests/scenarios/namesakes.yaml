@@ -1,5 +1,5 @@
-# A node is started by mistake under the name of another that lives. The older of the two ends with
-# an error, at once and not in the middle of the night.
+# A node is started by mistake with the ID of a running node. The older of the two must exit with an
+# error immediately, not at some unpredictable later time.
 seed: 1
 shape:
   nodes: 4

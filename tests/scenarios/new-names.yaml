@@ -1,6 +1,6 @@
-# Six nodes crash one after the other, ten a second for a minute, and each is replaced by one of a name
-# that nobody has had: 600 names in all. What is remembered of the dead stays bounded, and the few that
-# live find out that all the others are dead.
+# The six nodes crash in turn, ten times per second for a minute, and each is replaced by a node
+# with a new name: 600 names in total. The state kept for dead members must stay bounded, and the
+# live nodes must detect that all other members are dead.
 seed: 1
 shape:
   nodes: 6

@@ -1,5 +1,5 @@
-# A hundred agents are spread over five nodes, one of which loses its power. Its agents must be back
-# within half a minute, and no node may get more than twice its share of them.
+# A hundred agents are spread over five nodes, and one node crashes. Its agents must reconnect
+# within 30 seconds, and no node may receive more than twice its share of them.
 seed: 1
 shape:
   nodes: 5

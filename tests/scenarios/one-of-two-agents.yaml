@@ -1,5 +1,5 @@
-# Both agents of an endpoint are at one node, and clients come to the other. One of the two agents
-# is stopped and started again: the endpoint stays known, and no request may be lost.
+# Both agents of an endpoint are connected to one node, and clients connect to the other node. One
+# agent restarts gracefully. The endpoint must stay routable, and no request may be lost.
 seed: 1
 shape:
   nodes: 2

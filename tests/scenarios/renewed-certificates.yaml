@@ -1,5 +1,5 @@
-# Two nodes speak TLS with clients and agents. Each gets new certificates under load, and is stopped
-# in good order and started again, while some are in a handshake. No request may be lost.
+# Two nodes serve clients and agents over TLS. Under load, each node gets new certificates, and one
+# restarts gracefully while handshakes are in progress. No request may be lost.
 seed: 1
 shape:
   nodes: 2
@@ -7,7 +7,7 @@ shape:
   endpoints: 2
   clients: 2
   tls: true
-  # Half of it is longer than the slowest request.
+  # Half of the grace period is still longer than the slowest request.
   grace-period: 2m
 load:
   requests: 1500

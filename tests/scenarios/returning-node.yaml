@@ -1,5 +1,5 @@
-# One of three nodes is stopped and comes back without any agents. The others ask theirs, a few at
-# a time, to connect again, until it has its share. No request may be lost by that.
+# One of three nodes restarts and comes back without agents. The other nodes rebalance by asking a
+# few agents at a time to reconnect, until the node has its share. No request may be lost.
 seed: 1
 shape:
   nodes: 3

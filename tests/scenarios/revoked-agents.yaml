@@ -1,5 +1,6 @@
-# Three nodes ask for tokens, which hold for a minute: agents get new ones under load. An operator
-# revokes those of one agent of two; the other serves on, and the first is back with a new token.
+# Three nodes require tokens that expire after a minute, so agents refresh them under load. An
+# operator revokes the tokens of one of two agents. The other agent keeps serving, and the first
+# reconnects with a new token.
 seed: 1
 shape:
   nodes: 3

@@ -1,5 +1,5 @@
-# Five nodes behind a load balancer are stopped in good order and started again, one after the
-# other, under load. No request may be lost.
+# Five nodes behind a load balancer restart gracefully, one after another, under load. No request
+# may be lost.
 seed: 1
 shape:
   nodes: 5

@@ -1,4 +1,4 @@
-# The agents of one endpoint are replaced one by one, each in good order. No request may be lost.
+# The agents of one endpoint restart gracefully, one after another. No request may be lost.
 seed: 1
 shape:
   agents: 3

@@ -1,5 +1,5 @@
-# Two nodes die, and their addresses go to nodes of another cluster, which have the same names and
-# look for others at the same places. Neither cluster may learn anything of the other.
+# Two nodes die, and nodes of another cluster reuse their addresses, with the same names and join
+# addresses. Neither cluster may learn any state from the other.
 seed: 1
 shape:
   nodes: 5

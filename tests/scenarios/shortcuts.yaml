@@ -1,5 +1,6 @@
-# Agents open shortcuts to the nodes that clients use; that to the last node, which takes no agents,
-# runs through another. Nodes are stopped in good order and started again: no request may be lost.
+# Agents open shortcuts to the nodes that clients use. The last node accepts no agents, so its
+# shortcuts are spliced through another node. The nodes restart gracefully, and no request may be
+# lost.
 seed: 1
 shape:
   nodes: 4

@@ -1,5 +1,5 @@
-# A node gets no processor for 20 s. It is held dead meanwhile; when it wakes it must not take the
-# others for dead, and is one of them again within seconds.
+# A node gets no CPU time for 20 s and is declared dead. When it resumes, it must not declare the
+# other nodes dead, and it must rejoin within seconds.
 seed: 1
 shape:
   nodes: 5

@@ -1,4 +1,4 @@
-# Far away, narrow, and losing packets in rows of ten.
+# All links have high latency and low bandwidth, and lose packets in bursts of ten.
 seed: 1
 shape:
   agents: 2

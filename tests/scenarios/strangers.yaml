@@ -1,5 +1,5 @@
-# Somebody without a key sends nodes what they said before, garbage, what another cluster says, and
-# their own words. Nothing may come of it.
+# An attacker without the cluster key sends nodes replayed packets, garbage, packets of another
+# cluster, and the nodes' own packets. The packets must have no effect.
 seed: 1
 shape:
   nodes: 4

@@ -1,4 +1,4 @@
-# The only node crashes and is back after ten seconds: fifty agents dial it again at once.
+# The only node crashes and restarts ten seconds later. Fifty agents reconnect at once.
 seed: 1
 shape:
   agents: 50

@@ -1,5 +1,6 @@
-# For half a minute the date at all agents is ahead by years: to them, the node's certificates have
-# ended. Tunnels that are open go on; one that breaks meanwhile is back when the date is right.
+# For 30 seconds, the wall clocks of all agents are years ahead, so the node's certificates appear
+# expired. Open tunnels keep working. A tunnel that breaks during that time reconnects once the
+# clock is correct.
 seed: 1
 shape:
   agents: 4

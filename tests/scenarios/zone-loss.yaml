@@ -1,5 +1,6 @@
-# Two zones. In zone-1 are every second agent and its service; node-0 and the client are in zone-0.
-# Both zones have agents of the endpoint, so requests should go to those that are left.
+# There are two zones. zone-1 contains every second agent and its service, and zone-0 contains
+# node-0 and the client. Both zones have agents for the endpoint, so requests should fail over to
+# the remaining agents.
 seed: 1
 shape:
   agents: 4

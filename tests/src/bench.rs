@@ -1,4 +1,4 @@
-//! How fast the simulator is: simulated seconds and events for each second of one core.
+//! Measures the simulator's speed in simulated seconds and events per second of CPU time.
 
 use crate::actors::{Client, Outcome};
 use crate::case::{Case, Chance, Load, Role, Shape, Span, Swarm};
@@ -12,66 +12,68 @@ use pico_core::gossip::Pace;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeSet;
 
-/// What is measured.
+/// The workload of a speed benchmark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Subject {
-    /// So many nodes that gossip, without keys, and do nothing else; nothing happens.
+    /// An idle gossip-only cluster without a cluster key.
     Gossip {
-        /// How many.
+        /// The number of nodes.
         nodes: usize,
     },
-    /// Whole nodes with so many agents, and so many requests a second.
+    /// Complete nodes with agents, under a constant request rate.
     Load {
-        /// Nodes.
+        /// The number of nodes.
         nodes: usize,
-        /// Agents, each with a service.
+        /// The number of agents, each with its own service.
         agents: usize,
-        /// Requests a second, of all clients together; 0 is an idle installation.
+        /// The total request rate of all clients, in requests per second. 0 means an idle cluster.
         rate: u64,
     },
-    /// So many swarm seeds from 0 on, each played to its end.
+    /// Generated cases for consecutive seeds starting at 0, each run to completion.
     Swarm {
-        /// How many.
+        /// The number of seeds.
         seeds: u64,
     },
 }
 
-/// One measurement.
+/// The result of one benchmark run.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Sample {
-    /// What it took of a processor. Time in which others had it does not count.
+    /// The CPU time that the simulation thread used.
     pub cpu: Duration,
-    /// How much time went by in the world.
+    /// The simulated time that elapsed.
     pub simulated: Duration,
-    /// How much happened in it.
+    /// The number of simulated events.
     pub events: u64,
-    /// Requests that were answered meanwhile, if there were any to answer.
+    /// The number of requests that received a complete response. Counted only for
+    /// [`Subject::Load`].
     pub answered: u64,
 }
 
 impl Sample {
-    /// Simulated seconds for each second of a core.
+    /// Returns the simulated seconds per second of CPU time.
     pub fn speed(&self) -> f64 {
         self.simulated.as_secs_f64() / self.cpu.as_secs_f64()
     }
 
-    /// Events for each second of a core.
+    /// Returns the events per second of CPU time.
     pub fn events_per_s(&self) -> f64 {
-        #[expect(clippy::cast_precision_loss, reason = "events that were counted fit")]
+        #[expect(clippy::cast_precision_loss, reason = "event counts are far below 2^53")]
         let events = self.events as f64;
         events / self.cpu.as_secs_f64()
     }
 }
 
-/// Why a measurement says nothing.
+/// The reason why a measurement is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Void(String);
 
-/// Measures so many times, each time for so long in the world; a swarm lasts as long as it does.
+/// Runs a benchmark `runs` times, each for `lasts` of simulated time. A swarm benchmark ignores
+/// `lasts` and runs each case to completion.
 ///
 /// # Errors
-/// An invariant that broke meanwhile: what came after it was not played.
+/// Fails if an invariant is violated, because a violation ends the run early.
 pub fn measure(subject: Subject, lasts: Duration, runs: usize) -> Result<Vec<Sample>, Void> {
     match subject {
         Subject::Gossip { nodes } => Ok(gossip(nodes, lasts, runs)),
@@ -82,13 +84,13 @@ pub fn measure(subject: Subject, lasts: Duration, runs: usize) -> Result<Vec<Sam
     }
 }
 
-/// The one in the middle, by speed.
+/// Returns the sample with the median speed.
 pub fn median(mut samples: Vec<Sample>) -> Option<Sample> {
     samples.sort_by(|one, two| one.speed().total_cmp(&two.speed()));
     samples.get(samples.len() / 2).copied()
 }
 
-/// One cluster that has come to rest, and so many spans of its time.
+/// Lets one cluster converge, then measures `runs` consecutive intervals on it.
 fn gossip(nodes: usize, lasts: Duration, runs: usize) -> Vec<Sample> {
     let latency = Span::millis(1);
     let setting = Setting { nodes, loss: Chance::NEVER, latency, seed: 0 };
@@ -126,20 +128,20 @@ fn swarm(seeds: u64) -> Result<Sample, Void> {
     Ok(all)
 }
 
-/// Requests that got complete responses.
+/// Returns the number of requests that received a complete response.
 fn answered(run: &Run) -> u64 {
     let seats = run.cast.of(Role::Client).flat_map(|life| &life.seats);
     let records = seats.flat_map(|seat| run.world.host::<Client>(*seat).records());
     records.filter(|record| matches!(record.outcome, Outcome::Complete { .. })).count() as u64
 }
 
-/// A run that ends early was not played.
+/// Rejects a run that an invariant violation ended early.
 fn sound(run: &Run) -> Result<(), Void> {
-    let broken = run.broken().map(|broken| format!("the run broke an invariant: {broken}"));
+    let broken = run.broken().map(|broken| format!("the benchmark was aborted: {broken}"));
     broken.map_or(Ok(()), |why| Err(Void(why)))
 }
 
-/// Between two looks at a world.
+/// The CPU time, simulated time and event count at the start of a measurement.
 struct Meter {
     cpu: Duration,
     now: Instant,
@@ -161,7 +163,7 @@ impl Meter {
     }
 }
 
-/// What this thread, on which a world is played, has had of a processor.
+/// Returns the CPU time used by the current thread, which runs the simulation.
 fn cpu() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     let secs = u64::try_from(time.tv_sec).unwrap_or_default();
@@ -193,5 +195,5 @@ fn case(nodes: usize, agents: usize, rate: u64, lasts: Duration) -> Case {
     Case { shape, load, heal: Span(usual.warm_up.0 + lasts), ..usual }
 }
 
-/// Each makes its share of the requests.
+/// The number of clients that share the request rate in a load benchmark.
 const CLIENTS: usize = 10;

@@ -1,4 +1,4 @@
-//! `pico-sim`: what happens to a cluster when things go wrong.
+//! `pico-sim`: a deterministic simulator that injects faults into a Pico cluster.
 
 use std::process::ExitCode;
 

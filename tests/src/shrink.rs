@@ -1,22 +1,23 @@
-//! Makes a case smaller while it still breaks what it breaks.
+//! Minimizes a failing case while preserving its failure.
 
 use crate::case::{Case, Fault, Kind, Link, Shape, Span};
 use std::collections::BTreeSet;
 
-/// What shrinking came to.
+/// The result of shrinking a case.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shrunk {
-    /// The smallest case that was found.
+    /// The smallest failing case found.
     pub case: Case,
-    /// How many cases were tried.
+    /// The number of candidate cases tried.
     pub tried: usize,
-    /// Whether nothing smaller was found, and not only the budget used up.
+    /// Whether the search ended because no smaller case fails, and not because the budget ran out.
     pub minimal: bool,
 }
 
-/// Shrinks `case` with at most `budget` calls of `fails`, which must be true of `case` itself:
-/// first faults go, then requests, kinds of requests and hosts, then what is left is weakened,
-/// and so on until nothing helps any more.
+/// Shrinks `case` with at most `budget` calls of `fails`, which must return true for `case` itself.
+///
+/// Each round removes faults, requests, request kinds and hosts, in that order, and then weakens
+/// the remaining faults. Rounds repeat until one makes no progress.
 pub fn shrink(case: Case, budget: usize, fails: impl FnMut(&Case) -> bool) -> Shrunk {
     let mut search = Search { case, tried: 0, budget, fails };
     loop {
@@ -41,11 +42,11 @@ struct Search<F> {
 }
 
 impl<F: FnMut(&Case) -> bool> Search<F> {
-    /// Takes `smaller` if it fails too.
+    /// Adopts `smaller` as the current case if it also fails. Returns whether it was adopted.
     fn offer(&mut self, mut smaller: Case) -> bool {
         let shape = smaller.shape.clone();
         smaller.faults.retain(|fault| fault.names().iter().all(|name| shape.knows(name)));
-        // An endpoint that nobody serves fails in a way of its own.
+        // Do not leave an endpoint without an agent: that would cause a different failure.
         let served = shape.endpoints <= shape.agents || self.case.shape.endpoints > shape.agents;
         if smaller == self.case || !served || self.tried >= self.budget {
             return false;
@@ -58,14 +59,14 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
         taken
     }
 
-    /// The case with a change.
+    /// Returns a copy of the current case with `change` applied.
     fn with(&self, change: impl FnOnce(&mut Case)) -> Case {
         let mut case = self.case.clone();
         change(&mut case);
         case
     }
 
-    /// Leaves out as many of `items` as possible, big pieces first.
+    /// Removes as many of `items` as possible, in chunks of decreasing size (delta debugging).
     fn thin<T: Clone>(&mut self, mut items: Vec<T>, put: impl Fn(&mut Case, &[T])) {
         let mut piece = items.len();
         while piece > 0 {
@@ -92,7 +93,7 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
     fn requests(&mut self) {
         let load = &self.case.load;
         let ids: Vec<u64> = load.ids(false).chain(load.ids(true)).collect();
-        // None at all would read as all of them.
+        // Keep at least one request, because an empty `only` set selects all requests.
         self.thin(ids, |case, fewer| {
             if !fewer.is_empty() {
                 case.load.only = fewer.iter().copied().collect();
@@ -133,7 +134,7 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
         self.offer(self.with(|case| case.shape.drain_delay = Span::default()));
     }
 
-    /// Makes a count as small as it can be, by trying 1, then half, then one less.
+    /// Minimizes a count by repeatedly trying 1, half the count, and the count minus one.
     fn lower(&mut self, put: impl Fn(&mut Case, usize), now: impl Fn(&Case) -> usize) {
         loop {
             let count = now(&self.case);
@@ -174,12 +175,12 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
     }
 }
 
-/// A way to make a fault weaker: by one of its properties, whatever fault it is.
+/// A way to weaken a fault by changing one field, regardless of the kind of fault.
 #[derive(Clone, Copy)]
 enum Weaker {
-    /// Without this.
+    /// Removes the named optional field.
     Drop(&'static str),
-    /// With half of this span.
+    /// Halves the duration in the named field.
     Halve(&'static str),
 }
 
@@ -193,7 +194,7 @@ const WEAKER: [Weaker; 6] = [
 ];
 
 impl Weaker {
-    /// The weaker fault; `None` if it cannot be weaker in this way.
+    /// Returns the weakened fault, or `None` if this change does not apply to `fault`.
     fn of(self, fault: &Fault) -> Option<Fault> {
         let mut value = serde_json::to_value(fault).ok()?;
         let all = value.as_object_mut()?;
@@ -204,7 +205,7 @@ impl Weaker {
             Self::Halve(name) => {
                 let place = all.get_mut(name)?;
                 let span: Span = serde_json::from_value(place.clone()).ok()?;
-                // Round numbers are easier to read.
+                // Round down to whole milliseconds to keep the shrunk case readable.
                 let millis = u64::try_from(span.0.as_millis()).ok()? / 2;
                 *place = serde_json::to_value(Span::millis(millis)).ok()?;
                 if span.0.is_zero() {

@@ -1,328 +1,333 @@
-//! What goes wrong in a run, as a list.
+//! The faults that a case can inject into a run.
 
 use super::{Link, Span};
 use serde::{Deserialize, Serialize};
 
-/// One thing that goes wrong.
+/// A fault to inject into a run.
 ///
-/// Hosts are named as in [`Shape`](super::Shape), or as a group: `all`, `nodes`, `agents`,
-/// `services`, `clients`, `zone-0`; or several of these, with commas between them. What lasts ends at the case's `heal` at the latest.
+/// A fault selects hosts by name (see [`Shape`](super::Shape)), by group (`all`, `nodes`, `agents`,
+/// `services`, `clients`, `zone-0`), or by a comma-separated list of both. A fault with a duration
+/// ends at the case's `heal` time at the latest.
 ///
-/// Some faults wait at a byte of a stream, which is named by who dialled it and as how manyeth of
-/// their dials; so such a fault hits the same place of a conversation whatever its timing, and
-/// other faults do not shift it.
+/// Some faults trigger at a byte offset of a TCP stream instead of at a time. The stream is
+/// identified by the host that dialed it and by the index of that connection attempt. Such a fault
+/// hits the same point of the conversation regardless of timing and of other faults.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "fault", deny_unknown_fields, rename_all = "kebab-case")]
 pub enum Fault {
-    /// A process dies without a word; its peers see resets.
+    /// A process crashes. Its peers receive connection resets.
     Crash {
-        /// Whose process.
+        /// The hosts whose processes crash.
         who: String,
-        /// When.
+        /// The time of the crash.
         at: Span,
-        /// After how long it is started again; never without one.
+        /// The delay until the process restarts, or `None` if it stays down.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         back: Option<Span>,
-        /// Whether it comes back under another name.
+        /// Whether the process restarts under a different name.
         #[serde(default, skip_serializing_if = "is_false")]
         renamed: bool,
     },
-    /// A machine loses its power: as a crash, but nobody hears of it.
+    /// A machine loses power. Unlike after a crash, its peers receive no connection resets.
     PowerLoss {
-        /// Whose machine.
+        /// The hosts that lose power.
         who: String,
-        /// When.
+        /// The time of the power loss.
         at: Span,
-        /// After how long it is started again; never without one.
+        /// The delay until the machine restarts, or `None` if it stays down.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         back: Option<Span>,
     },
-    /// A process is told to stop in good order.
+    /// A process shuts down gracefully.
     Stop {
-        /// Whose process.
+        /// The hosts whose processes shut down.
         who: String,
-        /// When.
+        /// The time at which the shutdown starts.
         at: Span,
-        /// How long after its end it is started again; never without one.
+        /// The delay between the process's exit and its restart, or `None` if it stays down.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         back: Option<Span>,
-        /// With this, the processes are told one after the other, so far apart; otherwise all at
-        /// once.
+        /// The interval between the shutdowns of consecutive hosts, for a rolling restart. With
+        /// `None`, all hosts shut down at once.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         apart: Option<Span>,
     },
-    /// A process gets no processor, and its peers' bytes pile up.
+    /// A process gets no CPU time, so data from its peers accumulates unread.
     Pause {
-        /// Whose process.
+        /// The hosts whose processes are paused.
         who: String,
-        /// When.
+        /// The start of the pause.
         at: Span,
-        /// For how long.
+        /// The duration of the pause.
         lasts: Span,
     },
-    /// A process runs so many times slower.
+    /// A process runs slower by a constant factor.
     Slow {
-        /// Whose process.
+        /// The hosts whose processes slow down.
         who: String,
-        /// When.
+        /// The start of the slowdown.
         at: Span,
-        /// For how long.
+        /// The duration of the slowdown.
         lasts: Span,
-        /// How many times slower.
+        /// The slowdown factor.
         times: u32,
     },
-    /// A clock runs fast or slow from the beginning.
+    /// A host's clock runs fast or slow for the whole run.
     Drift {
-        /// Whose clock.
+        /// The hosts whose clocks drift.
         who: String,
-        /// Millionths by which it is faster.
+        /// The drift in parts per million. A positive value makes the clock run fast.
         ppm: i32,
     },
-    /// A machine's calendar goes back: whatever starts there from then on believes that it is so
-    /// much earlier.
+    /// A machine's wall clock is set back. Processes that start on the machine afterward see the
+    /// earlier time.
     ClockBack {
-        /// Whose machine.
+        /// The hosts whose wall clocks are set back.
         who: String,
-        /// When.
+        /// The time at which the clock is set back.
         at: Span,
-        /// By how much.
+        /// How far the clock is set back.
         by: Span,
     },
-    /// A machine has a wrong date and time of day for a while, which decide for it whether a
-    /// certificate holds.
+    /// A machine's wall clock is temporarily wrong, which affects certificate validation.
     WrongDate {
-        /// Whose machine.
+        /// The hosts whose wall clocks are wrong.
         who: String,
-        /// When.
+        /// The time from which the clock is wrong.
         at: Span,
-        /// For how long.
+        /// How long the clock stays wrong.
         lasts: Span,
-        /// By how much it is ahead.
+        /// How far the clock is ahead.
         by: Span,
-        /// Whether it is behind instead.
+        /// Whether the clock is behind instead of ahead.
         #[serde(default, skip_serializing_if = "is_false")]
         back: bool,
     },
-    /// A node gets new certificates, which it shows to whoever connects from then on.
+    /// A node receives new certificates and presents them on new connections.
     Renewal {
-        /// Which node.
+        /// The nodes that receive new certificates.
         who: String,
-        /// When.
+        /// The time of the certificate renewal.
         at: Span,
     },
-    /// An operator ends all tokens that an agent has.
+    /// An operator revokes all tokens of an agent.
     Revoke {
-        /// Which agent.
+        /// The agents whose tokens are revoked.
         who: String,
-        /// When.
+        /// The time of the revocation.
         at: Span,
-        /// After how long it gets a new one; at heal without this.
+        /// The delay until the agent receives a new token. With `None`, the agent receives it at
+        /// `heal`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         back: Option<Span>,
     },
-    /// A node is started anew under the name of another.
+    /// A node restarts with the ID of another node, which creates a duplicate node ID.
     Namesake {
-        /// Which node.
+        /// The node that restarts with the duplicate ID.
         who: String,
-        /// The node whose name it takes.
+        /// The node whose ID is duplicated.
         of: String,
-        /// When.
+        /// The time of the restart with the duplicate ID.
         at: Span,
-        /// After how long it is started again under its own name, and the other if it has ended.
+        /// The delay until the node restarts with its own ID. The other node also restarts then, if
+        /// it has exited.
         lasts: Span,
     },
-    /// A node dies, and its address goes to a node of another cluster that has the same name and
-    /// looks for others at the same places.
+    /// A node dies and its address is reused by a node of another cluster, which has the same name
+    /// and the same join addresses.
     Recycled {
-        /// Which node.
+        /// The node whose address is reused.
         who: String,
-        /// When.
+        /// The time at which the node dies.
         at: Span,
-        /// After how long it has its address back.
+        /// The delay until the original node gets its address back.
         lasts: Span,
     },
-    /// Nodes are replaced by others, one every so often, each under a name that nobody has had.
+    /// Nodes are replaced one at a time at a fixed interval, each by a node with a new name.
     Turnover {
-        /// Which nodes, in turn.
+        /// The nodes to replace, in round-robin order.
         who: String,
-        /// From when on.
+        /// The time of the first replacement.
         at: Span,
-        /// For how long.
+        /// How long replacements continue.
         lasts: Span,
-        /// From one to the next.
+        /// The interval between two replacements.
         every: Span,
     },
-    /// Somebody who has no key sends datagrams to nodes, again and again.
+    /// An attacker without the cluster key repeatedly sends datagrams to nodes.
     Intruder {
-        /// To whom.
+        /// The nodes that receive the datagrams.
         who: String,
-        /// What.
+        /// The kind of datagrams that the attacker sends.
         how: Intrusion,
-        /// When.
+        /// The start of the attack.
         at: Span,
-        /// For how long.
+        /// The duration of the attack.
         lasts: Span,
     },
-    /// A node that does nothing but gossip serves so many endpoints more, all at once.
+    /// A gossip-only node announces many additional endpoints at once.
     Churn {
-        /// Which node.
+        /// The node that announces the endpoints.
         who: String,
-        /// When.
+        /// The time of the announcement.
         at: Span,
-        /// How many.
+        /// The number of additional endpoints.
         endpoints: u32,
     },
-    /// Nothing passes between two groups of hosts.
+    /// A network partition drops the packets between two groups of hosts.
     Cut {
-        /// Those whose packets are lost.
+        /// The hosts that send the dropped packets.
         from: String,
-        /// Those who would have got them.
+        /// The hosts to which the dropped packets are addressed.
         to: String,
-        /// Whether the other direction is cut too.
+        /// Whether packets in the opposite direction are dropped too.
         #[serde(default, skip_serializing_if = "is_false")]
         both: bool,
-        /// What is cut.
+        /// The kind of traffic to drop.
         #[serde(default, skip_serializing_if = "Traffic::is_all")]
         only: Traffic,
-        /// When.
+        /// The start of the partition.
         at: Span,
-        /// For how long.
+        /// The duration of the partition.
         lasts: Span,
-        /// With this, it is cut for so long, open for so long, and so on, while it lasts.
+        /// Makes the link flap: it alternates between down and up at this interval.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         flaps: Option<Span>,
     },
-    /// Links between two groups of hosts are otherwise for a while.
+    /// The links between two groups of hosts temporarily have different properties, such as higher
+    /// loss or latency.
     Weather {
-        /// Those whose packets suffer.
+        /// The hosts that send the affected packets.
         from: String,
-        /// Those who get them.
+        /// The hosts that receive the affected packets.
         to: String,
-        /// Whether the other direction suffers too.
+        /// Whether the opposite direction is affected too.
         #[serde(default, skip_serializing_if = "is_false")]
         both: bool,
-        /// When.
+        /// The time at which the link properties change.
         at: Span,
-        /// For how long.
+        /// How long the changed link properties apply.
         lasts: Span,
-        /// What they are like.
+        /// The link properties that apply during the fault.
         link: Link,
     },
-    /// A stream is reset, for both ends, when this byte is sent.
+    /// A TCP stream is reset at both ends when a given byte is sent.
     Reset {
-        /// Who dialled.
+        /// The host that dialed the stream.
         who: String,
-        /// Which of their dials, from 0.
+        /// The zero-based index of the host's connection attempt.
         dial: u64,
-        /// Which direction's bytes count.
+        /// The direction in which bytes are counted.
         way: Way,
-        /// So many bytes pass before.
+        /// The number of bytes that pass before the reset.
         byte: u64,
     },
-    /// From this byte on, bytes are late.
+    /// A TCP stream stalls at a given byte.
     Stall {
-        /// Who dialled.
+        /// The host that dialed the stream.
         who: String,
-        /// Which of their dials, from 0.
+        /// The zero-based index of the host's connection attempt.
         dial: u64,
-        /// Which direction stalls.
+        /// The direction that stalls.
         way: Way,
-        /// So many bytes pass before.
+        /// The number of bytes that pass before the stall.
         byte: u64,
-        /// For how long; for ever without one, as when the peer's machine has vanished.
+        /// The duration of the stall. With `None` the stall is permanent, as when the peer's
+        /// machine has disappeared.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         lasts: Option<Span>,
     },
-    /// A dial is refused.
+    /// A connection attempt is refused.
     Refuse {
-        /// Who dials.
+        /// The host that attempts to connect.
         who: String,
-        /// Which of their dials, from 0.
+        /// The zero-based index of the host's connection attempt.
         dial: u64,
     },
-    /// A dial is never answered.
+    /// A connection attempt gets no response.
     Blackhole {
-        /// Who dials.
+        /// The host that attempts to connect.
         who: String,
-        /// Which of their dials, from 0.
+        /// The zero-based index of the host's connection attempt.
         dial: u64,
     },
-    /// Names are answered otherwise.
+    /// DNS lookups fail or return wrong results.
     Names {
-        /// To whom.
+        /// The hosts whose DNS lookups are affected.
         who: String,
-        /// When.
+        /// The start of the DNS fault.
         at: Span,
-        /// For how long.
+        /// The duration of the DNS fault.
         lasts: Span,
-        /// How.
+        /// The result that the lookups return.
         answer: Answer,
     },
 }
 
-/// A direction of a stream.
+/// A direction of a TCP stream.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Way {
-    /// From whoever dialled.
+    /// From the host that dialed the stream.
     Up,
-    /// To whoever dialled.
+    /// Toward the host that dialed the stream.
     Down,
 }
 
-/// What a cut concerns.
+/// The kind of traffic that a partition drops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Traffic {
-    /// Everything.
+    /// Both UDP datagrams and TCP streams.
     #[default]
     All,
-    /// Datagrams; streams pass.
+    /// Only UDP datagrams. TCP streams still work.
     Datagrams,
-    /// Streams; datagrams pass.
+    /// Only TCP streams. UDP datagrams still arrive.
     Streams,
 }
 
-/// What somebody sends who does not belong to the cluster.
+/// The kind of datagrams that an attacker outside the cluster sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Intrusion {
-    /// Datagrams that were sent before, from whoever sent them, to whoever got them or to others.
+    /// Replays earlier datagrams, with the original source address, to the original recipient or to
+    /// other nodes.
     Replay,
-    /// Bytes that mean nothing, and pieces of datagrams.
+    /// Sends random bytes and truncated datagrams.
     Garbage,
-    /// What nodes say, in the name of another cluster.
+    /// Sends gossip messages that carry the name of another cluster.
     Stranger,
-    /// What nodes said, back to themselves.
+    /// Reflects a node's own datagrams back to it.
     Mirror,
-    /// Versions and messages that are yet to be invented.
+    /// Sends protocol versions and message types that do not exist yet.
     Future,
 }
 
 impl Intrusion {
-    /// All of them.
+    /// All kinds of intrusion.
     pub const ALL: [Self; 5] =
         [Self::Replay, Self::Garbage, Self::Stranger, Self::Mirror, Self::Future];
 }
 
-/// How names are answered when something is wrong with them.
+/// The result of a DNS lookup during a DNS fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Answer {
-    /// That there is no such name.
+    /// The lookup reports that the name does not exist.
     Fails,
-    /// Not at all.
+    /// The lookup never completes.
     Never,
-    /// With one of the addresses only.
+    /// The lookup returns only one of the addresses.
     Partial,
-    /// With an address that nobody has any more, before the right ones.
+    /// The lookup returns a stale address first, followed by the correct addresses.
     Stale,
-    /// With the asker's own address, if it is one of them, and no other.
+    /// The lookup returns only the caller's own address, if the name resolves to it.
     Own,
 }
 
 impl Way {
-    /// The opposite direction.
+    /// Returns the opposite direction.
     #[must_use]
     pub const fn other(self) -> Self {
         match self {
@@ -333,19 +338,19 @@ impl Way {
 }
 
 impl Traffic {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes the field by reference")]
     const fn is_all(&self) -> bool {
         matches!(self, Self::All)
     }
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes the field by reference")]
 const fn is_false(yes: &bool) -> bool {
     !*yes
 }
 
 impl Fault {
-    /// When it begins, if it is one of a time and not of a byte.
+    /// Returns the start time of the fault, or `None` if the fault is not scheduled by time.
     pub const fn at(&self) -> Option<Span> {
         match self {
             Self::Crash { at, .. }
@@ -373,7 +378,7 @@ impl Fault {
         }
     }
 
-    /// How long it lasts, if it ends by itself.
+    /// Returns the duration of the fault, if it has one.
     pub const fn lasts(&self) -> Option<Span> {
         match self {
             Self::Pause { lasts, .. }
@@ -401,7 +406,7 @@ impl Fault {
         }
     }
 
-    /// When it befalls the last of so many hosts.
+    /// Returns the time at which the fault reaches the last of `hosts` affected hosts.
     pub fn last_at(&self, hosts: usize) -> Option<Span> {
         let at = self.at()?;
         let Self::Stop { apart: Some(apart), .. } = self else { return Some(at) };
@@ -409,7 +414,8 @@ impl Fault {
         Some(Span(at.0.saturating_add(apart.0.saturating_mul(more))))
     }
 
-    /// After how long those whom it ends are started again, if they are.
+    /// Returns the delay until the affected processes restart or a revoked agent gets a new token,
+    /// if the fault specifies one.
     pub const fn back(&self) -> Option<Span> {
         match self {
             Self::Crash { back, .. }
@@ -437,7 +443,7 @@ impl Fault {
         }
     }
 
-    /// The hosts and groups that it names.
+    /// Returns the host and group names that the fault refers to.
     pub fn names(&self) -> Vec<&str> {
         match self {
             Self::Cut { from, to, .. } | Self::Weather { from, to, .. } => vec![from, to],

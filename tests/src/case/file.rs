@@ -1,4 +1,4 @@
-//! Cases as text.
+//! Loading, saving, editing and validating cases in YAML.
 
 use super::{Case, Fault, Span};
 use crate::explain::words;
@@ -6,30 +6,30 @@ use serde_json::Value;
 use std::path::Path;
 use std::{fs, io};
 
-/// Why a case cannot be played.
+/// An error in loading, saving or validating a case.
 #[derive(Debug, thiserror::Error)]
 pub enum CaseError {
-    /// The file cannot be read or written.
+    /// The case file cannot be read or written.
     #[error("{path}: {error}")]
     File {
-        /// Which.
+        /// The path of the file.
         path: String,
-        /// What happened.
+        /// The underlying I/O error.
         error: io::Error,
     },
-    /// It is not a case.
+    /// The text is not a valid case.
     #[error("{0}")]
     Text(String),
-    /// It asks for what cannot be.
+    /// The case is well-formed, but its values are out of range or inconsistent.
     #[error("{0}")]
     Sense(String),
 }
 
 impl Case {
-    /// The case in a file.
+    /// Loads a case from a YAML file.
     ///
     /// # Errors
-    /// A file that cannot be read, text that is not a case, and cases that make no sense.
+    /// Fails if the file cannot be read or does not contain a valid case.
     pub fn load(path: &Path) -> Result<Self, CaseError> {
         let text = fs::read_to_string(path).map_err(|error| file(path, error))?;
         Self::parse(&text).map_err(|error| match error {
@@ -40,23 +40,23 @@ impl Case {
         })
     }
 
-    /// Writes the case to a file that [`load`](Self::load) reads.
+    /// Writes the case to a file in the format that [`load`](Self::load) reads.
     ///
     /// # Errors
-    /// A file that cannot be written.
+    /// Fails if the file cannot be written.
     pub fn save(&self, path: &Path) -> Result<(), CaseError> {
         fs::write(path, self.text()).map_err(|error| file(path, error))
     }
 
-    /// The case as YAML.
+    /// Serializes the case as YAML.
     pub fn text(&self) -> String {
-        serde_saphyr::to_string(self).expect("a case has nothing that YAML does not know")
+        serde_saphyr::to_string(self).expect("every case is representable in YAML")
     }
 
-    /// The case that is written in `text`.
+    /// Parses and validates a case from YAML.
     ///
     /// # Errors
-    /// Text that is not a case, and cases that make no sense.
+    /// Fails if `text` is malformed, or if its values are out of range or inconsistent.
     pub fn parse(text: &str) -> Result<Self, CaseError> {
         let options = serde_saphyr::options! { with_snippet: false };
         let case: Self = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
@@ -69,24 +69,26 @@ impl Case {
         Ok(case)
     }
 
-    /// Sets one value by its dotted name, as `link.loss=0.1` does.
+    /// Sets one value from an assignment with a dotted key, such as `link.loss=0.1`.
     ///
     /// # Errors
-    /// Names that there are not, and values that do not fit.
+    /// Fails if the key is unknown or the value is invalid.
     pub fn set(&mut self, assignment: &str) -> Result<(), CaseError> {
         let wrong = |why: &str| CaseError::Text(format!("{assignment}: {why}"));
         let (name, value) =
             assignment.split_once('=').ok_or_else(|| wrong("expected NAME=VALUE"))?;
-        let mut all = serde_json::to_value(&*self).expect("a case is made of plain values");
+        let mut all = serde_json::to_value(&*self).expect("every case is representable in JSON");
         let mut place = &mut all;
         for part in name.split('.') {
-            place = place.get_mut(part).ok_or_else(|| wrong("there is no such value"))?;
+            place = place.get_mut(part).ok_or_else(|| {
+                wrong("unknown key; `pico-sim run --seed 1 --show` prints all keys")
+            })?;
         }
         *place = match serde_json::from_str(value) {
             Ok(value) => value,
-            // As it is written in a file: [upgrade, events].
+            // Accept the YAML flow syntax of case files, such as `[upgrade, events]`.
             Err(_) if value.starts_with(['[', '{']) => serde_saphyr::from_str(value)
-                .map_err(|_| wrong("expected a list as in [upgrade, events]"))?,
+                .map_err(|_| wrong("expected a list such as [upgrade, events]"))?,
             Err(_) => value.into(),
         };
         let case: Self =
@@ -96,7 +98,7 @@ impl Case {
         Ok(())
     }
 
-    /// Whether it can be played at all.
+    /// Checks that the values of the case are in range and consistent.
     fn check(&self) -> Result<(), String> {
         let shape = &self.shape;
         let counts = [
@@ -129,7 +131,7 @@ impl Case {
             return Err(format!("{name} must be at most {SPAN_MAX}, not {span}"));
         }
         if self.heal < self.warm_up {
-            return Err("heal must not come before warm-up ends".into());
+            return Err("heal must not be earlier than warm-up".into());
         }
         let hosts = shape.hosts();
         for fault in &self.faults {
@@ -140,17 +142,23 @@ impl Case {
             };
             let (what, heal) = (words::fault(fault), self.heal);
             return Err(if fault.at() == Some(last) {
-                format!("a fault must begin before heal, which is at {heal}: {what}")
+                format!(
+                    "a fault must start before heal ({heal}): {what}; move the fault or increase \
+                     heal (--for)"
+                )
             } else {
                 format!(
-                    "a fault must begin before heal, which is at {heal}, and this one befalls the \
-                     last of {meant} at {last}: {what}"
+                    "a fault must start before heal ({heal}), but this fault reaches the last of \
+                     {meant} hosts at {last}: {what}; increase heal (--for)"
                 )
             });
         }
         let names = self.faults.iter().flat_map(Fault::names);
         match names.into_iter().find(|name| !shape.knows(name)) {
-            Some(name) => Err(format!("there is no host or group {name:?}")),
+            Some(name) => Err(format!(
+                "a fault refers to an unknown host or group {name:?}; check the name and the host \
+                 counts in shape"
+            )),
             None => Ok(()),
         }
     }
@@ -160,7 +168,7 @@ fn file(path: &Path, error: io::Error) -> CaseError {
     CaseError::File { path: path.display().to_string(), error }
 }
 
-/// What a library says of a value that does not fit, without the names that only code knows.
+/// Replaces Rust type names in a serde error message with plain words.
 fn plain(why: &str) -> String {
     let mut text = String::new();
     let mut words = why.split(' ').peekable();
@@ -168,7 +176,7 @@ fn plain(why: &str) -> String {
         let word = match word {
             "struct" => {
                 words.next();
-                "names with values"
+                "a mapping"
             }
             "u64" | "u32" | "u16" | "usize" => "whole number",
             "i32" => "number",
@@ -180,7 +188,7 @@ fn plain(why: &str) -> String {
     text
 }
 
-/// The name of the first value in a case that does not fit.
+/// Returns the key of the first value in `text` that fails to deserialize.
 fn blame(text: &str) -> Option<String> {
     let all: Value = serde_saphyr::from_str(text).ok()?;
     let usual = serde_json::to_value(Case::default()).ok()?;
@@ -216,9 +224,10 @@ fn blame(text: &str) -> Option<String> {
     None
 }
 
-/// No run is that long; what lasts may be longer, which is as good as for ever.
+/// The upper limit for the phase lengths and delays of a case. A fault's duration may exceed it,
+/// which makes the fault effectively permanent.
 const SPAN_MAX: Span = Span::secs(30 * 24 * 3_600);
-/// Hosts of one kind: each has an address of its own in a network of that kind.
+/// The maximum number of hosts per role. Each host needs its own address in the role's subnet.
 const HOSTS_MAX: usize = 60_000;
-/// Bytes of a node's name, of which endpoints may have twice as many.
+/// The maximum length of a node name, in bytes. Endpoint names may be twice as long.
 const NAME_BYTES_MAX: usize = 64;

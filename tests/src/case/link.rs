@@ -1,38 +1,39 @@
-//! What a link between two hosts is like.
+//! The properties of a simulated network link.
 
 use super::Span;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// A link, each direction of which behaves so.
+/// The properties of a network link, which apply to each direction separately.
 ///
-/// What a datagram suffers as loss, a stream suffers as delay, because TCP sends again.
+/// Packet loss drops datagrams but only delays streams, because TCP retransmits.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Link {
-    /// How long anything takes at least, one way, within a zone.
+    /// The minimum one-way latency within a zone.
     pub latency: Span,
-    /// How much longer it may take.
+    /// The maximum random delay added to the latency.
     pub jitter: Span,
-    /// What is added to the latency between two zones.
+    /// The additional latency between hosts in different zones.
     pub zone_latency: Span,
-    /// Packets that are lost.
+    /// The probability that a packet is lost.
     pub loss: Chance,
-    /// How many packets are lost on from one that is, on average.
+    /// The average length of a burst of lost packets.
     pub burst: u32,
-    /// Datagrams that arrive twice.
+    /// The probability that a datagram is delivered twice.
     pub duplicate: Chance,
-    /// Datagrams that are overtaken by later ones.
+    /// The probability that a datagram is overtaken by later datagrams.
     pub reorder: Chance,
-    /// Datagrams of which a byte is changed.
+    /// The probability that one byte of a datagram is corrupted.
     pub corrupt: Chance,
-    /// The largest datagram's payload in bytes; larger ones are lost.
+    /// The maximum datagram payload in bytes. Larger datagrams are dropped.
     pub mtu: usize,
-    /// Bytes per second; 0 is without a limit.
+    /// The bandwidth in bytes per second, or 0 for unlimited.
     pub rate: u64,
-    /// Bytes that wait for their turn where the rate is limited; what finds no place is lost.
+    /// The queue size in bytes of a link with limited bandwidth. Packets that do not fit are
+    /// dropped.
     pub queue: usize,
-    /// Bytes of a stream that may be on their way and unread at once; at 0 each stream draws its
-    /// own, of up to 200,000.
+    /// The TCP window: the number of bytes of a stream that may be in flight or unread. With 0,
+    /// each stream gets a random window of up to 200,000 bytes.
     pub window: usize,
 }
 
@@ -55,28 +56,28 @@ impl Default for Link {
     }
 }
 
-/// A probability, in millionths, so that no machine rounds it otherwise. In text a number between
-/// 0 and 1.
+/// A probability, stored in millionths so that rounding is the same on every platform. Case files
+/// write it as a number between 0 and 1.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Chance {
     millionths: u32,
 }
 
 impl Chance {
-    /// Not once.
+    /// A probability of zero.
     pub const NEVER: Self = Self { millionths: 0 };
 
-    /// One in so many.
+    /// Returns the probability of one in `many`.
     pub const fn one_in(many: u32) -> Self {
         Self { millionths: 1_000_000 / many }
     }
 
-    /// So many percent, at most 100.
+    /// Returns the probability of `percent` percent, capped at 100.
     pub const fn percent(percent: u32) -> Self {
         Self { millionths: if percent > 100 { 1_000_000 } else { percent * 10_000 } }
     }
 
-    /// Millionths.
+    /// Returns the probability in millionths.
     pub const fn millionths(self) -> u64 {
         self.millionths as u64
     }
@@ -94,12 +95,12 @@ impl<'de> Deserialize<'de> for Chance {
         if !(0.0..=1.0).contains(&number) {
             return Err(de::Error::custom("expected a probability between 0 and 1"));
         }
-        // A value between 0 and a million, rounded to the nearest, fits.
+        // The rounded value is between 0 and 1,000,000, so it fits in a `u32`.
         #[expect(
             clippy::as_conversions,
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
-            reason = "checked just before"
+            reason = "the range is checked above"
         )]
         Ok(Self { millionths: (number * 1e6).round() as u32 })
     }

@@ -1,68 +1,70 @@
-//! What clients ask for.
+//! The workload that simulated clients generate.
 
 use super::Span;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The requests of all clients together.
+/// The combined workload of all clients.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Load {
-    /// How many requests are made while things go wrong.
+    /// The number of requests sent during the fault phase.
     pub requests: u64,
-    /// How many more are made once everything has healed and had the time to recover.
+    /// The number of additional requests sent after all faults have healed and the cluster has had
+    /// time to recover.
     pub late: u64,
-    /// Only these of them, by number, if any are named: `shrink` leaves the others out.
+    /// If not empty, only the requests with these IDs are sent. `shrink` uses this set to remove
+    /// requests.
     pub only: BTreeSet<u64>,
-    /// The pause between the beginnings of two requests of one client, whether or not answers
-    /// come (open loop). At 0 each connection makes its next request when the last one is
-    /// answered.
+    /// The interval at which each client starts requests, regardless of responses (open loop). With
+    /// 0, each connection sends its next request after the previous response (closed loop).
     pub every: Span,
-    /// Bytes of the largest body.
+    /// The maximum body size in bytes.
     pub body_bytes: usize,
-    /// What some requests may be like, beside plain ones.
+    /// The special behaviors that requests may have. Plain requests are always included.
     pub kinds: BTreeSet<Kind>,
 }
 
-/// Something that a part of the requests do, or that is done to them at their ends.
+/// A special behavior of the client or the service during a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// The client closes its connection before all is over.
+    /// The client closes its connection before the exchange is complete.
     ClientAborts,
-    /// The client waits between pieces that it writes.
+    /// The client pauses between writes.
     SlowWriter,
-    /// The client waits between pieces that it reads.
+    /// The client pauses between reads.
     SlowReader,
-    /// The client sends the next requests before the answer to the first.
+    /// The client sends further requests before it receives the first response (pipelining).
     Pipelined,
-    /// The client sends FIN behind its request and waits for the answer.
+    /// The client sends FIN after its request and waits for the response.
     HalfClose,
-    /// The client expects `100 Continue` before it sends its body.
+    /// The client waits for `100 Continue` before it sends the body.
     Expects,
-    /// The request becomes a tunnel in which both sides talk, and each ends its side in its time.
+    /// The request upgrades the connection. Both sides then send data and close their direction
+    /// independently.
     Upgrade,
-    /// The response is a stream of events with pauses of seconds.
+    /// The response is an event stream with pauses of several seconds.
     Events,
-    /// The service answers before the request has ended.
+    /// The service responds before it has received the whole request.
     Early,
-    /// The service sends an interim response first.
+    /// The service sends an interim (1xx) response first.
     Interim,
     /// The service closes its connection in the middle of a response.
     ServiceCuts,
-    /// The service closes its connection instead of answering.
+    /// The service closes its connection without responding.
     ServiceCloses,
-    /// The service answers with something else than HTTP.
+    /// The service responds with data that is not HTTP.
     ServiceBabbles,
-    /// The service never answers.
+    /// The service never responds.
     ServiceHangs,
-    /// The client shows no valid token for this endpoint. None is like that where nobody asks for
+    /// The client presents no valid token for the endpoint. Applies only if the nodes require
     /// tokens.
     Unauthorized,
 }
 
 impl Kind {
-    /// All of them.
+    /// All request kinds.
     pub const ALL: [Self; 15] = [
         Self::ClientAborts,
         Self::SlowWriter,
@@ -81,20 +83,22 @@ impl Kind {
         Self::Unauthorized,
     ];
 
-    /// Whether there is nothing like it in HTTP/2.
+    /// Returns whether the behavior exists only in HTTP/1.
     pub const fn is_of_http1(self) -> bool {
         matches!(self, Self::Pipelined | Self::HalfClose | Self::Upgrade)
     }
 }
 
 impl Load {
-    /// The numbers of the requests that are made: late ones, or the others.
+    /// Returns the IDs of the late requests if `late` is set, and of the fault-phase requests
+    /// otherwise.
     pub fn ids(&self, late: bool) -> impl Iterator<Item = u64> + '_ {
         let all = if late { self.requests..self.requests + self.late } else { 0..self.requests };
         all.filter(|id| self.only.is_empty() || self.only.contains(id))
     }
 
-    /// Those that one of so many clients makes. Leaving one out does not move the others.
+    /// Returns the request IDs assigned to client number `client` out of `of` clients. Removing a
+    /// request does not reassign the others.
     pub fn share(&self, client: usize, of: usize, late: bool) -> impl Iterator<Item = u64> + '_ {
         self.ids(late).filter(move |id| *id % of as u64 == client as u64)
     }

@@ -1,7 +1,8 @@
-//! A case: everything that a run is made from, as data that can be edited, saved and shrunk.
+//! Cases: the complete input of a simulation, as data that can be edited, saved and shrunk.
 //!
-//! A [`Case`] and the code determine a run to the last nanosecond. [`Case::swarm`] draws one from
-//! a seed; a file holds one as YAML; `shrink` makes a smaller one that breaks the same invariant.
+//! A [`Case`] and the code determine a run to the nanosecond. [`Case::swarm`] generates a case from
+//! a seed, case files store one as YAML, and `shrink` finds a smaller case that violates the same
+//! invariant.
 
 mod fault;
 mod file;
@@ -21,26 +22,27 @@ pub use swarm::Swarm;
 
 use serde::{Deserialize, Serialize};
 
-/// What a run is made from.
+/// The complete input of a simulation run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Case {
-    /// From which everything random is drawn that the rest of the case leaves open.
+    /// The seed for all random choices that the rest of the case leaves open.
     pub seed: u64,
-    /// Who takes part.
+    /// The hosts and their configuration.
     pub shape: Shape,
-    /// What links between hosts are like while no fault says otherwise.
+    /// The default properties of the links between hosts. Faults can override them.
     pub link: Link,
-    /// What clients ask for.
+    /// The workload that the clients generate.
     pub load: Load,
-    /// When clients begin. Agents have until then to register.
+    /// The time at which clients start. Agents have until then to register.
     pub warm_up: Span,
-    /// When all that went wrong is over: faults that last end, and who is to come back is back.
-    /// From here on liveness is judged too.
+    /// The time at which all faults end and all pending restarts happen. Liveness invariants are
+    /// checked from this time on.
     pub heal: Span,
-    /// How long clients may go on after that before it is held against the cluster.
+    /// How long clients may keep waiting after `heal` before unfinished requests count as a
+    /// violation.
     pub patience: Span,
-    /// What goes wrong.
+    /// The faults to inject.
     pub faults: Vec<Fault>,
 }
 

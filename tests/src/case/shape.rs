@@ -1,82 +1,83 @@
-//! Who takes part, and what they are called.
+//! The topology of a simulation: its hosts, their names and their configuration.
 
 use super::Span;
 use core::net::{IpAddr, Ipv4Addr};
 use serde::{Deserialize, Serialize};
 
-/// Who takes part. Hosts are named by kind and number: `node-0`, `agent-2`, `service-2`,
-/// `client-1`, `balancer`.
+/// The hosts of a simulation and their configuration. Hosts are named by role and index: `node-0`,
+/// `agent-2`, `service-2`, `client-1`, `balancer`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Shape {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// Workers of each node.
+    /// The number of workers per node.
     pub workers: u16,
-    /// Agents, each with one service beside it.
+    /// The number of agents. Each agent has its own service.
     pub agents: usize,
-    /// Nodes that each agent is connected to, where there are as many.
+    /// The number of nodes that each agent connects to, if the cluster has that many.
     pub tunnels: usize,
-    /// How many of the last nodes take no agents.
+    /// The number of nodes, counted from the last, that do not accept agents.
     pub client_only_nodes: usize,
-    /// With so many calls from one node, an agent is offered a shortcut to it.
+    /// The number of calls from one node after which an agent is offered a shortcut to that node.
     pub shortcut_requests: u32,
-    /// Endpoints; agent `n` serves endpoint `n % endpoints`.
+    /// The number of endpoints. Agent `n` serves endpoint `n % endpoints`.
     pub endpoints: usize,
-    /// Clients.
+    /// The number of clients.
     pub clients: usize,
-    /// Connections that each client uses at once.
+    /// The number of concurrent connections per client.
     pub lanes: usize,
-    /// Zones; the hosts of each kind are dealt to them in turn, an agent's service with it.
+    /// The number of zones. The hosts of each role are assigned to zones round-robin, and a service
+    /// is in the same zone as its agent.
     pub zones: usize,
-    /// Whether nodes have a key, under which they speak to each other.
+    /// Whether traffic between nodes is protected by a cluster key.
     pub keys: bool,
-    /// Whether clients, agents, operators and load balancers speak TLS with nodes.
+    /// Whether clients, agents, operators and load balancers connect to nodes over TLS.
     pub tls: bool,
-    /// Whether clients speak HTTP/2. None of them upgrades a connection, sends FIN behind a request
-    /// or has requests stand in line then.
+    /// Whether clients use HTTP/2. HTTP/2 clients do not upgrade, half-close or pipeline.
     pub http2: bool,
-    /// How long the tokens hold that agents show: the ports of nodes ask for them if it is not 0.
-    /// Agents get new ones in time.
+    /// The lifetime of agent tokens. If it is not 0, nodes require tokens on their ports. Agents
+    /// receive new tokens before the old ones expire.
     pub token_lifetime: Span,
-    /// Whether a load balancer stands before the nodes. Otherwise clients and agents find them by
-    /// name.
+    /// Whether a load balancer is in front of the nodes. Otherwise clients and agents find the
+    /// nodes through DNS.
     pub balancer: bool,
-    /// Whether an operator asks the admin ports of the nodes, every quarter of a second.
+    /// Whether an operator queries the nodes' admin ports every 250 ms.
     pub operator: bool,
-    /// How long a balancer goes on sending to a node that has left.
+    /// How long the load balancer keeps sending connections to a node that has left.
     pub retires_late: Span,
-    /// How long a node that was told to stop takes new requests.
+    /// How long a node keeps accepting new requests after a graceful shutdown starts.
     pub drain_delay: Span,
-    /// How long a drain may take in all.
+    /// The maximum total duration of a drain.
     pub grace_period: Span,
-    /// Bytes that a peer may send on a new stream before it is granted more.
+    /// The initial flow-control credit of a stream, in bytes.
     pub window_bytes: usize,
-    /// Bytes that wait before a socket.
+    /// The size of a connection's send buffer, in bytes.
     pub outbox_bytes: usize,
-    /// Where nodes look for each other.
+    /// How nodes discover each other.
     pub join: Join,
-    /// Nodes do nothing but gossip, so that there may be a thousand of them: there are no agents
-    /// and no clients, and nodes serve what the load has them serve.
+    /// Runs only the gossip protocol, so that a thousand nodes can be simulated. There are no
+    /// agents or clients, and the workload sets the endpoints that each node announces.
     pub gossip_only: bool,
-    /// Bytes of each node's name, if it would otherwise have fewer; endpoints that only gossip
-    /// knows have twice as many, as far as they may.
+    /// The length in bytes to which node names are padded. Endpoint names that exist only in gossip
+    /// are padded to twice this length, up to their limit.
     pub name_bytes: usize,
-    /// How long nodes remember those that are dead.
+    /// How long nodes remember dead members.
     pub remembered: Span,
-    /// Every second node says things of itself that the others have never heard of.
+    /// Simulates mixed versions: every second node gossips metadata that the other nodes do not
+    /// recognize.
     pub mixed: bool,
 }
 
-/// Where nodes look for each other.
+/// How nodes discover each other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Join {
-    /// At the addresses of the first three.
+    /// Nodes join through the addresses of the first three nodes.
     #[default]
     First,
-    /// At a name, which stands for all of them.
+    /// Nodes join through a DNS name that resolves to all nodes.
     Name,
 }
 
@@ -113,29 +114,29 @@ impl Default for Shape {
     }
 }
 
-/// What a host is.
+/// The role of a simulated host.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Role {
-    /// A node of Pico.
+    /// A Pico node.
     Node,
-    /// An agent.
+    /// A Pico agent.
     Agent,
-    /// What an agent forwards to.
+    /// The local application that an agent forwards requests to.
     Service,
-    /// A client.
+    /// An HTTP client.
     Client,
-    /// The load balancer before the nodes.
+    /// The load balancer in front of the nodes.
     Balancer,
-    /// Who asks the admin ports of the nodes.
+    /// An operator that queries the nodes' admin ports.
     Operator,
 }
 
 impl Role {
-    /// All of them.
+    /// All host roles.
     pub const ALL: [Self; 6] =
         [Self::Node, Self::Agent, Self::Service, Self::Client, Self::Balancer, Self::Operator];
 
-    /// What hosts of this role are called.
+    /// Returns the name of the role, which is the prefix of its host names.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Node => "node",
@@ -147,7 +148,7 @@ impl Role {
         }
     }
 
-    /// The second byte of the addresses of its hosts.
+    /// Returns the second octet of the IP addresses of hosts with this role.
     const fn net(self) -> u8 {
         match self {
             Self::Node => 1,
@@ -161,13 +162,13 @@ impl Role {
 }
 
 impl Shape {
-    /// All hosts, by name.
+    /// Returns all hosts, ordered by role and index.
     pub fn hosts(&self) -> Vec<Member> {
         let of = |role: Role| (0..self.count(role)).map(move |at| Member { role, at });
         Role::ALL.into_iter().flat_map(of).collect()
     }
 
-    /// How many hosts of a role there are.
+    /// Returns the number of hosts with the given role.
     pub fn count(&self, role: Role) -> usize {
         match role {
             Role::Node => self.nodes,
@@ -183,18 +184,18 @@ impl Shape {
         }
     }
 
-    /// Whether a host is a node to which agents can connect.
+    /// Returns whether `member` is a node that accepts agent connections.
     pub fn takes_agents(&self, member: Member) -> bool {
         member.role == Role::Node && member.at < self.nodes.saturating_sub(self.client_only_nodes)
     }
 
-    /// The zone of a host.
+    /// Returns the zone of a host.
     pub fn zone(&self, member: Member) -> usize {
         member.at % self.zones
     }
 
-    /// Whether `who`, a host's name or a group's, or several with commas between them, means this
-    /// host.
+    /// Returns whether the selector `who` matches `member`. A selector is a host name, a group
+    /// name, or a comma-separated list of both.
     pub fn means(&self, who: &str, member: Member) -> bool {
         let means = |who: &str| {
             let group = |role: Role| who.strip_suffix('s') == Some(role.name());
@@ -206,24 +207,24 @@ impl Shape {
         who.split(',').any(|who| means(who.trim()))
     }
 
-    /// Whether `who` means any host, and each part of it does.
+    /// Returns whether every part of the selector `who` matches at least one host.
     pub fn knows(&self, who: &str) -> bool {
         let hosts = self.hosts();
         who.split(',').all(|who| hosts.iter().any(|member| self.means(who, *member)))
     }
 }
 
-/// One host.
+/// A simulated host, identified by role and index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Member {
-    /// What it is.
+    /// The host's role.
     pub role: Role,
-    /// Which of those, from 0.
+    /// The zero-based index among the hosts with this role.
     pub at: usize,
 }
 
 impl Member {
-    /// Its name: `node-0`, `balancer`.
+    /// Returns the host name, such as `node-0` or `balancer`.
     pub fn name(self) -> String {
         match self.role {
             Role::Balancer | Role::Operator => self.role.name().to_owned(),
@@ -233,7 +234,7 @@ impl Member {
         }
     }
 
-    /// Its address.
+    /// Returns the host's IP address.
     pub fn ip(self) -> IpAddr {
         let at = u16::try_from(self.at + 1).expect("cases have at most 60,000 hosts of a role");
         let [high, low] = at.to_be_bytes();

@@ -1,31 +1,31 @@
-//! Spans of time as people write them.
+//! Durations in human-readable notation.
 
 use core::fmt;
 use core::str::FromStr;
 use core::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// A span of time, in text `250ms`, `1m 30s` or `20us`.
+/// A duration that is written as `250ms`, `1m 30s` or `20us`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Span(pub Duration);
 
 impl Span {
-    /// So many seconds.
+    /// Creates a duration from seconds.
     pub const fn secs(secs: u64) -> Self {
         Self(Duration::from_secs(secs))
     }
 
-    /// So many milliseconds.
+    /// Creates a duration from milliseconds.
     pub const fn millis(millis: u64) -> Self {
         Self(Duration::from_millis(millis))
     }
 
-    /// So many microseconds.
+    /// Creates a duration from microseconds.
     pub const fn micros(micros: u64) -> Self {
         Self(Duration::from_micros(micros))
     }
 
-    /// Nanoseconds; centuries are as good as for ever.
+    /// Returns the duration in nanoseconds, saturating at `u64::MAX` (several centuries).
     pub fn as_nanos(self) -> u64 {
         u64::try_from(self.0.as_nanos()).unwrap_or(u64::MAX)
     }
@@ -61,7 +61,9 @@ impl<'de> Deserialize<'de> for Span {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let text = String::deserialize(from)?;
         text.parse().map_err(|error| {
-            de::Error::custom(format_args!("expected a span like 250ms or 1m, not {text}: {error}"))
+            de::Error::custom(format_args!(
+                "expected a duration such as 250ms or 1m, not {text}: {error}"
+            ))
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Whether everybody was answered.
+//! Invariant 6: every request gets a response or a clean error.
 
 use super::{Broken, Invariant, Judge as Look, New};
 use crate::actors::{Client, Outcome, Plan, Record};
@@ -8,13 +8,13 @@ use crate::run::{Life, Moment, Run};
 use pico_core::Reason;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Looks for requests that were not answered, or not as they may be.
+/// Checks that every request finishes exactly once, with an outcome that the faults permit.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     new: New,
     ended: BTreeMap<u64, u32>,
-    /// Those whose own ends, or those of a request before them on their connection, keep them
-    /// from their responses.
+    /// The requests that are allowed to fail because of their own client or service, or because of
+    /// an earlier request on the same connection.
     excused: BTreeSet<u64>,
 }
 
@@ -23,8 +23,8 @@ impl Look for Judge {
         Invariant {
             number: 6,
             name: "answered",
-            sentence: "each request gets exactly one complete response or exactly one clean \
-                       error, never silence past its deadline; and once all is healed, a response",
+            sentence: "each request gets exactly one complete response or one clean error before \
+                       its deadline, and a complete response once all faults have healed",
         }
     }
 
@@ -38,13 +38,14 @@ impl Look for Judge {
                     self.excused.insert(record.id);
                 }
                 self.fair(run, life, record)?;
-                // Whatever kept it from its response may have ended the connection.
+                // The failure may have closed the connection, which excuses requests pipelined
+                // after this one.
                 if !matches!(record.outcome, Outcome::Complete { .. }) {
                     self.excused.insert(record.id);
                 }
             }
         }
-        // Where nodes do nothing but gossip nobody asks for anything.
+        // A gossip-only run has no requests.
         if !matches!(run.moment, Moment::Rest | Moment::Over) || run.case.shape.gossip_only {
             return Ok(());
         }
@@ -52,7 +53,9 @@ impl Look for Judge {
         match load.ids(false).chain(load.ids(true)).find(|id| self.ended.get(id) != Some(&1)) {
             Some(id) => {
                 let times = self.ended.get(&id).copied().unwrap_or_default();
-                Err(self.broken(run, format!("it ended {times} times")).of_request(id))
+                Err(self
+                    .broken(run, format!("finished {times} times instead of once"))
+                    .of_request(id))
             }
             None => Ok(()),
         }
@@ -60,7 +63,7 @@ impl Look for Judge {
 }
 
 impl Judge {
-    /// Whether this end was one that may be.
+    /// Checks that the outcome of a request is permitted in this run.
     fn fair(&self, run: &Run, life: &Life, record: &Record) -> Result<(), Broken> {
         let plan = run.work.plan(record.id);
         let seat = life.seats[0];
@@ -73,12 +76,12 @@ impl Judge {
         let fair = match &record.outcome {
             Outcome::Complete { .. } => true,
             Outcome::Error { status, code } => known(*status, code) && may_fail,
-            // Without a head on its client's side a response may still have begun at the node.
+            // The response may have started at the node even if the client received no headers.
             Outcome::Broken { begun, .. } => {
                 wild || (excused && (*begun || saw(run, record.id) || record.behind.is_some()))
             }
             Outcome::Unreachable => !run.is_calm() && (!late || !reachable(run, &plan)),
-            // A balancer knows no time-outs, and a machine without power says nothing.
+            // The load balancer has no timeouts, and a machine without power sends nothing.
             Outcome::Silence => {
                 let gone = |life: &Life| life.ended.is_some_and(|ended| ended >= record.began);
                 let silent = run.case.shape.balancer || run.cast.of(Role::Node).any(gone);
@@ -91,18 +94,19 @@ impl Judge {
             return Ok(());
         }
         let broken = self.broken(run, words::verdict(record, &plan)).of_request(record.id);
-        let broken = broken.seen(format_args!("{record:?}, though {plan:?}"));
+        let broken = broken.seen(format_args!("{record:?}, planned as {plan:?}"));
         Err(broken.at(record.ended).by(seat))
     }
 }
 
-/// Whether its ends keep it from its response, or its token. Where a response may be late, a client that has
-/// sent FIN may be let go.
+/// Returns whether a request may fail because of its client, its service or its token. A
+/// half-closed connection may be dropped if the response is slow.
 fn fails(plan: &Plan) -> bool {
     plan.is_failed() || plan.is_half_closed() || plan.is(Kind::Unauthorized)
 }
 
-/// Whether anybody is there who can answer it, and surely reached.
+/// Returns whether a node, an agent and a service for the request are running and the network has
+/// no packet loss.
 fn reachable(run: &Run, plan: &Plan) -> bool {
     let any = |role| run.cast.alive().any(|life| life.member.role == role);
     let front = !run.case.shape.balancer || any(Role::Balancer);
@@ -117,12 +121,12 @@ fn reachable(run: &Run, plan: &Plan) -> bool {
     surely && front && any(Role::Node) && run.cast.alive().any(serves)
 }
 
-/// Whether any service saw the request.
+/// Returns whether any service received the request.
 fn saw(run: &Run, id: u64) -> bool {
     super::services(run).any(|(_, service)| service.arrivals().iter().any(|a| a.id == id))
 }
 
-/// Whether the table of reasons has this status with this code.
+/// Returns whether Pico defines an error with this status and code.
 fn known(status: u16, code: &str) -> bool {
     let fits = |reason: &Reason| {
         let told = reason.told();

@@ -1,4 +1,4 @@
-//! Whether tokens decide who is served.
+//! Invariant 17: tokens determine who is served.
 
 use super::{Broken, Invariant, Judge as Look, New};
 use crate::actors::{Client, Outcome, Record};
@@ -10,7 +10,7 @@ use core::time::Duration;
 use pico_core::Reason;
 use std::collections::BTreeMap;
 
-/// Looks at who reaches services, who is refused, and who keeps a tunnel.
+/// Checks which requests reach services, which are rejected, and which agents keep their tunnels.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     arrivals: New,
@@ -24,9 +24,8 @@ impl Look for Judge {
         Invariant {
             number: 17,
             name: "authorized",
-            sentence: "nobody is served without a valid token where nodes ask for one, nobody is \
-                       refused who has one, and revoked agents lose their tunnels everywhere \
-                       within 3 s",
+            sentence: "if nodes require tokens, requests without a valid token are rejected, \
+                       valid tokens are accepted, and revoked agents lose all tunnels within 3 s",
         }
     }
 
@@ -37,7 +36,8 @@ impl Look for Judge {
         for (seat, service) in super::services(run) {
             for arrival in self.arrivals.of(seat, service.arrivals()) {
                 if run.work.plan(arrival.id).is(Kind::Unauthorized) {
-                    let broken = self.broken(run, "it reached a service".to_owned());
+                    let broken =
+                        self.broken(run, "reached a service without a valid token".to_owned());
                     return Err(broken.of_request(arrival.id).at(arrival.began).by(seat));
                 }
             }
@@ -62,7 +62,7 @@ impl Look for Judge {
 }
 
 impl Judge {
-    /// Who has a tunnel by a token that was revoked.
+    /// Checks that no agent keeps a tunnel after its token was revoked.
     fn revoked(&mut self, run: &Run) -> Result<(), Broken> {
         let notes = run.world.notes();
         for (_, seat, note) in notes.get(self.read..).unwrap_or_default() {
@@ -77,7 +77,8 @@ impl Judge {
                 continue;
             };
             if self.tunnels.get(&seat).is_some_and(Tunnels::is_online) {
-                let detail = format!("{} still has a tunnel", ended.who.name());
+                let detail =
+                    format!("{} still has a tunnel after its token was revoked", ended.who.name());
                 return Err(self.broken(run, detail).by(seat));
             }
         }
@@ -85,23 +86,23 @@ impl Judge {
     }
 }
 
-/// Whether somebody was told that his token does not do.
+/// Returns whether the request was rejected as unauthenticated or forbidden.
 fn is_refused(record: &Record) -> bool {
     let refusals = [Reason::Unauthenticated, Reason::Forbidden].map(|reason| reason.told().status);
     matches!(&record.outcome, Outcome::Error { status, .. } if refusals.contains(status))
 }
 
-/// Whether tokens may have ended for somebody who takes it for another day.
+/// Returns whether the case sets a wrong wall clock, which can make valid tokens appear expired.
 fn has_wrong_date(run: &Run) -> bool {
     run.case.faults.iter().any(|fault| matches!(fault, Fault::WrongDate { .. }))
 }
 
-/// Whether all that goes wrong is that operators end tokens: word of it comes through.
+/// Returns whether the case has no faults that could delay the propagation of a revocation.
 fn is_plain(run: &Run) -> bool {
     let harmless = |fault: &Fault| matches!(fault, Fault::Revoke { .. } | Fault::Renewal { .. });
     let link = &run.case.link;
     link.loss.millionths() == 0 && link.rate == 0 && run.case.faults.iter().all(harmless)
 }
 
-/// How long nodes may take to heed what an operator has ended.
+/// The time within which all nodes must enforce a revocation.
 const HEEDED: Duration = Duration::from_secs(3);

@@ -1,4 +1,4 @@
-//! Whether what waits keeps its bounds, and what is stalled stalls nothing else.
+//! Invariant 10: buffers are bounded, and a stalled stream does not block other streams.
 
 use super::{Broken, Invariant, Judge as Look, New};
 use crate::actors::Client;
@@ -8,7 +8,7 @@ use crate::run::Run;
 use core::time::Duration;
 use pico_core::Limits;
 
-/// Looks at what waits before sockets, and at the pauses between bytes.
+/// Checks the size of send buffers and the gaps between response bytes.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     new: New,
@@ -19,8 +19,8 @@ impl Look for Judge {
         Invariant {
             number: 10,
             name: "bounded",
-            sentence: "buffers stay within windows, and one stalled stream never stops another \
-                       for a second",
+            sentence: "buffers stay within their windows, and a stalled stream never blocks \
+                       another stream for a second",
         }
     }
 
@@ -34,7 +34,9 @@ impl Look for Judge {
             for seat in &life.seats {
                 let waiting = run.world.waiting_max(*seat);
                 if waiting > most {
-                    let detail = format!("{waiting} bytes wait on one connection, of {most}");
+                    let detail = format!(
+                        "{waiting} bytes are buffered on one connection; the limit is {most}"
+                    );
                     return Err(self.broken(run, detail).by(*seat));
                 }
             }
@@ -46,12 +48,12 @@ impl Look for Judge {
             let seat = life.seats[0];
             for record in self.new.of(seat, run.world.host::<Client>(seat).records()) {
                 let plan = run.work.plan(record.id);
-                // A client that pauses stops its own stream; and on a slow link what waits before
-                // the tunnel is a queue for all.
+                // A slow client stalls its own stream. On a slow link, all streams queue in the
+                // tunnel's send buffer.
                 let own = plan.is(Kind::SlowReader) || plan.is(Kind::ServiceHangs);
                 if record.gap > GAP_MAX && !own && is_fast(&run.case.link) {
                     let verdict = words::verdict(record, &plan);
-                    let detail = format!("nothing came for {:.1?}: it {verdict}", record.gap);
+                    let detail = format!("stalled for {:.1?} and {verdict}", record.gap);
                     let broken = self.broken(run, detail).of_request(record.id);
                     let broken = broken.seen(format_args!("{record:?}"));
                     return Err(broken.at(record.ended).by(seat));
@@ -62,13 +64,13 @@ impl Look for Judge {
     }
 }
 
-/// The most that may wait on one connection: what is put there may exceed the bound by a frame
-/// and its heads, and control frames are put in any case.
+/// Returns the maximum number of bytes that may be buffered on one connection. A write may exceed
+/// the configured limit by a frame and its headers, and control frames are always queued.
 fn waiting_max(limits: &Limits) -> usize {
     limits.outbox_bytes * 4 + limits.message_bytes * 2
 }
 
-/// Whether links take what is sent at once.
+/// Returns whether the link has unlimited bandwidth and low latency.
 fn is_fast(link: &Link) -> bool {
     link.rate == 0 && link.latency <= Span::millis(1)
 }

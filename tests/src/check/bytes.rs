@@ -1,4 +1,4 @@
-//! Whether what came is what was sent.
+//! Invariant 9: the bytes received equal the bytes sent.
 
 use super::{Broken, Invariant, Judge as Look, New};
 use crate::actors::{Client, Outcome, Record, Stray};
@@ -6,12 +6,13 @@ use crate::case::Role;
 use crate::explain::words;
 use crate::run::Run;
 
-/// Looks at what both ends found wrong.
+/// Checks the records of clients and services for corrupted data and leaked headers.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     records: New,
     strays: New,
-    /// Arrivals may be found wrong long after they began.
+    /// The requests still in progress at a service. They are checked again because corruption can
+    /// appear at any time.
     open: Vec<(crate::kernel::SeatId, usize)>,
     arrivals: New,
 }
@@ -21,8 +22,8 @@ impl Look for Judge {
         Invariant {
             number: 9,
             name: "bytes",
-            sentence: "every byte and field is right, a truncated body never looks complete, and \
-                       nothing that concerns one hop passes it",
+            sentence: "every byte and header is correct, a truncated body never looks complete, \
+                       and hop-by-hop headers are not forwarded",
         }
     }
 
@@ -34,13 +35,14 @@ impl Look for Judge {
                 if !record.leaked.is_empty() || matches!(record.outcome, Outcome::Wrong(_)) {
                     let plan = run.work.plan(record.id);
                     let broken = self.broken(run, words::verdict(record, &plan));
-                    let broken = broken.seen(format_args!("{record:?}, though {plan:?}"));
+                    let broken = broken.seen(format_args!("{record:?}, planned as {plan:?}"));
                     let broken = broken.of_request(record.id);
                     return Err(broken.at(record.ended).by(seat));
                 }
             }
-            // Whoever speaks before an upgrade is agreed to speaks HTTP if it is not; and the
-            // refusal of a head that never came whole has a body, for who knows that it was HEAD?
+            // Unsolicited bytes are allowed in two cases. Data sent before an upgrade is accepted
+            // is parsed as HTTP if the upgrade is declined. And the error response to an incomplete
+            // HEAD request has a body, because the node never parsed the method.
             let excuse = |record: &Record| {
                 let plan = run.work.plan(record.id);
                 let refused = matches!(record.outcome, Outcome::Error { .. });
@@ -52,9 +54,9 @@ impl Look for Judge {
             };
             let mut strays = self.strays.of(seat, client.strays()).iter();
             if let Some(stray) = strays.find(|stray| !excused(stray)) {
-                let behind = stray.behind.map(|id| format!(", behind the answer to request {id}"));
+                let behind = stray.behind.map(|id| format!(" after the response to request {id}"));
                 let (behind, what) = (behind.unwrap_or_default(), stray.what.escape_debug());
-                let detail = format!("a client got what it had not asked for{behind}: \"{what}\"");
+                let detail = format!("a client received unsolicited bytes{behind}: \"{what}\"");
                 let broken = self.broken(run, detail).seen(format_args!("{stray:?}"));
                 return Err(broken.at(stray.at).by(seat));
             }
@@ -73,7 +75,7 @@ impl Look for Judge {
                 let arrived = words::arrived(&service.served().to_string(), arrival);
                 let detail = format!("{arrived}; {}", words::meant(&plan));
                 let broken = self.broken(run, detail).of_request(arrival.id);
-                let broken = broken.seen(format_args!("{arrival:?}, though {plan:?}"));
+                let broken = broken.seen(format_args!("{arrival:?}, planned as {plan:?}"));
                 return Err(broken.by(seat));
             }
             if arrival.ended.is_none() {

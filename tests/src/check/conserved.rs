@@ -1,11 +1,11 @@
-//! Whether the numbers add up.
+//! Invariant 13: the request counters are consistent.
 
 use super::{Broken, Invariant, Judge as Look};
 use crate::case::Role;
 use crate::run::{Life, Run};
 use pico_core::server::Worker;
 
-/// Adds up what workers count.
+/// Checks that each worker's request counters add up.
 #[derive(Debug, Default)]
 pub(super) struct Judge;
 
@@ -14,14 +14,14 @@ impl Look for Judge {
         Invariant {
             number: 13,
             name: "conserved",
-            sentence: "counters conserve: accepted = answered + failed + in flight",
+            sentence: "request counters add up: accepted = answered + failed + in flight",
         }
     }
 
     fn look(&mut self, run: &Run) -> Result<(), Broken> {
         for seat in run.cast.of(Role::Node).flat_map(Life::workers) {
             let worker = run.world.host::<Worker>(*seat);
-            // Those of clients, and those of other nodes.
+            // Check both the requests from clients and the requests forwarded by other nodes.
             for counts in [worker.counts(), worker.relayed()] {
                 if counts.begun != counts.answered + counts.failed + counts.under_way {
                     return Err(self.broken(run, format!("{counts:?}")).by(*seat));
@@ -30,7 +30,8 @@ impl Look for Judge {
             let (counts, told) = (worker.counts(), worker.tally().requests);
             let over = told.answered + told.failed.total();
             if told.accepted != over + told.in_flight || told.accepted != counts.begun {
-                let said = format!("{counts:?}, of which an operator is told {told:?}");
+                let said =
+                    format!("the counters are {counts:?}, but the status API reports {told:?}");
                 return Err(self.broken(run, said).by(*seat));
             }
         }

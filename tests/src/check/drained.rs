@@ -1,4 +1,4 @@
-//! Whether those who stop in good order lose nothing.
+//! Invariant 11: graceful shutdown loses no requests.
 
 use super::{Broken, Invariant, Judge as Look, New};
 use crate::actors::{Client, Outcome, Record};
@@ -7,7 +7,7 @@ use crate::explain::words;
 use crate::run::{Life, Run};
 use core::time::Duration;
 
-/// Looks at the requests of runs in which nothing goes wrong but that processes are told to stop.
+/// Checks the requests of runs whose only faults are graceful shutdowns and certificate renewals.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     new: New,
@@ -18,8 +18,8 @@ impl Look for Judge {
         Invariant {
             number: 11,
             name: "drained",
-            sentence: "a graceful drain, and a rolling restart, lose no request: what had begun \
-                       is answered, and where another upstream is there, everything is",
+            sentence: "a graceful shutdown or rolling restart loses no request: started requests \
+                       complete, and so do all others if another upstream is available",
         }
     }
 
@@ -39,7 +39,7 @@ impl Look for Judge {
                 if lost(run, record) {
                     let plan = run.work.plan(record.id);
                     let broken = self.broken(run, words::verdict(record, &plan));
-                    let broken = broken.seen(format_args!("{record:?}, though {plan:?}"));
+                    let broken = broken.seen(format_args!("{record:?}, planned as {plan:?}"));
                     return Err(broken.of_request(record.id).at(record.ended).by(seat));
                 }
             }
@@ -48,7 +48,7 @@ impl Look for Judge {
     }
 }
 
-/// Whether this request should have been answered.
+/// Returns whether a request failed although it should have succeeded.
 fn lost(run: &Run, record: &Record) -> bool {
     let plan = run.work.plan(record.id);
     let unwanted = [Kind::ClientAborts, Kind::Unauthorized];
@@ -59,15 +59,15 @@ fn lost(run: &Run, record: &Record) -> bool {
     match &record.outcome {
         Outcome::Complete { .. } | Outcome::Aborted => false,
         Outcome::Broken { begun: true, .. } | Outcome::Silence | Outcome::Wrong(_) => true,
-        // A connection that rests may be closed at any time; whoever uses it just then asks
-        // again on another.
+        // An idle connection may be closed at any time. A client that reuses it at that moment is
+        // expected to retry on another connection.
         Outcome::Broken { begun: false, reused } => served && !reused,
         Outcome::Error { .. } | Outcome::Unreachable => served,
     }
 }
 
-/// Whether a node, and an agent of this endpoint, were there all the time, with nobody telling
-/// them to stop; or a node that was told to, but not long enough ago.
+/// Returns whether a node and an agent of the endpoint were available for the whole request. A node
+/// that is shutting down counts as available during its drain delay.
 fn covered(run: &Run, record: &Record, endpoint: usize) -> bool {
     let throughout = |life: &Life| {
         let settled = life.born + SETTLED <= record.began;
@@ -82,8 +82,8 @@ fn covered(run: &Run, record: &Record, endpoint: usize) -> bool {
     node && agent && !run.is_cold()
 }
 
-/// Whether this request began while a node that was told to stop served as before, and was over
-/// before its patience was. A balancer sends nobody there.
+/// Returns whether the request started during a node's drain delay and finished within its grace
+/// period. This does not apply behind a load balancer, which avoids a draining node.
 fn lingers(run: &Run, life: &Life, record: &Record) -> bool {
     let shape = &run.case.shape;
     let settled = life.born + SETTLED <= record.began;
@@ -94,8 +94,7 @@ fn lingers(run: &Run, life: &Life, record: &Record) -> bool {
     settled && meant && !shape.balancer && run.case.shape.nodes == 1
 }
 
-/// How long what a client sends is under way at most, if nothing goes wrong.
+/// The maximum time for a request to reach a node in the absence of faults.
 const REACH: Duration = Duration::from_secs(2);
-/// How long after its start an agent may take to be registered: it may wait before it dials
-/// again.
+/// The time that an agent may need after startup to register, including reconnect backoff.
 const SETTLED: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! Whether the dead stay dead.
+//! Invariant 2: dead members stay dead unless they announce a newer version of themselves.
 
 use super::gossipers::{self, Found, Gossiper, Turns};
 use super::{Broken, Invariant, Judge as Look};
@@ -8,7 +8,7 @@ use pico_core::gossip::Member;
 use pico_core::id::Boot;
 use std::collections::BTreeMap;
 
-/// Remembers who was held dead by whom, and at which incarnation.
+/// Checks that no node revives a dead member without a newer generation or incarnation.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     graves: Graves,
@@ -20,8 +20,8 @@ impl Look for Judge {
         Invariant {
             number: 2,
             name: "ghosts",
-            sentence: "no node that is Dead or Left comes back without a newer generation or \
-                       incarnation of its own",
+            sentence: "a member that is dead or has left returns only by announcing a newer \
+                       generation or incarnation",
         }
     }
 
@@ -35,20 +35,22 @@ impl Look for Judge {
     }
 }
 
-/// What makes a saying about one boot newer than another.
+/// The generation and incarnation of a membership record, which order the records of one instance.
 type Age = (u64, u64);
 
-/// Who was held dead, or gone, by whom.
+/// The members that each node has marked as dead or left, with the version at which it did so.
 #[derive(Debug, Default)]
 pub struct Graves {
     gone: BTreeMap<(SeatId, Boot), Age>,
 }
 
 impl Graves {
-    /// Looks at what `some` hold of those of `all`.
+    /// Checks the membership lists of the nodes in `some` against the own state of the nodes in
+    /// `all`.
     ///
     /// # Errors
-    /// Somebody who is back without having risen, or has risen without having said so.
+    /// Fails if a member was revived without a newer version, or has a version that it never
+    /// announced.
     pub fn look(&mut self, all: &[Gossiper<'_>], some: &[Gossiper<'_>]) -> Result<(), Found> {
         let owners = gossipers::owners(all);
         for one in some {
@@ -61,11 +63,12 @@ impl Graves {
         Ok(())
     }
 
-    /// Somebody holds a member so, whose own word is `own`.
+    /// Checks one node's record of `member`. `own` is the version that the member itself has
+    /// reached.
     fn see(&mut self, seat: SeatId, member: &Member, own: Option<Age>) -> Result<(), String> {
         let (key, held) = ((seat, member.boot), age(member));
         if own.is_some_and(|own| held > own) {
-            return Err(format!("{member:?} has not said so itself, but {own:?}"));
+            return Err(format!("{member:?} is newer than the member's own version {own:?}"));
         }
         if !member.state.is_live() {
             let last = self.gone.entry(key).or_insert(held);
@@ -73,7 +76,9 @@ impl Graves {
             return Ok(());
         }
         match self.gone.get(&key) {
-            Some(gone) if held <= *gone => Err(format!("{member:?} was gone already at {gone:?}")),
+            Some(gone) if held <= *gone => {
+                Err(format!("{member:?} is live again, but was gone at version {gone:?}"))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -96,7 +101,7 @@ mod tests {
             state,
             addr: ([10, 0, 0, 1], 8004).into(),
             versions: (1, 1),
-            id: NodeId::parse(b"seven").expect("a name"),
+            id: NodeId::parse(b"the node ID is valid").expect("a name"),
             notes: Vec::new(),
         }
     }

@@ -1,4 +1,4 @@
-//! The gossip of every node of a run, as judges look at it.
+//! Access to the gossip state of all nodes, shared by the gossip invariant checkers.
 
 use crate::case::Role;
 use crate::kernel::SeatId;
@@ -9,34 +9,34 @@ use pico_core::gossip::Machine;
 use pico_core::id::Boot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The gossip of one life of a node.
+/// The gossip state of one node process.
 #[derive(Clone, Copy, Debug)]
 pub struct Gossiper<'a> {
-    /// Its machine.
+    /// The state machine that runs the node's gossip.
     pub seat: SeatId,
-    /// Whether its process goes on. What it knew is there even afterwards.
+    /// Whether the process is still running. Its gossip state remains available after it exits.
     pub up: bool,
-    /// What it knows.
+    /// The node's gossip state.
     pub gossip: &'a Machine,
 }
 
-/// What a judge of gossip finds broken, and where.
+/// A violation found by a gossip invariant checker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Found {
-    /// At whom.
+    /// The state machine of the node that violates the invariant.
     pub seat: SeatId,
-    /// What does not hold.
+    /// A description of the violation.
     pub detail: String,
 }
 
-/// All lives of all nodes of the cluster, in the order in which they began; nodes that are alone
-/// do not gossip.
+/// Returns all past and present node processes of the cluster, in start order. A standalone node
+/// does not gossip and is not included.
 pub(super) fn all(run: &Run) -> Vec<Gossiper<'_>> {
     let lives = run.cast.of(Role::Node).filter(|life| !life.foreign);
     lives.filter_map(|life| gossiper(run, life)).collect()
 }
 
-/// All lives of nodes of another cluster.
+/// Returns all past and present node processes of the foreign cluster.
 pub(super) fn foreign(run: &Run) -> Vec<Gossiper<'_>> {
     let lives = run.cast.of(Role::Node).filter(|life| life.foreign);
     lives.filter_map(|life| gossiper(run, life)).collect()
@@ -48,14 +48,16 @@ fn gossiper<'a>(run: &'a Run, life: &Life) -> Option<Gossiper<'a>> {
     run.gossip(life).map(|gossip| Gossiper { seat, up, gossip })
 }
 
-/// Who is which boot.
+/// Maps each instance ID to the node that owns it.
 pub(super) fn owners<'a>(all: &[Gossiper<'a>]) -> BTreeMap<Boot, Gossiper<'a>> {
     all.iter().map(|one| (one.gossip.me().boot, *one)).collect()
 }
 
-/// Whom a node has to know: everybody that lives. If nobody does whom a new node is told to join,
-/// nodes that never heard of each other cannot meet, and it is those of whom it has heard, those
-/// who have heard of it, and so on.
+/// Returns the members that node `one` must know. Normally these are all live nodes.
+///
+/// If no node at the join addresses is alive, nodes that never had contact cannot discover each
+/// other. The result is then the node's connected component: the nodes that it knows, the nodes
+/// that know it, and so on.
 pub(super) fn circle(run: &Run, one: &Gossiper<'_>, live: &[Gossiper<'_>]) -> BTreeSet<Boot> {
     let boots: BTreeSet<Boot> = live.iter().map(|other| other.gossip.me().boot).collect();
     if run.can_be_joined() {
@@ -78,8 +80,8 @@ pub(super) fn circle(run: &Run, one: &Gossiper<'_>, live: &[Gossiper<'_>]) -> BT
     }
 }
 
-/// Since when nothing has happened to the processes of nodes and to the net between them, if
-/// nothing goes wrong any more and nobody was told to stop.
+/// Returns the time of the last fault, node start or node exit. Returns `None` before `heal` and
+/// while a node is shutting down.
 pub(super) fn still_since(run: &Run) -> Option<Instant> {
     if !matches!(run.moment, Moment::Healed | Moment::Rest) {
         return None;
@@ -94,9 +96,10 @@ pub(super) fn still_since(run: &Run) -> Option<Instant> {
     Some(since)
 }
 
-/// How long a cluster may take to know everything once nothing goes wrong: as the design has it
-/// for links of a millisecond, and as long again for those that lose. Where more have died of late
-/// than are left, whoever is left has to probe them all.
+/// Returns the time within which the cluster must converge after the faults end.
+///
+/// The bound is the design target for links with 1 ms latency, doubled if there is packet loss. It
+/// is longer if more nodes died recently than remain, because the survivors must probe them all.
 pub fn bound(run: &Run) -> Duration {
     let lately = Instant::ZERO + run.case.heal.0.saturating_sub(LATELY);
     let (mut up, mut dead) = (0, 0);
@@ -109,7 +112,7 @@ pub fn bound(run: &Run) -> Duration {
         17..=128 => Duration::from_secs(20),
         _ => Duration::from_secs(45),
     };
-    // Whoever has crashed just before has yet to be found dead.
+    // Allow time to detect a node that crashed just before `heal`.
     let mut detected = Duration::from_secs(10);
     if dead > up {
         let period = Duration::from_millis(250);
@@ -120,15 +123,15 @@ pub fn bound(run: &Run) -> Duration {
     if lossless { healed + detected } else { (healed + detected) * 2 }
 }
 
-/// Deals the work of looking at everybody to several looks, where there are many.
+/// Spreads the checks of a large cluster over several calls, round-robin.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     next: usize,
 }
 
 impl Turns {
-    /// Those of `all` that are up and whose turn it is; everybody if that is not much work, or if
-    /// it is the last look of all.
+    /// Returns the running nodes to check in this call. Returns all running nodes if the cluster is
+    /// small or `last` is set.
     pub(super) fn of<'a>(&mut self, all: &[Gossiper<'a>], last: bool) -> Vec<Gossiper<'a>> {
         let up: Vec<Gossiper<'a>> = all.iter().copied().filter(|one| one.up).collect();
         let share = (PAIRS / up.len().max(1)).max(1);
@@ -141,7 +144,7 @@ impl Turns {
     }
 }
 
-/// Members that are looked at in one look.
+/// The number of membership records to examine per check.
 const PAIRS: usize = 4_096;
-/// How long those who died are of interest.
+/// How long before `heal` a node's death still counts as recent.
 const LATELY: Duration = Duration::from_mins(5);

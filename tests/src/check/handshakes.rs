@@ -1,4 +1,4 @@
-//! Whether handshakes by TLS keep their bounds.
+//! Invariant 16: TLS handshakes are limited in number and duration.
 
 use super::{Broken, Invariant, Judge as Look};
 use crate::case::Role;
@@ -6,7 +6,7 @@ use crate::run::{HANDSHAKES, Run};
 use core::time::Duration;
 use pico_core::host::Port;
 
-/// Looks at the handshakes that are under way at each node.
+/// Checks the TLS handshakes in progress at each node.
 #[derive(Debug, Default)]
 pub(super) struct Judge;
 
@@ -15,8 +15,8 @@ impl Look for Judge {
         Invariant {
             number: 16,
             name: "handshakes",
-            sentence: "no more handshakes by TLS are under way at a port than may be, and none \
-                       for longer than it may take",
+            sentence: "concurrent TLS handshakes on a port stay within the limit, and no \
+                       handshake exceeds its timeout",
         }
     }
 
@@ -24,17 +24,19 @@ impl Look for Judge {
         let nodes = run.cast.alive().filter(|life| life.member.role == Role::Node);
         for life in nodes.filter(|life| !run.world.is_paused(life.process)) {
             for seat in life.workers() {
-                // A port that closes lets in all who have waited there.
+                // The limit does not apply during shutdown: a closing port accepts its whole
+                // backlog.
                 for port in [Port::Proxy, Port::Upstream, Port::Admin] {
                     let count = run.world.handshakes(*seat, port);
                     if count > HANDSHAKES && life.told.is_none() {
-                        let detail = format!("{count} are under way at the port {port:?}");
+                        let detail =
+                            format!("{count} handshakes are in progress on the {port:?} port");
                         return Err(self.broken(run, detail).by(*seat));
                     }
                 }
                 let due = run.world.handshake_deadline(*seat);
                 if due.is_some_and(|due| due + LATE < run.world.now()) {
-                    let detail = "one goes on that should have been given up".to_owned();
+                    let detail = "a handshake is still in progress after its timeout".to_owned();
                     return Err(self.broken(run, detail).by(*seat));
                 }
             }
@@ -43,5 +45,5 @@ impl Look for Judge {
     }
 }
 
-/// How late a node may notice that a handshake takes too long.
+/// How long after its deadline a handshake may still be open.
 const LATE: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! Whether strangers change nothing.
+//! Invariant 4: packets from outside the cluster have no effect.
 
 use super::gossipers::{self, Found, Gossiper, Turns};
 use super::{Broken, Invariant, Judge as Look};
@@ -8,7 +8,7 @@ use pico_core::gossip::Counts;
 use pico_core::id::Boot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Looks at whom nodes know, and whether they heard anything that nobody said.
+/// Checks that membership lists contain only real members and that foreign packets change no state.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     turns: Turns,
@@ -19,7 +19,8 @@ impl Look for Judge {
         Invariant {
             number: 4,
             name: "isolated",
-            sentence: "packets of another cluster, forged or replayed, change nothing",
+            sentence: "forged packets, replayed packets and packets from another cluster have no \
+                       effect",
         }
     }
 
@@ -41,30 +42,30 @@ impl Look for Judge {
     }
 }
 
-/// Whether a node knows only those of its own cluster, each as it says of itself.
+/// Checks that a node knows only members of its own cluster, with their correct IDs and addresses.
 fn strangers(one: &Gossiper<'_>, owners: &BTreeMap<Boot, Gossiper<'_>>) -> Result<(), Found> {
     for member in one.gossip.members() {
         let own = owners.get(&member.boot).map(|owner| owner.gossip.me());
         if own.is_none_or(|own| own.id != member.id || own.addr != member.addr) {
-            let detail = format!("{member:?}, who says of itself {own:?}");
+            let detail = format!("the member {member:?} does not match its own record {own:?}");
             return Err(Found { seat: one.seat, detail });
         }
     }
     Ok(())
 }
 
-/// Whether a node of another cluster knows only those of that.
+/// Checks that a node of the foreign cluster knows only members of that cluster.
 fn outside(one: &Gossiper<'_>, theirs: &BTreeSet<Boot>) -> Result<(), Found> {
     match one.gossip.members().find(|member| !theirs.contains(&member.boot)) {
         Some(member) => {
-            let detail = format!("another cluster knows {member:?}");
+            let detail = format!("the foreign cluster has the member {member:?}");
             Err(Found { seat: one.seat, detail })
         }
         None => Ok(()),
     }
 }
 
-/// Whether all that nodes say to each other is understood.
+/// Checks that a node received no foreign or malformed packets, unless a fault injects them.
 fn misread(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
     let noisy = |fault: &Fault| match fault {
         Fault::Intruder { how, .. } => *how != Intrusion::Replay,
@@ -93,13 +94,15 @@ fn misread(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
     let Counts { strange, malformed, .. } = one.gossip.counts();
     let noise = run.case.link.corrupt.millionths() > 0 || run.case.faults.iter().any(noisy);
     if strange + malformed > 0 && !noise {
-        let detail = format!("{strange} strange and {malformed} malformed packets, by nobody");
+        let detail = format!(
+            "{strange} foreign and {malformed} malformed packets, but no fault injects any"
+        );
         return Err(Found { seat: one.seat, detail });
     }
     Ok(())
 }
 
-/// Whether anybody was moved to say anything by strangers alone.
+/// Checks that intruders alone caused no suspicion, death or refutation.
 fn moved(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
     let link = &run.case.link;
     let strangers = |fault: &Fault| matches!(fault, Fault::Intruder { .. });
@@ -108,7 +111,10 @@ fn moved(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
     let Counts { suspicions, deaths, .. } = one.gossip.counts();
     let fine = me.incarnation == 0 && suspicions == 0 && deaths == 0;
     if alone && link.rate == 0 && run.moment < Moment::Stopping && !fine {
-        let detail = format!("strangers alone had it say {me:?}, {:?}", one.gossip.counts());
+        let detail = format!(
+            "intruders alone changed the node's state to {me:?}, {:?}",
+            one.gossip.counts()
+        );
         return Err(Found { seat: one.seat, detail });
     }
     Ok(())
@@ -129,14 +135,14 @@ mod tests {
         SocketAddr::new(Member { role: Role::Node, at }.ip(), 8004)
     }
 
-    /// What a node that belongs to nobody says when it looks for others.
+    /// Returns the join datagram of a node that is not part of the run.
     fn stranger() -> Bytes {
         let settings = gossip::Settings {
             cluster: "sim".into(),
             keys: gossip::Ring::default(),
             boot: Boot(99),
             generation: 1,
-            id: NodeId::parse(b"nobody").expect("a fine name"),
+            id: NodeId::parse(b"the node ID is valid").expect("a fine name"),
             addr: door(98),
             notes: Vec::new(),
             pace: gossip::Pace::default(),
@@ -155,7 +161,7 @@ mod tests {
             | gossip::Action::Missed { .. }
             | gossip::Action::Left => None,
         });
-        said.expect("it asks who is there")
+        said.expect("a new node contacts its seeds")
     }
 
     #[test]
@@ -167,7 +173,7 @@ mod tests {
         assert_eq!(judge.look(&run), Ok(()));
         run.world.inject(door(98), door(0), &stranger());
         run.world.run(run.world.now() + Duration::from_millis(100), |_| false);
-        let broken = judge.look(&run).expect_err("a node knows somebody whom nobody started");
+        let broken = judge.look(&run).expect_err("a node knows a member that was never started");
         assert!(broken.detail.contains("nobody"), "{broken}");
     }
 }

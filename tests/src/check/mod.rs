@@ -1,5 +1,5 @@
-//! What must hold of every run: invariants, each with a number, a name and one sentence, in a
-//! file of its own.
+//! The invariants that every run must satisfy. Each invariant has a number, a name, a one-sentence
+//! description, and a checker in its own file.
 
 mod answered;
 mod authorized;
@@ -28,80 +28,81 @@ use core::fmt;
 use pico_core::Instant;
 use std::collections::BTreeMap;
 
-/// Something that must hold.
+/// A property that every run must satisfy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Invariant {
-    /// Its number, by which documents name it.
+    /// The number by which the documentation refers to the invariant.
     pub number: u8,
-    /// Its name.
+    /// The short name of the invariant.
     pub name: &'static str,
-    /// What it says.
+    /// A one-sentence description of the invariant.
     pub sentence: &'static str,
 }
 
-/// One who looks whether an invariant holds, again and again while a run goes on.
+/// An invariant checker, which the simulator calls periodically during a run.
 pub trait Judge {
-    /// Which one.
+    /// Returns the invariant that this checker verifies.
     fn invariant(&self) -> Invariant;
 
-    /// Looks at how far the run has come; says what does not hold.
+    /// Checks the current state of the run.
     ///
     /// # Errors
-    /// What is broken, for the first time.
+    /// Returns the first violation found.
     fn look(&mut self, run: &Run) -> Result<(), Broken>;
 
-    /// The words for what does not hold now.
+    /// Creates a violation of this checker's invariant at the current simulated time.
     fn broken(&self, run: &Run, detail: String) -> Broken {
         let (seat, request, dump) = (None, None, "".into());
         Broken { invariant: self.invariant(), at: run.world.now(), seat, request, detail, dump }
     }
 }
 
-/// A broken invariant.
+/// An invariant violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Broken {
-    /// Which one.
+    /// The violated invariant.
     pub invariant: Invariant,
-    /// When it was found, or when it happened if that is known.
+    /// The time of the violation if known, and otherwise the time at which it was detected.
     pub at: Instant,
-    /// At which machine, if at one.
+    /// The state machine at which the violation occurred, if any.
     pub seat: Option<SeatId>,
-    /// In which request, if in one.
+    /// The ID of the affected request, if any.
     pub request: Option<u64>,
-    /// What does not hold.
+    /// A description of the violation.
     pub detail: String,
-    /// What it was seen by, as those who found it show it: for whoever works on Pico.
+    /// The `Debug` output of the records that show the violation, for Pico developers.
     pub dump: Box<str>,
 }
 
 impl Broken {
-    /// It happened then, and not now.
+    /// Sets the time at which the violation occurred.
     fn at(self, at: Instant) -> Self {
         Self { at, ..self }
     }
 
-    /// It happened at this machine.
+    /// Sets the state machine at which the violation occurred.
     fn by(self, seat: SeatId) -> Self {
         Self { seat: Some(seat), ..self }
     }
 
-    /// It was seen by this.
+    /// Attaches the `Debug` output of the records that show the violation.
     fn seen(self, dump: fmt::Arguments<'_>) -> Self {
         Self { dump: dump.to_string().into(), ..self }
     }
 
-    /// It happened to this request.
+    /// Sets the affected request.
     fn of_request(self, id: u64) -> Self {
         Self { request: Some(id), ..self }
     }
 }
 
 impl Broken {
-    /// Which invariant it is, when it broke, and what it says; not what was found.
+    /// Returns the invariant's number, name and description and the time of the violation, without
+    /// the details.
     pub fn headline(&self) -> String {
         let Invariant { number, name, sentence } = self.invariant;
         let secs = self.at.since(Instant::ZERO).as_secs_f64();
-        format!("invariant {number} ({name}) is broken at {secs:.6} s\n  it says: {sentence}")
+        format!("invariant {number} ({name}) violated at {secs:.6} s\n  expected: {sentence}")
     }
 }
 
@@ -117,7 +118,7 @@ impl fmt::Display for Broken {
     }
 }
 
-/// One judge of each invariant.
+/// Returns a new checker for every invariant.
 pub fn judges() -> Vec<Box<dyn Judge>> {
     vec![
         Box::<bounded::Judge>::default(),
@@ -140,19 +141,19 @@ pub fn judges() -> Vec<Box<dyn Judge>> {
     ]
 }
 
-/// What has been added to lists that only grow, since it was last asked for.
+/// A read cursor per state machine into an append-only list.
 #[derive(Debug, Default)]
 struct New(BTreeMap<SeatId, usize>);
 
 impl New {
-    /// Those of `all` that are new at this machine.
+    /// Returns the entries of `all` that were appended since the last call for this state machine.
     fn of<'a, T>(&mut self, seat: SeatId, all: &'a [T]) -> &'a [T] {
         let seen = self.0.insert(seat, all.len()).unwrap_or_default();
         all.get(seen..).unwrap_or_default()
     }
 }
 
-/// All lives of all services.
+/// Returns every service process of the run, including those that have exited.
 fn services(run: &Run) -> impl Iterator<Item = (SeatId, &Service)> {
     let seats = run.cast.of(Role::Service).map(|life| life.seats[0]);
     seats.map(|seat| (seat, run.world.host::<Service>(seat)))

@@ -1,11 +1,11 @@
-//! Whether nothing ran twice that must not.
+//! Invariant 7: non-idempotent requests are delivered at most once.
 
 use super::{Broken, Invariant, Judge as Look, New};
 use crate::explain::words;
 use crate::run::Run;
 use std::collections::BTreeMap;
 
-/// Counts how often each request arrives.
+/// Counts how often each request reaches a service.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     new: New,
@@ -17,8 +17,8 @@ impl Look for Judge {
         Invariant {
             number: 7,
             name: "once",
-            sentence: "a request that is not idempotent reaches at most one upstream once any of \
-                       it may have been delivered, and any other request a few",
+            sentence: "a non-idempotent request reaches a service at most once, and an idempotent \
+                       request at most four times",
         }
     }
 
@@ -30,9 +30,10 @@ impl Look for Judge {
                 let (count, plan) = (*count, run.work.plan(arrival.id));
                 let most = if plan.is_idempotent() { TRIES_MAX } else { 1 };
                 if count > most {
-                    let detail = format!("it arrived {count} times; {}", words::meant(&plan));
+                    let detail =
+                        format!("reached a service {count} times; {}", words::meant(&plan));
                     let broken = self.broken(run, detail).of_request(arrival.id);
-                    let broken = broken.seen(format_args!("{arrival:?}, though {plan:?}"));
+                    let broken = broken.seen(format_args!("{arrival:?}, planned as {plan:?}"));
                     return Err(broken.at(arrival.began).by(seat));
                 }
             }
@@ -41,5 +42,6 @@ impl Look for Judge {
     }
 }
 
-/// The node tries at most twice, and so does the agent.
+/// The maximum number of deliveries of an idempotent request: two attempts by the node times two by
+/// the agent.
 const TRIES_MAX: usize = 4;

@@ -1,4 +1,4 @@
-//! Whether requests went where they should.
+//! Invariant 8: requests are routed to the correct endpoint.
 
 use super::{Broken, Invariant, Judge as Look, New};
 use crate::actors::{Client, Outcome};
@@ -9,12 +9,12 @@ use crate::run::{Life, Moment, Run};
 use pico_core::server::Worker;
 use std::collections::BTreeSet;
 
-/// Compares where requests were meant to go with where they went.
+/// Compares each request's endpoint with the service that received it.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     records: New,
     arrivals: New,
-    /// Which services saw which requests.
+    /// The pairs of request ID and service that received the request.
     saw: BTreeSet<(u64, SeatId)>,
 }
 
@@ -23,9 +23,9 @@ impl Look for Judge {
         Invariant {
             number: 8,
             name: "placed",
-            sentence: "a request reaches only an upstream that registered its endpoint, by at \
-                       most one hop between nodes, and its response comes from a service that \
-                       saw it",
+            sentence: "a request reaches only an upstream registered for its endpoint, over at \
+                       most one hop between nodes, and the response comes from a service that \
+                       received the request",
         }
     }
 
@@ -41,14 +41,15 @@ impl Look for Judge {
                     let arrived = words::arrived(&life.name, arrival);
                     let detail = format!("{arrived}; {}", words::meant(&plan));
                     let broken = self.broken(run, detail).of_request(arrival.id);
-                    let broken = broken.seen(format_args!("{arrival:?}, though {plan:?}"));
+                    let broken = broken.seen(format_args!("{arrival:?}, planned as {plan:?}"));
                     return Err(broken.at(arrival.began).by(seat));
                 }
             }
         }
         if run.moment == Moment::Rest {
             for seat in run.cast.of(Role::Node).flat_map(Life::workers) {
-                // What another node forwarded here would come on top of what clients asked for.
+                // A second hop would make the calls sent over links exceed the client requests plus
+                // retries.
                 let tally = run.world.host::<Worker>(*seat).tally();
                 let (asked, sent) = (tally.requests.accepted, tally.calls.by_link);
                 if sent > asked + tally.calls.retried {
@@ -68,9 +69,9 @@ impl Look for Judge {
                 if !self.saw.range(of_it).any(|(_, seat)| named(*seat)) {
                     let plan = run.work.plan(record.id);
                     let verdict = words::verdict(record, &plan);
-                    let detail = format!("{service} never saw it, but it {verdict}");
+                    let detail = format!("never reached {service}, but {verdict}");
                     let broken = self.broken(run, detail).of_request(record.id);
-                    let broken = broken.seen(format_args!("{record:?}, though {plan:?}"));
+                    let broken = broken.seen(format_args!("{record:?}, planned as {plan:?}"));
                     return Err(broken.at(record.ended).by(seat));
                 }
             }

@@ -1,4 +1,4 @@
-//! Whether what nodes know of each other's endpoints is what their owners said.
+//! Invariant 1: each replica of a node's endpoint log is a prefix of that log.
 
 use super::gossipers::{self, Found, Gossiper, Turns};
 use super::{Broken, Invariant, Judge as Look};
@@ -10,7 +10,7 @@ use pico_core::id::Boot;
 use pico_core::routing::EndpointId;
 use std::collections::BTreeMap;
 
-/// Writes down every log, and compares all replicas with it.
+/// Records every node's endpoint log and compares all replicas with it.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     logs: Logs,
@@ -22,8 +22,8 @@ impl Look for Judge {
         Invariant {
             number: 1,
             name: "prefix",
-            sentence: "a replica is a prefix of its writer's log, (generation, incarnation, head) \
-                       never goes back, and nobody else writes it",
+            sentence: "a replica is a prefix of its owner's log, its (generation, incarnation, \
+                       head) never decreases, and only the owner writes the log",
         }
     }
 
@@ -37,14 +37,14 @@ impl Look for Judge {
     }
 }
 
-/// Every log that was written, and how far everybody has read it.
+/// The history of every endpoint log, and each node's position in each log.
 #[derive(Debug, Default)]
 pub struct Logs {
     written: BTreeMap<Boot, Log>,
     read: BTreeMap<(SeatId, Boot), Mark>,
 }
 
-/// How far a replica was, and what was known of its writer.
+/// A replica's position in a log, with the version of the log's owner.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Mark {
     generation: u64,
@@ -53,10 +53,11 @@ struct Mark {
 }
 
 impl Logs {
-    /// Takes in what `all` have written, and compares what `some` of them have read.
+    /// Records the new log entries of the nodes in `all`, and checks the replicas of the nodes in
+    /// `some`.
     ///
     /// # Errors
-    /// A replica that is no prefix, or has gone back.
+    /// Fails if a replica is not a prefix of its log or has moved backward.
     pub fn look(&mut self, all: &[Gossiper<'_>], some: &[Gossiper<'_>]) -> Result<(), Found> {
         for one in all {
             let me = one.gossip.me();
@@ -82,12 +83,15 @@ impl Logs {
             if before == Some(mark) {
                 continue;
             }
-            // A member that was held dead and has risen since is followed from the start.
+            // A member that was declared dead and has returned is replicated from the start again.
             if before.is_some_and(|before| before > mark) {
-                return Err(format!("{} is at {mark:?}, and was at {before:?}", member.id));
+                return Err(format!(
+                    "the replica of {} went back to {mark:?} from {before:?}",
+                    member.id
+                ));
             }
             let Some(log) = self.written.get(&member.boot) else {
-                return Err(format!("{} has a log that nobody wrote: {mark:?}", member.id));
+                return Err(format!("{} has a log that no node wrote: {mark:?}", member.id));
             };
             log.compare(replica).map_err(|why| format!("the log of {}: {why}", member.id))?;
         }
@@ -95,10 +99,10 @@ impl Logs {
     }
 }
 
-/// One log: what it amounted to at each of its heads.
+/// The checksums of an endpoint log's state at each position.
 #[derive(Debug, Default)]
 struct Log {
-    /// The head to which the first sum belongs.
+    /// The log position of the first checksum.
     first: u64,
     sums: Vec<u64>,
     weights: BTreeMap<EndpointId, u8>,
@@ -110,16 +114,21 @@ impl Log {
         (self.first + self.sums.len() as u64).saturating_sub(1)
     }
 
-    /// Takes in what its writer has added.
+    /// Records the entries that the log's owner has appended.
     fn follow(&mut self, own: &Replica) -> Result<(), String> {
         if self.sums.is_empty() {
             self.sums.push(0);
         }
         if own.head() < self.head() {
-            return Err(format!("its own log is at {}, and was at {}", own.head(), self.head()));
+            return Err(format!(
+                "the node's own log went back to {} from {}",
+                own.head(),
+                self.head()
+            ));
         }
         let Ok(ops) = own.after(self.head()) else {
-            // More was written than is kept: what lies between cannot be judged.
+            // The owner has already discarded some of the new entries, so the positions in between
+            // cannot be checked.
             self.weights = own.iter().map(|(id, weight)| (id.clone(), weight)).collect();
             self.sum = sum(own);
             (self.first, self.sums) = (own.head(), vec![self.sum]);
@@ -138,26 +147,26 @@ impl Log {
         Ok(())
     }
 
-    /// Whether a replica is what this log amounted to at the replica's head.
+    /// Checks that a replica equals the state of this log at the replica's position.
     fn compare(&self, replica: &Replica) -> Result<(), String> {
         let head = replica.head();
         if head > self.head() {
-            return Err(format!("it was read up to {head}, and written up to {}", self.head()));
+            return Err(format!("the replica is at {head}, but the log ends at {}", self.head()));
         }
         let at = head.checked_sub(self.first).and_then(|at| usize::try_from(at).ok());
         let written = at.and_then(|at| self.sums.get(at));
         if written.is_some_and(|written| *written != sum(replica)) {
-            return Err(format!("what was read up to {head} is not what was written"));
+            return Err(format!("the replica differs from the log at position {head}"));
         }
         let most = RingLimits::OPS as u64;
         if head > most && replica.after(head - most - 1).is_ok() {
-            return Err(format!("more than {most} ops are kept"));
+            return Err(format!("the replica retains more than {most} operations"));
         }
         Ok(())
     }
 }
 
-/// Endpoints and weights as one number, whatever their order.
+/// Returns an order-independent checksum of a replica's endpoints and weights.
 fn sum(replica: &Replica) -> u64 {
     replica.iter().fold(0, |sum, (id, weight)| sum.wrapping_add(part(id, weight)))
 }
@@ -177,16 +186,16 @@ mod tests {
     fn replica(ops: &[(&str, u8)]) -> Replica {
         let mut replica = Replica::new(RingLimits::default());
         let op = |(id, weight): &(&str, u8)| Op {
-            endpoint: id.parse().expect("a name"),
+            endpoint: id.parse().expect("the endpoint ID is valid"),
             weight: *weight,
         };
-        replica.apply(1, ops.iter().map(op), &mut Vec::new()).expect("from the first on");
+        replica.apply(1, ops.iter().map(op), &mut Vec::new()).expect("the operations start at 1");
         replica
     }
 
     fn log(ops: &[(&str, u8)]) -> Log {
         let mut log = Log::default();
-        log.follow(&replica(ops)).expect("it grows");
+        log.follow(&replica(ops)).expect("the log only grows");
         log
     }
 

@@ -1,4 +1,4 @@
-//! Whether gossip keeps its bounds, and its peace.
+//! Invariant 5: gossip stays within its size limits, and a healthy cluster raises no suspicions.
 
 use super::gossipers::{self, Found, Gossiper, Turns};
 use super::{Broken, Invariant, Judge as Look};
@@ -10,11 +10,11 @@ use pico_core::gossip::{Counts, Held};
 use pico_core::host::DATAGRAM_MAX;
 use std::collections::BTreeMap;
 
-/// Looks at how much nodes hold and send, and whom they suspect.
+/// Checks datagram sizes, the sizes of gossip data structures, and the suspicion counters.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     turns: Turns,
-    /// What each had suspected when all had come to rest.
+    /// Each node's count of suspicions, deaths and refutations when the cluster settled.
     before: BTreeMap<SeatId, u64>,
 }
 
@@ -23,8 +23,8 @@ impl Look for Judge {
         Invariant {
             number: 5,
             name: "quiet",
-            sentence: "no datagram exceeds the MTU, every queue, ring and table keeps its bound, \
-                       and a quiet cluster suspects nobody",
+            sentence: "no datagram exceeds the MTU, every queue, ring and table stays within its \
+                       limit, and a healthy cluster raises no suspicions",
         }
     }
 
@@ -45,10 +45,10 @@ impl Look for Judge {
 }
 
 impl Judge {
-    /// Who suspects somebody though nothing is wrong.
+    /// Finds a node that raised or refuted a suspicion although no fault is active.
     fn suspicious(&mut self, run: &Run, all: &[Gossiper<'_>]) -> Option<Found> {
         let link = &run.case.link;
-        // What finds no place in a queue is lost.
+        // A link with limited bandwidth also loses packets, when its queue overflows.
         if link.loss.millionths() > 0 || link.rate > 0 {
             return None;
         }
@@ -64,25 +64,28 @@ impl Judge {
             let count = suspicions + deaths + refuted;
             let first = if calm { 0 } else { count };
             let before = *self.before.entry(one.seat).or_insert(first);
-            let detail = format!("nothing is wrong, but {:?}", one.gossip.counts());
+            let detail = format!(
+                "a suspicion was raised although no fault is active: {:?}",
+                one.gossip.counts()
+            );
             (count > before).then_some(Found { seat: one.seat, detail })
         })
     }
 }
 
-/// Whether a node holds more than it may.
+/// Checks that a node's gossip data structures are within their limits.
 fn overfull(one: &Gossiper<'_>) -> Result<(), Found> {
     sometimes!(Snapshot if one.gossip.held().fetches > 0);
     match one.gossip.held().beyond(&Held::MOST) {
         Some((what, count)) => {
-            let detail = format!("it holds {count} of {what}");
+            let detail = format!("the size of {what} is {count}, which exceeds its limit");
             Err(Found { seat: one.seat, detail })
         }
         None => Ok(()),
     }
 }
 
-/// Whether every way carries the longest datagram.
+/// Returns whether every link's MTU is large enough for the largest gossip datagram.
 fn wide(run: &Run) -> bool {
     let narrow =
         |fault: &Fault| matches!(fault, Fault::Weather { link, .. } if link.mtu < DATAGRAM_MAX);

@@ -1,4 +1,4 @@
-//! Whether anything was left behind.
+//! Invariant 12: an idle cluster leaks no resources, and every drain finishes.
 
 use super::{Broken, Invariant, Judge as Look};
 use crate::actors::Client;
@@ -8,7 +8,8 @@ use crate::run::{Life, Moment, Run};
 use pico_core::agent::Agent;
 use pico_core::server::Worker;
 
-/// Looks at what is left when all rests, and when all was stopped.
+/// Checks for leaked resources once the cluster is idle, and for running processes after the final
+/// shutdown.
 #[derive(Debug, Default)]
 pub(super) struct Judge;
 
@@ -17,8 +18,8 @@ impl Look for Judge {
         Invariant {
             number: 12,
             name: "rest",
-            sentence: "at rest nothing is left over: streams, timers, buffers, routes; and a \
-                       drain comes to its end",
+            sentence: "an idle cluster leaks no streams, timers, buffers or routes, and every \
+                       drain finishes",
         }
     }
 
@@ -38,7 +39,7 @@ impl Look for Judge {
     }
 }
 
-/// What a life holds at rest that it should not.
+/// Describes the calls or connections that an idle process has leaked, if any.
 fn left(run: &Run, life: &Life) -> Option<(SeatId, String)> {
     match life.member.role {
         Role::Node => life
@@ -50,7 +51,10 @@ fn left(run: &Run, life: &Life) -> Option<(SeatId, String)> {
                 let holds = run.world.connections(*seat);
                 let busy = worker.counts().under_way;
                 let fine = calls == 0 && busy == 0 && knows == holds;
-                let what = format!("{calls} calls, {busy} requests; it knows {knows} of {holds}");
+                let what = format!(
+                    "{calls} calls and {busy} requests are open; the worker tracks {knows} of \
+                     {holds} connections"
+                );
                 (!fine).then_some((*seat, what))
             })
             .or_else(|| {
@@ -61,23 +65,24 @@ fn left(run: &Run, life: &Life) -> Option<(SeatId, String)> {
                 let held: usize = life.workers().iter().map(of).sum();
                 let agents =
                     run.cast.alive().filter(|life| life.member.role == Role::Agent).count();
-                // A balancer asks whether the node is ready.
+                // Allow one connection for the load balancer's health check.
                 let asks = usize::from(run.case.shape.balancer);
-                let what = format!("{held} connections, but {agents} agents");
+                let what = format!("{held} connections are open for {agents} agents");
                 (held > agents + asks).then_some((life.seats[0], what))
             }),
         Role::Agent => {
             let seat = life.seats[0];
             let (calls, holds) =
                 (run.world.host::<Agent>(seat).calls(), run.world.connections(seat));
-            let what = format!("{calls} calls, {holds} connections");
+            let what = format!("{calls} calls and {holds} connections are open");
             (calls > 0 || holds > run.case.shape.tunnels).then_some((seat, what))
         }
         Role::Service | Role::Client | Role::Balancer | Role::Operator => None,
     }
 }
 
-/// The last request on a connection that a machine still holds: what is left is most likely its.
+/// Returns the last request on a client connection that is still open, which is the most likely
+/// cause of a leak.
 fn request_at(run: &Run, seat: SeatId) -> Option<u64> {
     let ends = run.world.conns(seat).into_iter().filter_map(|c| run.world.net().other_end(seat, c));
     let clients = ends.filter(|(far, _)| {
@@ -90,8 +95,8 @@ fn request_at(run: &Run, seat: SeatId) -> Option<u64> {
     last.next()
 }
 
-/// What goes on though it was told to stop.
+/// Reports a process that is still running after the final shutdown.
 fn over(life: &Life) -> Option<(SeatId, String)> {
     let seat = life.seats[0];
-    life.is_alive().then(|| (seat, format!("{} was told to stop, and goes on", life.name)))
+    life.is_alive().then(|| (seat, format!("{} is still running after its shutdown", life.name)))
 }

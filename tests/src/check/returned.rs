@@ -1,4 +1,4 @@
-//! Whether agents are back soon after their node has died, and spread.
+//! Invariant 14: after a node dies, its agents reconnect promptly and evenly.
 
 use super::{Broken, Invariant, Judge as Look};
 use crate::case::{Fault, Member, Role};
@@ -9,26 +9,27 @@ use pico_core::Instant;
 use pico_core::note::Note;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Follows the tunnels of all agents.
+/// Tracks the tunnels of all agents and checks their reconnection after a node exits.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     read: usize,
-    /// Where each agent has its tunnels.
+    /// The current tunnels of each agent.
     at: BTreeMap<SeatId, Tunnels>,
-    /// Lives of nodes of which it was seen that they ended.
+    /// The node processes whose exit has already been handled.
     mourned: BTreeSet<SeatId>,
-    /// Agents that have lost their node, and when they have to be back.
+    /// The agents that lost their only node, each with its reconnection deadline and the node's
+    /// name.
     due: BTreeMap<SeatId, (Instant, String)>,
-    /// Deaths whose agents are coming back.
+    /// The node exits whose agents are still reconnecting.
     waves: Vec<Wave>,
 }
 
-/// The agents of a node that died come back to the others.
+/// The reconnections of the agents of one dead node.
 #[derive(Debug)]
 struct Wave {
     began: Instant,
     lost: usize,
-    /// How many tunnels each node has got since.
+    /// The number of tunnels that each node has accepted since the death.
     came: BTreeMap<SeatId, usize>,
 }
 
@@ -37,8 +38,9 @@ impl Look for Judge {
         Invariant {
             number: 14,
             name: "returned",
-            sentence: "after a node dies its agents are back within 30 s, and no node sees more \
-                       than twice its share of reconnects; at rest each agent has all its tunnels",
+            sentence: "after a node dies, its agents reconnect within 30 s and no node gets more \
+                       than twice its share of them; in an idle cluster, each agent has all its \
+                       tunnels",
         }
     }
 
@@ -55,7 +57,8 @@ impl Look for Judge {
 }
 
 impl Judge {
-    /// Finds nodes that have died, and who was there.
+    /// Finds nodes that have exited, and sets a reconnection deadline for the agents connected only
+    /// to them.
     fn mourn(&mut self, run: &Run) {
         let dead: Vec<(SeatId, Instant, String)> = run
             .cast
@@ -73,7 +76,7 @@ impl Judge {
         }
     }
 
-    /// Takes in what agents and nodes have said since.
+    /// Processes the events that agents and nodes have logged since the last check.
     fn hear(&mut self, run: &Run) {
         let notes = run.world.notes();
         for (at, seat, note) in notes.get(self.read..).unwrap_or_default() {
@@ -95,23 +98,23 @@ impl Judge {
         self.read = notes.len();
     }
 
-    /// Who should be back, and is not.
+    /// Checks that no agent has missed its reconnection deadline.
     fn late(&mut self, run: &Run) -> Result<(), Broken> {
         let now = run.world.now();
         for (seat, (due, at)) in self.due.extract_if(.., |_, (due, _)| *due < now) {
             let there =
                 run.cast.whose(seat).is_some_and(|life| life.is_alive() && life.told.is_none());
             if there && could_return(run, due) {
-                let detail = format!("{at} died, and its agent has no tunnel yet");
+                let detail = format!("{at} died, and one of its agents has no tunnel yet");
                 return Err(self.broken(run, detail).by(seat));
             }
         }
         Ok(())
     }
 
-    /// Who has fewer tunnels at rest than there are nodes for.
+    /// Checks that each agent in an idle cluster has as many tunnels as it should.
     fn alone(&self, run: &Run) -> Result<(), Broken> {
-        // A balancer may lead to the same node again and again.
+        // A load balancer may route every connection attempt to the same node.
         if run.moment != Moment::Rest || run.case.shape.balancer {
             return Ok(());
         }
@@ -126,13 +129,13 @@ impl Judge {
         })
     }
 
-    /// Who got more than twice its share.
+    /// Checks that no node received more than twice its share of the reconnecting agents.
     fn crowded(&mut self, run: &Run) -> Result<(), Broken> {
         let now = run.world.now();
         let waves = core::mem::take(&mut self.waves);
         let (over, open): (Vec<Wave>, Vec<Wave>) =
             waves.into_iter().partition(|wave| wave.began + BACK < now);
-        // Two waves at once cannot be told apart.
+        // Skip overlapping waves, because a reconnection cannot be attributed to one of them.
         let alone = open.is_empty() && over.len() == 1;
         self.waves = open;
         for wave in over.iter().filter(|_| alone) {
@@ -142,7 +145,8 @@ impl Judge {
             if let Some((seat, came)) = most.filter(|(_, came)| **came > 2 * share)
                 && share >= SHARE_MIN
             {
-                let detail = format!("{came} of {} agents came to one of {nodes} nodes", wave.lost);
+                let detail =
+                    format!("{came} of {} agents reconnected to one of {nodes} nodes", wave.lost);
                 return Err(self.broken(run, detail).by(*seat));
             }
         }
@@ -150,7 +154,7 @@ impl Judge {
     }
 }
 
-/// Whether all that goes wrong is that nodes end.
+/// Returns whether node exits are the only faults that can affect reconnection.
 fn plain(run: &Run) -> bool {
     let ends = |fault: &Fault| match fault {
         Fault::Crash { who, .. } | Fault::PowerLoss { who, .. } | Fault::Stop { who, .. } => {
@@ -183,7 +187,7 @@ fn is_node(member: &Member) -> bool {
     member.role == Role::Node
 }
 
-/// Whether a node was there for an agent that had until `due`: from long enough before.
+/// Returns whether some node accepted agents from the time of the death until the deadline `due`.
 fn could_return(run: &Run, due: Instant) -> bool {
     let died = Instant::ZERO + due.since(Instant::ZERO + BACK);
     run.cast
@@ -192,7 +196,8 @@ fn could_return(run: &Run, due: Instant) -> bool {
         .any(|life| throughout(life, died) && life.ended.is_none_or(|at| at > due))
 }
 
-/// Whether a node was up and settled at a time, and was not told to stop within what follows.
+/// Returns whether a node was running and settled at time `at`, and did not start shutting down
+/// within the reconnection period.
 fn throughout(life: &Life, at: Instant) -> bool {
     let settled = life.born == Instant::ZERO || life.born + BACK <= at;
     settled
@@ -200,9 +205,9 @@ fn throughout(life: &Life, at: Instant) -> bool {
         && life.ended.is_none_or(|end| end > at)
 }
 
-/// How long an agent may be without a tunnel once its node has died.
+/// The time within which an agent must reconnect after its node dies.
 const BACK: Duration = Duration::from_secs(30);
-/// The smallest share of which twice as much is no chance.
+/// The smallest share per node at which receiving twice the share cannot plausibly be chance.
 const SHARE_MIN: usize = 16;
 
 #[cfg(test)]
@@ -211,13 +216,14 @@ mod tests {
     use crate::case::{Case, Shape, Span};
     use crate::kernel::Trace;
 
-    /// Four nodes, half a minute after they were started, and one of them.
+    /// Returns a run with four nodes after 35 simulated seconds, and the first node's state
+    /// machine.
     fn four() -> (Run, SeatId) {
         let shape = Shape { nodes: 4, agents: 1, endpoints: 1, ..Shape::default() };
         let mut run = Run::new(Case { shape, ..Case::default() }, Trace::default());
         run.case.warm_up = Span::secs(35);
         run.warm_up();
-        let seat = run.cast.of(Role::Node).next().expect("there are four").seats[0];
+        let seat = run.cast.of(Role::Node).next().expect("the run has four nodes").seats[0];
         (run, seat)
     }
 
@@ -233,8 +239,12 @@ mod tests {
             Wave { began: Instant::ZERO, lost: 80, came }
         };
         assert_eq!(crowded(vec![wave(40)], &run), Ok(()));
-        let broken = crowded(vec![wave(41)], &run).expect_err("it is too much");
+        let broken = crowded(vec![wave(41)], &run).expect_err("41 is more than twice the share");
         assert!(broken.detail.contains("41 of 80"), "{broken}");
-        assert_eq!(crowded(vec![wave(41), wave(41)], &run), Ok(()), "they cannot be told apart");
+        assert_eq!(
+            crowded(vec![wave(41), wave(41)], &run),
+            Ok(()),
+            "overlapping waves are skipped"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Whether operators are told.
+//! Invariant 15: status API queries get a timely response.
 
 use super::{Broken, Invariant, Judge as Look, New};
 use crate::actors::{Answer, Operator, Question};
@@ -8,11 +8,11 @@ use crate::run::{Life, Moment, Run};
 use core::time::Duration;
 use pico_core::{Instant, Limits, Reason};
 
-/// Looks at what became of the questions of operators.
+/// Checks the outcomes of the operator's status API queries.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     new: New,
-    /// Questions that had not ended when they were looked at last.
+    /// The queries that were still in progress at the last check.
     open: Vec<usize>,
 }
 
@@ -21,9 +21,9 @@ impl Look for Judge {
         Invariant {
             number: 15,
             name: "told",
-            sentence: "an operator gets a whole answer, or one clean error, within the time-outs \
-                       of the status API, whichever node is asked about; and once all is healed, \
-                       an answer",
+            sentence: "a status API query about any node gets a complete response or one clean \
+                       error within the API's timeouts, and a complete response once all faults \
+                       have healed",
         }
     }
 
@@ -47,18 +47,20 @@ impl Look for Judge {
             }
         }
         if run.moment == Moment::Rest && !self.open.is_empty() {
-            return Err(self.broken(run, format!("{} questions never ended", self.open.len())));
+            return Err(
+                self.broken(run, format!("{} status queries never finished", self.open.len()))
+            );
         }
         Ok(())
     }
 }
 
-/// Whether a question ended as it may.
+/// Returns whether the outcome of a query is permitted in this run.
 fn fair(run: &Run, seat: SeatId, question: &Question) -> bool {
     let ended = question.ended.unwrap_or(question.began);
     let calm = calm(run, question.began);
     let hit = run.world.net().was_hit(seat, question.conn);
-    // Whoever dies says nothing more, and whoever sleeps says it later.
+    // A node that dies cannot respond, and a paused node responds late.
     let asked = Member { role: Role::Node, at: question.to };
     let mut lives = run.cast.of(Role::Node).filter(|life| life.member == asked);
     let gone = !lives.any(|life| throughout(life, question.began, ended));
@@ -75,25 +77,25 @@ fn fair(run: &Run, seat: SeatId, question: &Question) -> bool {
     }
 }
 
-/// What an operator asked, and what came of it, in words.
+/// Describes a query and its outcome.
 fn verdict(question: &Question) -> String {
     let Question { to, path, began, ended, answer, .. } = question;
     let took = ended.unwrap_or(*began).since(*began);
     let how = match answer {
-        Answer::Open => "has no end yet".into(),
+        Answer::Open => "is still in progress".into(),
         Answer::Said(status, code) => {
             format!("was answered {}", format!("{status} {code}").trim_end())
         }
-        Answer::Unreachable => "found nobody there".into(),
-        Answer::Broken => "was cut before its answer had ended".into(),
-        Answer::Silence => "met with silence".into(),
-        Answer::Wrong(why) => format!("got an answer that is not right: {why}"),
+        Answer::Unreachable => "could not connect".into(),
+        Answer::Broken => "got a truncated response".into(),
+        Answer::Silence => "timed out".into(),
+        Answer::Wrong(why) => format!("got an incorrect response: {why}"),
     };
     format!("GET {path} at node-{to} {how}, after {took:.1?}")
 }
 
-/// Whether it was answered within the longest time-out that there is for it, and what the way to
-/// it takes.
+/// Returns whether the response arrived within the applicable status timeouts plus the network
+/// delay.
 fn quick(question: &Question, ended: Instant) -> bool {
     let limits = Limits::default();
     let remote = question.about.map_or(Duration::ZERO, |_| limits.status_remote_timeout);
@@ -101,46 +103,46 @@ fn quick(question: &Question, ended: Instant) -> bool {
     question.head.unwrap_or(ended).since(began) <= limits.status_timeout + remote + WAY
 }
 
-/// Whether the table of reasons has this status with this code, or it says that a node is not
-/// ready.
+/// Returns whether Pico defines an error with this status and code, or the response is a 503 from
+/// `/ready`.
 fn known(status: u16, code: &str, question: &Question) -> bool {
     let told = Reason::ALL.iter().map(|reason| reason.told());
     let mut fits = told.filter(|told| told.status == status && told.code == code);
     fits.next().is_some() || (status == 503 && question.path.starts_with("/ready"))
 }
 
-/// Whether an error is what the question asks for.
+/// Returns whether an error is the correct response to the query.
 fn meant(status: u16, question: &Question, run: &Run) -> bool {
     let nobody = question.about == Some(run.case.shape.nodes);
-    // It may have been told to leave, or have come back under another name.
+    // The queried node may be shutting down, or may have restarted under a different name.
     let there = |life: &Life| {
         life.told.is_none() && question.path.ends_with(&format!("node={}", life.name))
     };
     let gone = question
         .about
         .is_some_and(|at| !run.cast.now(Member { role: Role::Node, at }).is_some_and(there));
-    // A node that is in no cluster knows nobody, not even by its own name; nor may one that finds
-    // nobody whom it could join.
+    // A standalone node knows no members, not even itself by name. A node that cannot reach any
+    // join address may know none either.
     let lonely = run.case.shape.nodes == 1 || !run.can_be_joined();
     let alone = question.about.is_some() && lonely;
     let endpoint = status == 404 && question.path.starts_with("/status/endpoints/");
     nobody || gone || alone || endpoint
 }
 
-/// Whether nothing goes wrong any more, and has not for long.
+/// Returns whether, at time `at`, the faults have healed and the cluster has had time to converge.
 fn calm(run: &Run, at: Instant) -> bool {
     let healed = Instant::ZERO + run.case.heal.0 + super::gossipers::bound(run);
     at >= healed && run.moment < Moment::Stopping && run.case.link.loss.millionths() == 0
 }
 
-/// Whether this life went on all the time, without having been told to stop.
+/// Returns whether a process ran from `from` to `to` without starting to shut down.
 fn throughout(life: &Life, from: Instant, to: Instant) -> bool {
     life.born <= from
         && life.ended.is_none_or(|ended| ended > to)
         && life.told.is_none_or(|told| told > to)
 }
 
-/// Whether a node may be slow.
+/// Returns whether the case pauses or slows down the given node.
 fn sleeps(run: &Run, member: Member) -> bool {
     run.case.faults.iter().any(|fault| match fault {
         Fault::Pause { who, .. } | Fault::Slow { who, .. } => run.case.shape.means(who, member),
@@ -167,5 +169,5 @@ fn sleeps(run: &Run, member: Member) -> bool {
     })
 }
 
-/// What question and answer take on their way: some round trips of the slowest link.
+/// The allowance for network delay: a few round trips on the slowest link.
 const WAY: Duration = Duration::from_secs(3);

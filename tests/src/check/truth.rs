@@ -1,4 +1,4 @@
-//! Whether everybody knows how it is, once nothing goes wrong any more.
+//! Invariant 3: every node's view of the cluster converges after the faults heal.
 
 use super::gossipers::{self, Gossiper, Turns};
 use super::{Broken, Invariant, Judge as Look};
@@ -13,16 +13,17 @@ use pico_core::id::Boot;
 use pico_core::routing::{EndpointId, Place, Routes, Upstream};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Compares what every node knows with how it is.
+/// Compares every node's membership, logs and routes with the actual state of the cluster.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     turns: Turns,
-    /// How far every log was written, and since when nobody has written anything.
+    /// The latest position of each node's log. The next field is the time of the last change to any
+    /// log.
     heads: BTreeMap<Boot, u64>,
     written: Instant,
 }
 
-/// What somebody knows otherwise than it is.
+/// The node whose view is wrong, and a description of the difference.
 type Wrong = (SeatId, String);
 
 impl Look for Judge {
@@ -30,8 +31,8 @@ impl Look for Judge {
         Invariant {
             number: 3,
             name: "truth",
-            sentence: "after heal, membership and routes equal the truth at every live node, \
-                       whatever the partition's length",
+            sentence: "after the faults heal, every live node has the correct membership and \
+                       routes, however long a partition lasted",
         }
     }
 
@@ -67,7 +68,7 @@ fn head(one: &Gossiper<'_>) -> (Boot, u64) {
     (boot, one.gossip.directory(boot).map_or(0, Replica::head))
 }
 
-/// Whether those whom a node holds for live are those that live.
+/// Checks that the members that a node considers live are exactly the live nodes.
 fn members(one: &Gossiper<'_>, boots: &BTreeSet<Boot>) -> Option<Wrong> {
     let me = one.gossip.me();
     let live = one.gossip.members().filter(|member| member.state.is_live());
@@ -75,22 +76,22 @@ fn members(one: &Gossiper<'_>, boots: &BTreeSet<Boot>) -> Option<Wrong> {
     held.insert(me.boot);
     let missing = boots.difference(&held).count();
     let ghosts = held.difference(boots).count();
-    let detail = || format!("{} misses {missing} and has {ghosts} too many", me.id);
+    let detail = || format!("{} is missing {missing} live members and lists {ghosts} extra", me.id);
     (held != *boots).then(|| (one.seat, detail()))
 }
 
-/// Whether a node has read every log to its end.
+/// Checks that a node has replicated every log completely.
 fn logs(one: &Gossiper<'_>, all: &[Gossiper<'_>], boots: &BTreeSet<Boot>) -> Option<Wrong> {
     all.iter().filter(|other| boots.contains(&other.gossip.me().boot)).find_map(|other| {
         let (boot, head) = head(other);
         let read = one.gossip.directory(boot).map(Replica::head);
         let (me, other) = (&one.gossip.me().id, &other.gossip.me().id);
-        let detail = || format!("{me} knows the log of {other} to {read:?} of {head}");
+        let detail = || format!("{me} has replicated the log of {other} to {read:?} of {head}");
         (read != Some(head)).then(|| (one.seat, detail()))
     })
 }
 
-/// Whether a node's routes are what its tunnels and the logs amount to.
+/// Checks that a node's routes match its own tunnels and its replicas of the other nodes' logs.
 fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
     let node = run.node_at(one.seat)?;
     let me = one.gossip.me();
@@ -111,24 +112,24 @@ fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
     let known = known(node.routes(), named);
     let local = tunnels(&known);
     if local != said {
-        let detail = format!("{} holds {local:?} and says {said:?}", me.id);
+        let detail = format!("{} has tunnels for {local:?} but announces {said:?}", me.id);
         return Some((one.seat, detail));
     }
     let held = remote(&known);
-    let detail = || format!("{} sends to {held:?}, and should to {meant:?}", me.id);
+    let detail = || format!("{} routes to {held:?} but should route to {meant:?}", me.id);
     (held != meant).then(|| (one.seat, detail()))
 }
 
-/// Whether an entry of a directory is one, and not what an operator has ended.
+/// Returns whether a directory entry is an endpoint rather than a revocation.
 fn is_endpoint(entry: &EndpointId) -> bool {
     Revocation::read(entry).is_none()
 }
 
-/// Endpoints with their upstreams.
+/// A list of endpoints, each with its upstreams.
 pub(crate) type Known<'a> = Vec<(&'a EndpointId, &'a [Upstream])>;
 
-/// All that a node's routes hold. To look for those that they should hold takes far less time than
-/// to go through the whole table, which is done if there are others.
+/// Returns all entries of a routing table. Looking up the expected endpoints in `named` is much
+/// faster than scanning the table, so the table is scanned only if it has other entries.
 pub(crate) fn known<'a>(
     routes: &'a Routes,
     named: impl Iterator<Item = &'a EndpointId>,
@@ -139,7 +140,7 @@ pub(crate) fn known<'a>(
     if held == routes.len() { found } else { routes.iter().collect() }
 }
 
-/// The endpoints that a node itself has tunnels of, each with its weight.
+/// Returns the endpoints that have tunnels on this node, each with its weight.
 fn tunnels(known: &Known<'_>) -> BTreeMap<EndpointId, u8> {
     let mut counts: BTreeMap<EndpointId, u32> = BTreeMap::new();
     for (endpoint, upstreams) in known {
@@ -151,7 +152,7 @@ fn tunnels(known: &Known<'_>) -> BTreeMap<EndpointId, u8> {
     counts.into_iter().map(|(endpoint, count)| (endpoint, weight_of(count))).collect()
 }
 
-/// What other nodes serve, as a node's routes have it.
+/// Returns the routes to other nodes, each with its weight.
 fn remote(known: &Known<'_>) -> BTreeMap<(EndpointId, Boot), u32> {
     let mut held = BTreeMap::new();
     for (endpoint, upstreams) in known {
@@ -164,13 +165,13 @@ fn remote(known: &Known<'_>) -> BTreeMap<(EndpointId, Boot), u32> {
     held
 }
 
-/// How long a change may take to be known everywhere, however many packets are lost.
+/// The time within which a change must reach every node, even with packet loss.
 const SPREAD: Duration = Duration::from_secs(10);
-/// How long a log of so many entries may be on its way besides: twice, because whom one asks may
-/// have to ask first.
+/// Returns the additional time allowed for transferring a log with `entries` entries. The transfer
+/// time is doubled because the peer may have to fetch the log first.
 ///
-/// The narrowest stream of the simulated net carries `WINDOW` bytes in a round trip. Of those who
-/// lose packets, every one that is lost holds up all behind it for one wait.
+/// The slowest simulated stream carries `WINDOW` bytes per round trip. On a lossy link, each lost
+/// packet delays the following data by one retransmission timeout.
 fn carried(case: &Case, entries: u64) -> Duration {
     let (link, name) = (&case.link, case.shape.name_bytes * 2);
     let bytes = entries * (name.max(SHORT) + BESIDE) as u64;
@@ -183,10 +184,11 @@ fn carried(case: &Case, entries: u64) -> Duration {
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
-/// Bytes of the names that are not made longer, and of an entry beside its name.
+/// The size in bytes of an unpadded endpoint name, and the overhead of a log entry.
 const SHORT: usize = 16;
 const BESIDE: usize = 4;
-/// The smallest window of any stream: a quarter of the smallest one that `kernel::net` draws.
+/// The smallest window of any stream, in bytes: a quarter of the smallest window that `kernel::net`
+/// generates.
 const WINDOW: u128 = 1_000;
-/// The first wait for what was lost.
+/// The initial TCP retransmission timeout.
 const AGAIN: Duration = Duration::from_millis(200);

@@ -1,4 +1,5 @@
-//! `try`: plays a case in a process of its own, for `shrink`, so that a panic ends only that.
+//! The hidden `try` command. `shrink` uses it to run each candidate case in a child process, so
+//! that a panic terminates only the child.
 
 use super::{Context, Refusal, Verdict, summary};
 use crate::actors::Client;
@@ -12,39 +13,39 @@ use std::panic;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command, Stdio};
 
-/// Plays a case, and says how it fails.
+/// Simulates a case and prints its failure.
 #[derive(Args)]
 pub(super) struct Attempt {
-    /// The case
+    /// The case file
     file: PathBuf,
 }
 
-/// How a case fails: what fails otherwise is another failure.
+/// The signature of a failure, which `shrink` must preserve.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Fails {
-    /// Not at all.
+    /// The case does not fail.
     Not,
-    /// This invariant breaks, and the request in which it does ends so.
+    /// The case violates an invariant.
     Breaks {
-        /// Its number.
+        /// The number of the violated invariant.
         invariant: u8,
-        /// How, in words.
+        /// The outcome of the affected request, if there is one.
         end: Option<String>,
-        /// In which nanosecond.
+        /// The simulated time of the violation, in nanoseconds.
         at: u64,
     },
-    /// It panics there.
+    /// The case causes a panic.
     Panics {
-        /// The file and the line.
+        /// The source file and line of the panic.
         place: String,
-        /// The panic's words.
+        /// The panic message.
         why: String,
     },
 }
 
 impl Fails {
-    /// Whether it is the same failure, wherever in time.
+    /// Returns whether both failures are the same, ignoring when they occur.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (
@@ -57,7 +58,7 @@ impl Fails {
         }
     }
 
-    /// How the case fails, seen in another process; it is written to `scratch` for that.
+    /// Writes the case to the file `scratch`, runs it in a child process and returns its failure.
     pub(super) fn of(case: &Case, scratch: &Path) -> Result<Self, Refusal> {
         case.save(scratch)?;
         let mut child = Command::new(std::env::current_exe()?);
@@ -65,7 +66,9 @@ impl Fails {
         let output = child.output()?;
         serde_json::from_slice(&output.stdout).map_err(|_| {
             let how = output.status;
-            Refusal::Usage(format!("a case could not be tried: {how}"))
+            Refusal::Usage(format!(
+                "cannot shrink: the child process for a candidate case gave no result ({how})"
+            ))
         })
     }
 }
@@ -94,7 +97,7 @@ fn found(run: &Run) -> Fails {
 }
 
 fn tell(fails: &Fails) {
-    let text = serde_json::to_string(fails).expect("plain values are JSON");
-    // Whoever does not listen does not want to know.
+    let text = serde_json::to_string(fails).expect("a failure is representable in JSON");
+    // Ignore write errors: they mean that the parent process no longer reads the result.
     let _ = writeln!(io::stdout(), "{text}");
 }

@@ -1,4 +1,4 @@
-//! `bench`: how fast the simulator is here.
+//! The `bench` command, which measures the simulator's speed or the gossip protocol's performance.
 
 mod gossip;
 
@@ -11,62 +11,62 @@ use clap::{Args, ValueEnum};
 use serde_json::json;
 use std::num::NonZeroUsize;
 
-/// Measures how fast the simulator is on this machine, on one core.
+/// Benchmarks the simulator, on one core, or the gossip protocol.
 #[derive(Args)]
 pub(super) struct Bench {
-    /// What is measured. How fast the simulator is: speed, which is what is promised of it;
-    /// gossip, load, swarm. Or how gossip does: convergence, suspicion, detection, heal, join,
-    /// memory, churn, slow-nodes, false-deaths, idle
+    /// The benchmark to run. Simulator speed: speed (the cases that have targets), gossip, load,
+    /// swarm. Gossip performance: convergence, suspicion, detection, heal, join, memory, churn,
+    /// slow-nodes, false-deaths, idle
     #[arg(long, default_value = "speed")]
     scenario: String,
-    /// Nodes: 1 with a load, 10 and 100 that gossip
+    /// The numbers of nodes [default: 1 for load, 10,100 for gossip benchmarks]
     #[arg(long, value_delimiter = ',')]
     nodes: Option<Vec<usize>>,
-    /// Agents, of a load
+    /// The numbers of agents, for load
     #[arg(long, value_delimiter = ',', default_value = "3,30,300")]
     agents: Vec<usize>,
-    /// Requests a second, of a load
+    /// The request rates in requests per second, for load
     #[arg(long, value_delimiter = ',', default_value = "0,200")]
     rate: Vec<u64>,
-    /// Seeds in each run of a swarm
+    /// The number of seeds per run, for swarm
     #[arg(long, default_value_t = 20)]
     seeds: u64,
-    /// Seconds of the world in each run
+    /// The simulated duration of each run
     #[arg(long = "for", value_name = "SPAN", default_value = "60s")]
     lasts: Span,
-    /// How often each is run; of speeds the one in the middle counts
+    /// The number of runs; speed benchmarks report the median
     #[arg(long, default_value = "5")]
     runs: NonZeroUsize,
-    /// The seed of the first run, where nodes gossip; the next ones have the next seeds
+    /// The seed of the first run of a gossip benchmark; later runs use the following seeds
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Endpoints of each node before anything is measured: of join, 1,000 unless told otherwise,
-    /// of memory 100,000, and of churn none
+    /// The initial number of endpoints per node [default: 1000 for join, 100000 for memory, 0 for
+    /// churn]
     #[arg(long)]
     endpoints: Option<usize>,
-    /// How these are called, of join and memory
+    /// How endpoints are named, for join and memory
     #[arg(long, value_enum, default_value = "numbered")]
     names: Called,
-    /// Changes of endpoints a second, all over the cluster, of churn
+    /// The endpoint changes per second in the whole cluster, for churn
     #[arg(long, default_value_t = 500)]
     changes: u64,
-    /// How long slow nodes, idle ones, or those that may hold each other dead are watched
+    /// How long to observe the cluster, for slow-nodes, false-deaths and idle
     #[arg(long, value_name = "SPAN", default_value = "5m")]
     watch: Span,
-    /// How much of what nodes that gossip send each other is lost, as a part of 1
+    /// The packet loss rates between nodes, from 0 to 1, for gossip benchmarks
     #[arg(long, value_delimiter = ',', default_value = "0", value_parser = chance)]
     loss: Vec<Chance>,
-    /// What a packet takes from node to node, where nodes gossip
+    /// The one-way latency between nodes, for gossip benchmarks
     #[arg(long, value_name = "SPAN", default_value = "1ms")]
     latency: Span,
 }
 
-/// What endpoints are called, in 20 bytes.
+/// How the 20-byte endpoint names are generated.
 #[derive(Clone, Copy, ValueEnum)]
 enum Called {
-    /// By numbers, so that a name is much like the one before.
+    /// Sequential numbers, so that consecutive names are nearly identical.
     Numbered,
-    /// By chance, so that names have hardly anything in common.
+    /// Random names that have almost nothing in common.
     Drawn,
 }
 
@@ -96,19 +96,19 @@ impl Bench {
         Ok(Verdict::Held)
     }
 
-    /// What is to be measured, one after the other.
+    /// Returns the speed benchmarks to run, in order.
     fn subjects(&self, nodes: &[usize]) -> Result<Vec<Subject>, Refusal> {
         if self.lasts.0.is_zero() {
-            return Err(Refusal::Usage("expected a span that is not 0".into()));
+            return Err(Refusal::Usage("--for must be greater than 0".into()));
         }
         match self.scenario.as_str() {
             "speed" => Ok(PROMISED.iter().map(|(subject, _)| *subject).collect()),
             "gossip" if nodes.iter().any(|nodes| *nodes < 2) => {
-                Err(Refusal::Usage("expected 2 nodes or more".into()))
+                Err(Refusal::Usage("--nodes must be at least 2 for a gossip benchmark".into()))
             }
             "gossip" => Ok(nodes.iter().map(|nodes| Subject::Gossip { nodes: *nodes }).collect()),
             "load" if self.agents.contains(&0) || nodes.contains(&0) => {
-                Err(Refusal::Usage("expected nodes and agents that are not 0".into()))
+                Err(Refusal::Usage("--nodes and --agents must be at least 1".into()))
             }
             "load" => {
                 let mut all = Vec::new();
@@ -121,9 +121,11 @@ impl Bench {
                 let load = |(nodes, agents, rate)| Subject::Load { nodes, agents, rate };
                 Ok(all.into_iter().map(load).collect())
             }
-            "swarm" if self.seeds == 0 => Err(Refusal::Usage("expected a seed or more".into())),
+            "swarm" if self.seeds == 0 => Err(Refusal::Usage("--seeds must be at least 1".into())),
             "swarm" => Ok(vec![Subject::Swarm { seeds: self.seeds }]),
-            other => Err(Refusal::Usage(format!("there is no benchmark {other}"))),
+            other => Err(Refusal::Usage(format!(
+                "unknown benchmark {other}; see `pico-sim bench --help`"
+            ))),
         }
     }
 
@@ -167,7 +169,7 @@ impl Bench {
     }
 }
 
-/// What is promised of it, and whether that is kept.
+/// Returns the description of a benchmark's speed target and whether the sample meets it.
 fn target(subject: Subject, sample: &Sample) -> Option<(String, bool)> {
     if let Some((_, target)) = PROMISED.iter().find(|(promised, _)| *promised == subject) {
         return Some((format!("{target} simulated s/s"), sample.speed() >= f64::from(*target)));
@@ -179,18 +181,18 @@ fn target(subject: Subject, sample: &Sample) -> Option<(String, bool)> {
     Some((what, night <= NIGHT_HOURS))
 }
 
-/// A part of 1, as it is written in a case.
+/// Parses a probability between 0 and 1, in the notation of case files.
 fn chance(text: &str) -> Result<Chance, String> {
     serde_json::from_str(text).map_err(|_| "expected a number between 0 and 1".into())
 }
 
 fn eprintln(line: &str) {
     use std::io::Write as _;
-    // A hint that cannot be shown is no matter.
+    // Ignore errors when writing a hint.
     let _ = writeln!(std::io::stderr(), "pico-sim: {line}");
 }
 
-/// What is promised of the simulator: simulated seconds for each second of a core.
+/// The simulator's speed targets, in simulated seconds per second of CPU time.
 const PROMISED: [(Subject, u32); 3] = [
     (Subject::Gossip { nodes: 100 }, 1_000),
     (Subject::Gossip { nodes: 1_000 }, 50),
@@ -213,7 +215,7 @@ mod tests {
             bench: Bench,
         }
         let cli: Cli = clap::Parser::parse_from(["bench"]);
-        let subjects = cli.bench.subjects(&[1]).expect("the usual can be done");
+        let subjects = cli.bench.subjects(&[1]).expect("the default options are valid");
         assert_eq!(subjects, PROMISED.map(|(subject, _)| subject));
         let slow = |simulated| Sample {
             cpu: Duration::from_secs(1),

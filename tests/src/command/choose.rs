@@ -1,4 +1,4 @@
-//! Which case a command is about.
+//! The command-line options that select and modify a case.
 
 use super::Refusal;
 use crate::case::{Case, Span, Swarm};
@@ -7,60 +7,62 @@ use clap::Args;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-/// A case, by seed or scenario, with changes.
+/// The options that select a case by seed or scenario and modify it.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct Choice {
-    /// The seed from which everything random is drawn; of a scenario, another one than its own
+    /// The seed for all random choices; overrides the seed of a scenario
     #[arg(long, allow_negative_numbers = true)]
     pub(super) seed: Option<u64>,
     #[command(flatten)]
     pub(super) life: Life,
 }
 
-/// Everything about a case but its seed.
+/// The case options other than the seed.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct Life {
-    /// A scenario's name, or a file; without one the whole case is drawn from the seed
+    /// A scenario name or a case file [default: generate the case from the seed]
     #[arg(long, value_name = "NAME|FILE")]
     pub(super) scenario: Option<PathBuf>,
-    /// How many nodes; drawn from the seed without it, 1 to 16
+    /// The number of nodes [default: the scenario's, or 1 to 16 depending on the seed]
     #[arg(long)]
     nodes: Option<usize>,
-    /// Nodes do nothing but gossip, and serve what they are told to
+    /// Simulate only gossip, without agents or clients
     #[arg(long)]
     gossip: bool,
-    /// Clients, agents and operators speak TLS with nodes; drawn from the seed without it
+    /// Use TLS for clients, agents and operators [default: depends on the scenario or seed]
     #[arg(long)]
     tls: bool,
-    /// How long things may go wrong; what loads a cluster by the second goes on as long
+    /// The duration of the fault phase; a fixed-rate load is scaled to match
     #[arg(long = "for", value_name = "SPAN")]
     lasts: Option<Span>,
-    /// What goes wrong: off, swarm (drawn from the seed), or what a file says
+    /// The faults to inject: off, swarm (generated from the seed), or those of a case file
     #[arg(long, value_name = "off|swarm|FILE")]
     faults: Option<PathBuf>,
-    /// Set one value, as in link.loss=0.1
+    /// Override one value of the case, such as link.loss=0.1
     #[arg(long = "set", value_name = "NAME=VALUE")]
     sets: Vec<String>,
 }
 
-/// A case in a file, or by seed or scenario.
+/// The options that select a case by file, seed or scenario.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Chosen {
-    /// A saved case
+    /// A case file
     file: Option<PathBuf>,
     #[command(flatten)]
     choice: Choice,
 }
 
 impl Chosen {
-    /// The case, and the words that name it on the command line.
+    /// Returns the selected case and the command-line arguments that reproduce it.
     pub(super) fn case(&self) -> Result<(Case, String), Refusal> {
         let mut choice = self.choice.clone();
         if let Some(file) = &self.file {
             if choice.life.scenario.is_some() {
-                return Err(Refusal::Usage("expected a file or --scenario, not both".into()));
+                return Err(Refusal::Usage(
+                    "specify either a case file or --scenario, not both".into(),
+                ));
             }
-            // A name of a scenario is no file's here.
+            // Prefix a bare file name with `./` so that it is not taken for a scenario name.
             choice.life.scenario = Some(if file.components().count() == 1 {
                 Path::new(".").join(file)
             } else {
@@ -68,19 +70,21 @@ impl Chosen {
             });
         }
         if choice.seed.is_none() && choice.life.scenario.is_none() {
-            return Err(Refusal::Usage("expected a file, --seed or --scenario".into()));
+            return Err(Refusal::Usage(
+                "no case selected: expected a case file, --seed or --scenario".into(),
+            ));
         }
         Ok((choice.case()?, choice.words()))
     }
 }
 
 impl Choice {
-    /// The case.
+    /// Builds the selected case.
     pub(super) fn case(&self) -> Result<Case, Refusal> {
         self.life.case(self.seed)
     }
 
-    /// The words that name it on the command line.
+    /// Returns the command-line arguments that reproduce the case.
     pub(super) fn words(&self) -> String {
         let seed = self.seed.map(|seed| format!(" --seed {seed}")).unwrap_or_default();
         format!("{seed}{}", self.life.words()).trim_start().to_owned()
@@ -88,7 +92,7 @@ impl Choice {
 }
 
 impl Life {
-    /// The case with this seed.
+    /// Builds the case for `seed` and applies the options to it.
     pub(super) fn case(&self, seed: Option<u64>) -> Result<Case, Refusal> {
         let off = self.faults.as_deref().is_some_and(|faults| faults == "off");
         let mut swarm = if off { Swarm::calm() } else { Swarm::rough() };
@@ -96,7 +100,7 @@ impl Life {
         swarm.most.gossip_only = self.gossip;
         let scenario = self.scenario.as_deref().map(scenario::find).transpose()?;
         let usual = scenario.as_ref().map_or(swarm.heal, |case| case.heal);
-        // What is drawn fits into that time.
+        // Set `heal` first, so that generated faults fit into the requested duration.
         swarm.heal = self.lasts.unwrap_or(usual);
         let mut case = scenario.unwrap_or_else(|| Case::swarm(seed.unwrap_or_default(), &swarm));
         case.seed = seed.unwrap_or(case.seed);
@@ -107,7 +111,7 @@ impl Life {
         if self.tls && !case.shape.tls {
             case.shape.tls = true;
             if self.scenario.is_none() && !off {
-                // What goes wrong with TLS, too.
+                // Regenerate the faults so that they include TLS faults.
                 case.draw_faults(&swarm);
             }
         }
@@ -123,7 +127,7 @@ impl Life {
             None => {}
             Some(name) if name == "off" => case.faults.clear(),
             Some(name) if name == "swarm" => {
-                // A case that was drawn has them already, unless it was changed.
+                // A generated case already has these faults, unless an option changed its topology.
                 case.draw_faults(&swarm);
             }
             Some(file) => case.faults = Case::load(file)?.faults,
@@ -131,11 +135,11 @@ impl Life {
         for assignment in &self.sets {
             case.set(assignment)?;
         }
-        // Faults of a file, or drawn for another shape, may not fit.
+        // Validate again: faults from a file, or generated for another topology, may not fit.
         Ok(Case::parse(&case.text())?)
     }
 
-    /// The words that say so on the command line.
+    /// Returns these options as command-line arguments, each preceded by a space.
     pub(super) fn words(&self) -> String {
         let mut words = Vec::new();
         let put = |words: &mut Vec<String>, flag: &str, value: &OsStr| {
@@ -166,7 +170,7 @@ impl Life {
     }
 }
 
-/// As a shell takes it for one word.
+/// Quotes `word` as a single shell argument, if necessary.
 pub(super) fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./=:,+@%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {

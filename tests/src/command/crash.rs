@@ -1,7 +1,6 @@
-//! A panic within a run is a finding: it is told with what replays it.
+//! Reports a panic during a run as a failure, with the command that reproduces it.
 //!
-//! Builds for release end at a panic and unwind nothing, so whatever is to be done about one is
-//! done by the hook that is called before.
+//! Release builds abort on panic instead of unwinding, so all handling happens in the panic hook.
 
 use super::print::Failure;
 use serde_json::{Value, json};
@@ -12,41 +11,41 @@ use std::process;
 use std::thread;
 
 thread_local! {
-    /// What is being played on this thread.
+    /// The run in progress on this thread.
     static PLAYED: RefCell<Option<Played>> = const { RefCell::new(None) };
 }
 
-/// Something that is being played.
+/// The information that the panic hook needs about the run in progress.
 struct Played {
     failure: Failure,
-    /// Who goes on when it panics; nobody if the process is to end.
+    /// The callback that takes over after a panic, or `None` if the process should exit.
     heir: Option<Box<dyn FnOnce(Panic)>>,
 }
 
-/// A panic.
+/// The message and location of a panic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Panic {
-    /// What it says, on one line.
+    /// The panic message, joined into one line.
     pub(super) message: String,
-    /// The file and the line.
+    /// The source file and line of the panic.
     pub(super) location: String,
 }
 
 impl Panic {
     fn of(info: &PanicHookInfo<'_>) -> Self {
-        let message = info.payload_as_str().unwrap_or("it does not say why");
+        let message = info.payload_as_str().unwrap_or("no panic message");
         let location = info.location().map(|at| format!("{}:{}", at.file(), at.line()));
         let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
         Self { message, location: location.unwrap_or_default() }
     }
 
-    /// For people, on two lines.
+    /// Formats the panic and the replay command as two lines of text.
     pub(super) fn text(&self, failure: &Failure) -> String {
         let Self { message, location } = self;
         failure.panicked(&format!("panicked at {location}: {message}"))
     }
 
-    /// For programs.
+    /// Formats the panic as a JSON object.
     pub(super) fn json(&self, failure: &Failure) -> Value {
         json!({
             "kind": "panic",
@@ -59,8 +58,8 @@ impl Panic {
     }
 }
 
-/// From now on a panic in what is played ends the process with 1, after a line that says how to
-/// have it again; or, with `json`, after an object that does.
+/// Installs a panic hook that reports a panic in a run, with the command that reproduces it, and
+/// exits with code 1. With `json`, the report is a JSON object.
 pub(super) fn watch(json: bool) {
     let usual = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
@@ -72,14 +71,15 @@ pub(super) fn watch(json: bool) {
         }
         if let Some(heir) = heir {
             heir(panic);
-            // The process would end where panics do not unwind, so whoever panicked stays here. It
-            // holds the lock of the hook: nobody may set another one.
+            // With `panic = "abort"`, returning would abort the process, so park this thread
+            // forever. The thread keeps the panic hook's lock, so no other hook may be installed
+            // afterward.
             while cfg!(panic = "abort") {
                 thread::park();
             }
             return;
         }
-        // There is nobody left to tell that it cannot be told.
+        // Ignore write errors: there is nowhere left to report them.
         let _ = if json {
             writeln!(io::stdout(), "{}", panic.json(&failure))
         } else {
@@ -89,13 +89,14 @@ pub(super) fn watch(json: bool) {
     }));
 }
 
-/// Plays something, so that a panic in it is told as this failure.
+/// Calls a function that runs a simulation. A panic in it is reported with the details in
+/// `failure`.
 pub(super) fn within<T>(failure: &Failure, play: impl FnOnce() -> T) -> T {
     playing(Played { failure: failure.clone(), heir: None }, play)
 }
 
-/// Plays something. If it panics the thread is not heard of again, and `heir` is called on it, to
-/// have another one go on.
+/// Calls a function that runs a simulation. If it panics, the panic hook calls the given callback
+/// on the panicking thread, which never continues. The callback can start a replacement thread.
 pub(super) fn survived<T>(
     failure: &Failure,
     heir: impl FnOnce(Panic) + 'static,
@@ -125,10 +126,10 @@ mod tests {
         watch(false);
         let (heir, heard) = mpsc::channel();
         thread::spawn(move || {
-            let goes_on = move |panic| heir.send(panic).expect("the test listens");
+            let goes_on = move |panic| heir.send(panic).expect("the test is receiving");
             survived(&failure(), goes_on, || panic!("two\n lines"));
         });
-        let panic: Panic = heard.recv().expect("the heir is called");
+        let panic: Panic = heard.recv().expect("the panic callback is called");
         assert_eq!(panic.message, "two lines");
         assert!(panic.location.starts_with("tests/src/command/crash.rs:"), "{panic:?}");
     }

@@ -1,4 +1,4 @@
-//! `explain`: how it came to this.
+//! The `explain` command.
 
 use super::choose::Chosen;
 use super::print::Failure;
@@ -10,12 +10,12 @@ use crate::run::Run;
 use clap::Args;
 use serde_json::json;
 
-/// Tells how it came to a broken invariant, or what happened to one request.
+/// Shows the events that led to an invariant violation, or traces one request.
 #[derive(Args)]
 pub(super) struct Explain {
     #[command(flatten)]
     chosen: Chosen,
-    /// The request to tell about
+    /// The ID of the request to trace
     #[arg(long, value_name = "NUMBER")]
     request: Option<u64>,
 }

@@ -1,9 +1,9 @@
-//! The command line of `pico-sim`.
+//! The `pico-sim` command line.
 //!
-//! Every command plays cases, which a seed, a scenario or a file names, and says what happened: to
-//! people, or with `--json` to programs, as one object or one to a line. It ends with 0 if all
-//! invariants held, with 1 if one was broken, and with 2 and one line if it cannot do what it is
-//! asked.
+//! Commands simulate cases selected by seed, scenario or file, and print the results as text or,
+//! with `--json`, as one JSON object per line. The exit code is 0 if all invariants held, 1 if an
+//! invariant was violated, and 2, with a one-line error message, if the command could not be
+//! executed.
 
 mod attempt;
 mod bench;
@@ -24,54 +24,54 @@ use clap::{Parser, Subcommand};
 use std::io::{self, ErrorKind, Write as _};
 use std::process::ExitCode;
 
-/// Plays Pico installations in a simulated world, where things go wrong as a seed or a file says.
+/// Simulates Pico clusters deterministically, with faults injected from a seed or a case file.
 #[derive(Parser)]
 #[command(name = "pico-sim", version, infer_subcommands = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
-    /// Print JSON: one object, or one to a line
+    /// Print JSON, one object per line
     #[arg(long, global = true)]
     json: bool,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Play one case, and say what became of its requests
+    /// Simulate one case and summarize its requests
     Run(run::Run),
-    /// Play many seeds, and look for those that break an invariant
+    /// Simulate many seeds and report invariant violations
     Swarm(swarm::Swarm),
-    /// Play a saved case again
+    /// Simulate a saved case file
     Replay(run::Replay),
-    /// Make a case that breaks an invariant as small as possible
+    /// Minimize a failing case
     Shrink(shrink::Shrink),
-    /// Tell how it came to a broken invariant, or what happened to one request
+    /// Show the events that led to a violation, or trace one request
     Explain(explain::Explain),
-    /// Draw a run as a page that any browser shows
+    /// Write a run's timeline as a self-contained HTML page
     Report(report::Report),
-    /// Measure how fast the simulator is on this machine
+    /// Benchmark the simulator or the gossip protocol
     Bench(bench::Bench),
-    /// List the scenarios that have names
+    /// List the built-in scenarios
     Scenarios,
-    /// Play a saved case, and say in one line of JSON how it fails
+    /// Simulate a saved case and print its failure as one line of JSON
     #[command(hide = true)]
     Try(attempt::Attempt),
 }
 
-/// What all commands know.
+/// The settings shared by all commands.
 struct Context {
     revision: &'static str,
     json: bool,
 }
 
-/// How a command ended that could be carried out.
+/// The result of a command that ran to completion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Verdict {
     Held,
     Broken,
 }
 
-/// Why a command cannot be carried out.
+/// An error that prevents a command from running.
 #[derive(Debug, thiserror::Error)]
 enum Refusal {
     #[error("{0}")]
@@ -82,19 +82,20 @@ enum Refusal {
     Output(#[from] io::Error),
 }
 
-/// Carries out what the command line asks for. `revision` is named with every failure.
+/// Parses the command line and runs the command. Every failure report includes `revision`.
 pub fn main(revision: &'static str) -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) if error.use_stderr() => {
-            // What is missing is listed below the first line, and usage behind an empty one.
+            // Keep clap's first paragraph, which includes the missing arguments, and drop the usage
+            // text that follows it.
             let text = error.to_string();
             let lines = text.lines().map(str::trim).take_while(|line| !line.is_empty());
             let line = lines.collect::<Vec<_>>().join(" ");
             return refuse(line.strip_prefix("error: ").unwrap_or(&line));
         }
         Err(help) => {
-            // Whoever asked for help and does not read it has what they want.
+            // Ignore write errors, such as a closed pipe, when printing help.
             let _ = help.print();
             return ExitCode::SUCCESS;
         }
@@ -114,7 +115,7 @@ pub fn main(revision: &'static str) -> ExitCode {
     match done {
         Ok(Verdict::Held) => ExitCode::SUCCESS,
         Ok(Verdict::Broken) => ExitCode::FAILURE,
-        // Whoever reads no more has read enough.
+        // The reader closed the pipe, so exit without an error message.
         Err(Refusal::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {
             ExitCode::from(REFUSED)
         }
@@ -122,12 +123,12 @@ pub fn main(revision: &'static str) -> ExitCode {
     }
 }
 
-/// Says in one line why not.
+/// Prints an error message as one line on stderr and returns exit code 2.
 fn refuse(why: &str) -> ExitCode {
     let line: Vec<&str> = why.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let _ = writeln!(io::stderr(), "pico-sim: {}", line.join("; "));
     ExitCode::from(REFUSED)
 }
 
-/// The exit code of a command that cannot be carried out.
+/// The exit code of a command that could not be executed.
 const REFUSED: u8 = 2;

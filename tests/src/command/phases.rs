@@ -1,4 +1,4 @@
-//! How requests fared before, during and after what goes wrong.
+//! Request statistics for the phases before, during and after the faults.
 
 use crate::actors::{Outcome, Record};
 use crate::case::{Fault, Member, Role, Span};
@@ -11,20 +11,21 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Requests by the phase in which they were due, and by the zone of their client.
+/// Request statistics, grouped by the phase in which a request was scheduled and by its client's
+/// zone.
 pub(super) struct Phases {
     rows: BTreeMap<(Phase, usize), Row>,
-    /// Whether clients are in several zones.
+    /// Whether the clients are in more than one zone.
     zoned: bool,
-    /// From when to when anything was wrong, all faults together.
+    /// The start of the first fault and the end of the last fault.
     span: Option<(Instant, Instant)>,
-    /// In which zones the agents or nodes were to which the failed requests had been sent to last.
+    /// The number of failed requests per zone of the agent or node that each was last sent to.
     lost: BTreeMap<Option<usize>, u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
-    /// No fault has a time.
+    /// The whole run, used if no fault is scheduled by time.
     Whole,
     Before,
     During,
@@ -32,18 +33,18 @@ enum Phase {
     After,
 }
 
-/// What became of requests.
+/// The request statistics of one phase and zone.
 #[derive(Default)]
 struct Row {
     all: u64,
-    /// Those that failed though neither end meant them to.
+    /// The number of requests that failed unexpectedly.
     failed: u64,
-    /// How long plain ones took to their end, whatever it was, in order.
+    /// The sorted latencies of the plain requests, including failed ones.
     took: Vec<Duration>,
 }
 
 impl Phases {
-    /// Sorts the requests of a run.
+    /// Groups the requests of a run by phase and zone.
     pub(super) fn of(run: &Run, records: &[(usize, &Record)]) -> Self {
         let windows = windows(run);
         let ups = upstreams(run);
@@ -75,7 +76,7 @@ impl Phases {
         phases
     }
 
-    /// For people; nothing if there were no requests.
+    /// Formats the statistics as a table, or returns an empty string if there were no requests.
     pub(super) fn text(&self) -> String {
         let mut text = String::new();
         if self.rows.is_empty() {
@@ -85,12 +86,12 @@ impl Phases {
             &mut text,
             format_args!(
                 "{:32} {:>7} {:>7} {:>7} {:>11} {:>11} {:>11} {:>8}\n",
-                "requests due", "all", "failed", "plain", "median", "99 %", "longest", "over 1 s"
+                "requests scheduled", "all", "failed", "plain", "median", "p99", "max", "over 1 s"
             ),
         );
         for ((phase, zone), row) in &self.rows {
             let from = if self.zoned { format!(", from zone-{zone}") } else { String::new() };
-            let name = format!("{}{from}", phase.name());
+            let name = format!("{}{from}", phase.label());
             let [half, most, longest] = row.quantiles().map(|took| took.map_or("-".into(), millis));
             let (all, failed, plain, slow) = (row.all, row.failed, row.took.len(), row.slow());
             put(
@@ -105,18 +106,18 @@ impl Phases {
             let [from, to] = [from, to].map(super::print::seconds);
             put(&mut text, format_args!("faults from {from:.1} s to {to:.1} s; "));
         }
-        text += "times are those of plain requests, to their answer or failure\n";
+        text += "latencies are for plain requests, including failed ones\n";
         if !self.lost.is_empty() {
             let name = |zone: &Option<usize>| match zone {
                 Some(zone) => format!("zone-{zone}"),
-                None => "nowhere".into(),
+                None => "none".into(),
             };
             let parts = self.lost.iter().map(|(zone, count)| format!("{} {count}", name(zone)));
             let parts: Vec<String> = parts.collect();
             put(
                 &mut text,
                 format_args!(
-                    "the failed had been sent to agents or nodes in: {}\n",
+                    "failed requests by zone of the last agent or node: {}\n",
                     parts.join(", ")
                 ),
             );
@@ -124,7 +125,7 @@ impl Phases {
         text
     }
 
-    /// For programs.
+    /// Formats the statistics as a JSON array.
     pub(super) fn json(&self) -> Value {
         let rows = self.rows.iter().map(|((phase, zone), row)| {
             let [half, most, longest] =
@@ -144,6 +145,18 @@ impl Phases {
 }
 
 impl Phase {
+    /// Returns the phase's name in text output.
+    const fn label(self) -> &'static str {
+        match self {
+            Self::Whole => "at any time",
+            Self::Before => "before the faults",
+            Self::During => "during the faults",
+            Self::Between => "between faults",
+            Self::After => "after the faults",
+        }
+    }
+
+    /// Returns the phase's identifier in `--json` output. These strings are a stable interface.
     const fn name(self) -> &'static str {
         match self {
             Self::Whole => "at any time",
@@ -166,18 +179,20 @@ impl Row {
     }
 }
 
-/// Whether it failed though neither end meant it to.
+/// Returns whether a request failed although neither its client nor its service was planned to
+/// fail.
 pub(super) fn failed(run: &Run, record: &Record) -> bool {
     !matches!(record.outcome, Outcome::Complete { .. } | Outcome::Aborted)
         && !run.work.plan(record.id).is_failed()
 }
 
-/// Whether nothing about it takes time by its own will: it is of no kind, and behind no other.
+/// Returns whether a request is plain: it has no special behavior and is not pipelined behind
+/// another request, so its latency contains no intentional delay.
 fn is_plain(run: &Run, record: &Record) -> bool {
     run.work.plan(record.id).kinds.is_empty() && record.behind.is_none()
 }
 
-/// From when to when something is wrong, in order and without overlaps.
+/// Returns the sorted, non-overlapping time intervals in which any fault is active.
 fn windows(run: &Run) -> Vec<(Instant, Instant)> {
     let heal = Instant::ZERO + run.case.heal.0;
     let mut windows: Vec<_> = run.case.faults.iter().flat_map(|fault| spans(run, fault)).collect();
@@ -194,7 +209,8 @@ fn windows(run: &Run) -> Vec<(Instant, Instant)> {
     merged
 }
 
-/// When a fault is felt: of one that ends processes until they are started again, as it was.
+/// Returns the intervals in which a fault is active. A fault that terminates a process is active
+/// until the process actually restarts.
 fn spans(run: &Run, fault: &Fault) -> Vec<(Instant, Instant)> {
     let heal = Instant::ZERO + run.case.heal.0;
     let Some(Span(at)) = fault.at() else { return Vec::new() };
@@ -210,7 +226,7 @@ fn spans(run: &Run, fault: &Fault) -> Vec<(Instant, Instant)> {
             let spans = meant.iter().enumerate().filter_map(|(nth, member)| {
                 let from = Instant::ZERO + fault.last_at(nth + 1)?.0;
                 let lives = || run.cast.of(member.role).filter(|life| life.member == *member);
-                // Whoever was dead already, or is outside of it, has felt nothing.
+                // Skip hosts that were already down or that are exempt from the fault.
                 lives().find(|life| life.told.or(life.ended) == Some(from))?;
                 let born = lives().map(|life| life.born).find(|born| *born > from);
                 Some((from, born.unwrap_or(heal)))
@@ -218,7 +234,8 @@ fn spans(run: &Run, fault: &Fault) -> Vec<(Instant, Instant)> {
             spans.collect()
         }
         Fault::ClockBack { .. } | Fault::Renewal { .. } | Fault::Churn { .. } => vec![(from, from)],
-        // These have no time, or last.
+        // These faults have no start time or were handled above by their duration. A revocation is
+        // not counted as an interval.
         Fault::Pause { .. }
         | Fault::Slow { .. }
         | Fault::Drift { .. }
@@ -253,7 +270,8 @@ fn phase(windows: &[(Instant, Instant)], due: Instant) -> Phase {
     }
 }
 
-/// To which agent, or which other node, requests were sent last, by the log of the nodes.
+/// Maps each request ID to the agent or node that it was last sent to, according to the nodes'
+/// access logs.
 fn upstreams(run: &Run) -> BTreeMap<u64, Member> {
     let nodes = run.cast.of(Role::Node);
     let boots = nodes.filter_map(|life| Some((run.gossip(life)?.me().boot, life.member)));
@@ -283,8 +301,8 @@ pub(super) fn millis(took: Duration) -> String {
 }
 
 fn put(text: &mut String, what: std::fmt::Arguments<'_>) {
-    text.write_fmt(what).expect("a string takes any text");
+    text.write_fmt(what).expect("writing to a String cannot fail");
 }
 
-/// Longer than that a person notices.
+/// The latency above which a request counts as noticeably slow.
 const SLOW: Duration = Duration::from_secs(1);

@@ -1,33 +1,33 @@
-//! How commands say what they found.
+//! Formats command output as text or JSON.
 
 use super::{Context, Refusal};
 use crate::check::Broken;
 use serde_json::{Value, json};
 use std::io::{self, Write as _};
 
-/// What everybody needs who wants to see a failure again.
+/// The information needed to reproduce a failure.
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
     pub(super) seed: u64,
     pub(super) revision: &'static str,
-    /// The command, without the program and the subcommand: `--seed 7 --faults off`.
+    /// The arguments without the program and the subcommand, such as `--seed 7 --faults off`.
     pub(super) words: String,
-    /// The subcommand that plays it: `run`, or `replay` for a file.
+    /// The subcommand that reproduces the failure: `run`, or `replay` for a file.
     pub(super) verb: &'static str,
 }
 
 impl Failure {
-    /// The command that plays it again.
+    /// Returns the command that reproduces the failure.
     pub(super) fn again(&self) -> String {
         format!("pico-sim {} {}", self.verb, self.words)
     }
 
-    /// The command that tells how it came to this.
+    /// Returns the `explain` command for the failure.
     pub(super) fn closer(&self) -> String {
         format!("pico-sim explain {}", self.words)
     }
 
-    /// What broke, for people.
+    /// Formats an invariant violation as text, with the commands to replay and explain it.
     pub(super) fn text(&self, broken: &Broken) -> String {
         let Self { seed, revision, .. } = self;
         let (again, closer) = (self.again(), self.closer());
@@ -36,13 +36,13 @@ impl Failure {
         )
     }
 
-    /// That it did not even come to its end, for people.
+    /// Formats a panic as text, with the command to replay it.
     pub(super) fn panicked(&self, why: &str) -> String {
         let Self { seed, revision, .. } = self;
         format!("seed {seed}, revision {revision}: {why}\n  replay:  {}", self.again())
     }
 
-    /// What broke, for programs.
+    /// Formats an invariant violation as a JSON object.
     pub(super) fn json(&self, broken: &Broken) -> Value {
         json!({
             "seed": self.seed,
@@ -62,7 +62,7 @@ impl Failure {
 }
 
 impl Context {
-    /// Prints an answer: the text for people, or the value for programs.
+    /// Prints `value` if `--json` was given, and `text` otherwise.
     pub(super) fn say(
         &self,
         text: impl FnOnce() -> String,
@@ -78,7 +78,7 @@ impl Context {
     }
 }
 
-/// Seconds since the world began.
+/// Converts a simulated instant to seconds since the start of the run.
 pub(super) fn seconds(at: pico_core::Instant) -> f64 {
     at.since(pico_core::Instant::ZERO).as_secs_f64()
 }

@@ -1,4 +1,4 @@
-//! That something is under way, on a terminal, when it takes long.
+//! Shows the progress of a long simulation on a terminal.
 
 use crate::run::simulated;
 use core::time::Duration;
@@ -8,7 +8,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 
-/// Does something; whoever waits for it at a terminal sees how far it is.
+/// Calls the given function and, if stderr is a terminal, shows the simulated time while it runs.
 pub(super) fn shown<T>(play: impl FnOnce() -> T) -> T {
     if !io::stderr().is_terminal() {
         return play();
@@ -21,7 +21,7 @@ pub(super) fn shown<T>(play: impl FnOnce() -> T) -> T {
                 pause = EVERY;
                 let secs = clock.now().since(Instant::ZERO).as_secs();
                 let far = simulated().as_secs();
-                // Progress that cannot be shown is no matter.
+                // Ignore errors when writing progress.
                 let _ = write!(io::stderr(), "\r\x1b[K{secs} s: {far} simulated seconds so far");
             }
             if pause == EVERY {
@@ -34,6 +34,6 @@ pub(super) fn shown<T>(play: impl FnOnce() -> T) -> T {
     })
 }
 
-/// So long nobody asks how far it is.
+/// The delay before progress is first shown.
 const FIRST: Duration = Duration::from_secs(2);
 const EVERY: Duration = Duration::from_millis(500);

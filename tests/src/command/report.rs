@@ -1,4 +1,4 @@
-//! `report`: a run as a page.
+//! The `report` command, which renders a run as an HTML page.
 
 use super::choose::Chosen;
 use super::print::Failure;
@@ -13,12 +13,12 @@ use serde_json::json;
 use std::fs;
 use std::path::PathBuf;
 
-/// Draws a run as a page that any browser shows, without a network.
+/// Writes a run's timeline as a self-contained HTML page.
 #[derive(Args)]
 pub(super) struct Report {
     #[command(flatten)]
     chosen: Chosen,
-    /// Where the page is written to
+    /// The HTML file to write
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
 }
@@ -37,8 +37,8 @@ impl Report {
         fs::write(&self.output, &page).map_err(wrong)?;
         let broken = run.broken();
         let text = || match broken {
-            Some(broken) => format!("{}\n{path} shows it", failure.text(broken)),
-            None => format!("seed {seed}: all invariants held; {path} shows the run"),
+            Some(broken) => format!("{}\nwrote the report to {path}", failure.text(broken)),
+            None => format!("seed {seed}: all invariants held; wrote the report to {path}"),
         };
         let value = || {
             let broken = broken.map(|broken| failure.json(broken));

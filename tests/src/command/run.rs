@@ -1,4 +1,4 @@
-//! `run`, `replay` and `scenarios`: one case, once.
+//! The `run`, `replay` and `scenarios` commands.
 
 use super::choose::Choice;
 use super::print::Failure;
@@ -13,15 +13,15 @@ use serde_json::json;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
-/// Plays one case, and says what became of its requests.
+/// Simulates one case and summarizes its requests.
 #[derive(Args)]
 pub(super) struct Run {
     #[command(flatten)]
     choice: Choice,
-    /// Print every input and action
+    /// Print every input and action of every state machine
     #[arg(long)]
     trace: bool,
-    /// Print the case and do not play it
+    /// Print the case without simulating it
     #[arg(long)]
     show: bool,
     /// Save the case to a file
@@ -29,12 +29,12 @@ pub(super) struct Run {
     output: Option<PathBuf>,
 }
 
-/// Plays a saved case again.
+/// Simulates a saved case file.
 #[derive(Args)]
 pub(super) struct Replay {
-    /// The case
+    /// The case file
     file: PathBuf,
-    /// Print every input and action
+    /// Print every input and action of every state machine
     #[arg(long)]
     trace: bool,
 }
@@ -43,14 +43,15 @@ impl Run {
     pub(super) fn carry_out(self, context: &Context) -> Result<Verdict, Refusal> {
         let choice = self.choice;
         if choice.seed.is_none() && choice.life.scenario.is_none() {
-            return Err(Refusal::Usage("expected --seed or --scenario".into()));
+            return Err(Refusal::Usage("no case selected: expected --seed or --scenario".into()));
         }
         let case = choice.case()?;
         if let Some(output) = &self.output {
             case.save(output)?;
         }
         if self.show {
-            let value = || serde_json::to_value(&case).expect("a case is made of plain values");
+            let value =
+                || serde_json::to_value(&case).expect("every case is representable in JSON");
             context.say(|| case.text().trim_end().to_owned(), value)?;
             return Ok(Verdict::Held);
         }
@@ -88,7 +89,7 @@ fn play(case: Case, trace: bool, failure: &Failure, context: &Context) -> Result
     let text = || {
         let verdict = match run.broken() {
             Some(broken) if trace && !broken.dump.is_empty() => {
-                format!("{}\n  seen in: {}", failure.text(broken), broken.dump)
+                format!("{}\n  debug data: {}", failure.text(broken), broken.dump)
             }
             Some(broken) => failure.text(broken),
             None => format!("seed {}: all invariants held", failure.seed),
@@ -107,7 +108,7 @@ fn play(case: Case, trace: bool, failure: &Failure, context: &Context) -> Result
     Ok(if run.broken().is_some() { Verdict::Broken } else { Verdict::Held })
 }
 
-/// Lists the scenarios.
+/// Prints the name and description of each built-in scenario.
 pub(super) fn scenarios(context: &Context) -> Result<Verdict, Refusal> {
     for scenario in scenario::ALL {
         let text = || format!("{:16} {}", scenario.name, scenario.sentence);

@@ -1,4 +1,4 @@
-//! `shrink`: the smallest case that breaks the same invariant.
+//! The `shrink` command, which finds the smallest case with the same failure.
 
 use super::attempt::Fails;
 use super::choose::Chosen;
@@ -16,15 +16,15 @@ use serde_json::json;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
-/// Makes a case that breaks an invariant as small as possible.
+/// Minimizes a failing case.
 #[derive(Args)]
 pub(super) struct Shrink {
     #[command(flatten)]
     chosen: Chosen,
-    /// Where the smaller case is written to
+    /// The file to write the minimized case to
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
-    /// How many cases are tried at most
+    /// The maximum number of candidate cases to try
     #[arg(long, default_value_t = 500)]
     budget: usize,
 }
@@ -51,7 +51,7 @@ impl Shrink {
         let mut fails = |case: &Case| {
             tried += 1;
             if io::stderr().is_terminal() {
-                // Progress that cannot be shown is no matter.
+                // Ignore errors when writing progress.
                 let _ = write!(io::stderr(), "\r{tried} cases tried, {:40}", parts(case));
             }
             match Fails::of(case, &scratch.0) {
@@ -77,18 +77,22 @@ impl Shrink {
             Fails::Panics { why, place } => Failed::Panic(format!("{why} ({place})")),
             Fails::Not | Fails::Breaks { .. } => {
                 let run = Run::play(shrunk.case.clone(), Trace::default());
-                let gone = || Refusal::Usage(format!("{words} fails otherwise each time"));
+                let gone = || {
+                    Refusal::Usage(format!(
+                        "cannot shrink {words}: the failure is not deterministic"
+                    ))
+                };
                 Failed::Broken(run.broken().cloned().ok_or_else(gone)?)
             }
         };
         let text = || {
-            let end = if shrunk.minimal { "nothing smaller was found" } else { "budget used up" };
+            let end = if shrunk.minimal { "no smaller case found" } else { "--budget exhausted" };
             let (small, tried) = (parts(&shrunk.case), shrunk.tried);
             let failed = match &failed {
                 Failed::Broken(broken) => failure.text(broken),
                 Failed::Panic(why) => failure.panicked(why),
             };
-            format!("{size} became {small}: {tried} cases tried, {end}\n{failed}")
+            format!("shrunk from {size} to {small}: {tried} cases tried, {end}\n{failed}")
         };
         let value = || {
             json!({
@@ -112,23 +116,23 @@ impl Shrink {
     }
 }
 
-/// What the smallest case comes to.
+/// The failure of the minimized case.
 enum Failed {
     Broken(Broken),
     Panic(String),
 }
 
-/// Where cases lie that are tried; gone in the end.
+/// The temporary file for candidate cases. It is removed on drop.
 struct Scratch(PathBuf);
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // It may never have been written.
+        // Ignore errors: the file may never have been created.
         let _ = std::fs::remove_file(&self.0);
     }
 }
 
-/// Lets the case heal just behind what broke, if it breaks all the same.
+/// Moves `heal` to just after the violation and drops later faults, if the case still fails then.
 fn cut_short(case: Case, found: &Fails, fails: &mut impl FnMut(&Case) -> bool) -> Case {
     let Fails::Breaks { at, .. } = found else { return case };
     let end = Instant::from_nanos(*at).since(Instant::ZERO).as_secs() + 1;
@@ -140,7 +144,7 @@ fn cut_short(case: Case, found: &Fails, fails: &mut impl FnMut(&Case) -> bool) -
     if fits && shorter && fails(&short) { short } else { case }
 }
 
-/// How large a case is, in words.
+/// Describes the size of a case: its numbers of faults, requests and hosts.
 fn parts(case: &Case) -> String {
     let requests = case.load.ids(false).count() + case.load.ids(true).count();
     let hosts = case.shape.hosts().len();

@@ -1,4 +1,4 @@
-//! What became of a run's requests, in a few lines.
+//! The summary that `run` and `replay` print.
 
 use super::phases::{self, Phases};
 use crate::actors::{Client, Outcome, Record};
@@ -11,33 +11,40 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// A run in numbers.
+/// The statistics of a run.
 pub(super) struct Summary {
     until: Instant,
     events: u64,
     sum: u64,
-    ends: BTreeMap<String, u64>,
-    /// Those that failed though neither end meant them to: when, which, and how.
-    failed: Vec<(Instant, u64, String)>,
-    /// How long complete answers took, in order.
+    ends: BTreeMap<OutcomeName, u64>,
+    /// The requests that failed unexpectedly, each with its end time, ID and outcome.
+    failed: Vec<(Instant, u64, OutcomeName)>,
+    /// The latencies of the complete responses, sorted.
     took: Vec<Duration>,
-    /// How often tunnels came, and went.
+    /// The numbers of tunnels opened and closed.
     tunnels: (usize, usize),
-    /// Lives that ended without having been told to.
+    /// The number of processes that exited without a shutdown request.
     deaths: usize,
     hits: u64,
-    /// Faults of the case that have befallen anything, and all of them.
+    /// The number of faults that took effect, and the total number of faults.
     befell: (usize, usize),
-    /// How they fared before, during and after what goes wrong.
+    /// The request statistics before, during and after the faults.
     phases: Phases,
-    /// Who was there when the load had ended.
+    /// The state of the cluster at the end of the load.
     census: Census,
-    /// How soon agents were back whose node had ended.
+    /// For each node that died or shut down, how quickly its agents reconnected.
     returns: Vec<Return>,
 }
 
+/// The names of a request outcome in text output and in JSON output.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct OutcomeName {
+    text: String,
+    json: String,
+}
+
 impl Summary {
-    /// What is to be said of this run.
+    /// Computes the statistics of a finished run.
     pub(super) fn of(run: &Run) -> Self {
         let mut records: Vec<(usize, &Record)> = Vec::new();
         for life in run.cast.of(Role::Client) {
@@ -48,7 +55,7 @@ impl Summary {
         records.sort_unstable_by_key(|(_, record)| (record.ended, record.id));
         let (mut ends, mut failed, mut took) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (_, record) in &records {
-            let how = end(&record.outcome);
+            let how = OutcomeName { text: describe(&record.outcome), json: end(&record.outcome) };
             *ends.entry(how.clone()).or_default() += 1;
             if matches!(record.outcome, Outcome::Complete { .. }) {
                 took.push(record.ended.since(record.due));
@@ -89,26 +96,26 @@ impl Summary {
         self.took.get(last * percent / 100).copied()
     }
 
-    /// For people.
+    /// Formats the summary as text.
     pub(super) fn text(&self) -> String {
         let secs = super::print::seconds(self.until);
         let total: u64 = self.ends.values().sum();
-        let mut text = format!("{} within {secs:.0} simulated seconds\n", many(total, "request"));
+        let mut text = format!("{} in {secs:.0} simulated seconds\n", many(total, "request"));
         for (how, count) in &self.ends {
-            put(&mut text, format_args!("  {count:6}  {how}\n"));
+            put(&mut text, format_args!("  {count:6}  {}\n", how.text));
         }
         text += &self.phases.text();
         let ((came, went), deaths, hits) = (self.tunnels, self.deaths, self.hits);
         if came + went > 0 {
-            let [came, went] = [came, went].map(|count| many(count, "time"));
-            put(&mut text, format_args!("tunnels came {came} and went {went}; "));
+            let came = many(came, "tunnel");
+            put(&mut text, format_args!("{came} opened and {went} closed; "));
         }
         let [died, hits] = [many(deaths, "process"), many(hits, "connection")];
-        put(&mut text, format_args!("{died} died; faults befell {hits}\n"));
+        put(&mut text, format_args!("{died} died; faults affected {hits}\n"));
         let (befell, faults) = self.befell;
         if befell < faults {
             let all = many(faults, "fault");
-            put(&mut text, format_args!("{befell} of {all} befell anything at all\n"));
+            put(&mut text, format_args!("{befell} of {all} took effect\n"));
         }
         self.put_returns(&mut text);
         self.put_cluster(&mut text);
@@ -117,11 +124,11 @@ impl Summary {
         text
     }
 
-    /// How soon agents were back, death by death.
+    /// Appends how quickly the agents reconnected after each node died or shut down.
     fn put_returns(&self, text: &mut String) {
         for of in self.returns.iter().take(SHOWN) {
             let Return { node, at, told, agents, back, last } = of;
-            let how = if *told { "was told to stop" } else { "died" };
+            let how = if *told { "began shutting down" } else { "died" };
             let (secs, agents) = (super::print::seconds(*at), many(*agents, "agent"));
             put(text, format_args!("{node} {how} at {secs:.1} s with {agents}: "));
             match last {
@@ -130,10 +137,10 @@ impl Summary {
                     let took = took.as_secs_f64();
                     put(
                         text,
-                        format_args!("the last was back {took:.1} s later, at {last:.1} s\n"),
+                        format_args!("the last reconnected {took:.1} s later, at {last:.1} s\n"),
                     );
                 }
-                Some(_) | None => put(text, format_args!("{back} came back\n")),
+                Some(_) | None => put(text, format_args!("{back} reconnected\n")),
             }
         }
         if let Some(more) = self.returns.len().checked_sub(SHOWN).filter(|more| *more > 0) {
@@ -142,15 +149,15 @@ impl Summary {
             put(
                 text,
                 format_args!(
-                    "and {} more like these; the slowest return took {:.1} s\n",
-                    many(more, "end"),
+                    "{} not shown; the slowest reconnection took {:.1} s\n",
+                    many(more, "node exit"),
                     slowest.as_secs_f64()
                 ),
             );
         }
     }
 
-    /// Who was there in the end, and what nodes had made of each other.
+    /// Appends the tunnel distribution at the end of the load, and the gossip statistics.
     fn put_cluster(&self, text: &mut String) {
         let Census { nodes, agents, gossip, .. } = &self.census;
         if *agents > 0 && nodes.len() > 1 {
@@ -161,9 +168,9 @@ impl Summary {
             } else {
                 let counts = || nodes.iter().map(|(_, held)| *held);
                 let [least, most] = [counts().min(), counts().max()].map(Option::unwrap_or_default);
-                format!("{least} to {most} at each of {} nodes", nodes.len())
+                format!("{least} to {most} on each of {} nodes", nodes.len())
             };
-            put(text, format_args!("{} when the load had ended: {spread}\n", many(held, "tunnel")));
+            put(text, format_args!("{} at the end of the load: {spread}\n", many(held, "tunnel")));
         }
         let Some(Gossip { lives, suspicions, refuted, deaths, strange, bytes_s }) = gossip else {
             return;
@@ -172,17 +179,18 @@ impl Summary {
         put(
             text,
             format_args!(
-                "{up} when the load had ended, of {lives} starts; each node counts for itself: \
-                 {} raised, {refuted} refuted by the suspected, {} held dead\n\
-                 {} not understood; {bytes_s} bytes/s of gossip from each\n",
+                "{up} at the end of the load, {lives} started in total; summed over all nodes: \
+                 {} raised, {refuted} refuted, {} declared\n\
+                 {}; {bytes_s} bytes/s of gossip per node\n",
                 many(*suspicions, "suspicion"),
-                many(*deaths, "time"),
-                many(*strange, "packet"),
+                many(*deaths, "death"),
+                many(*strange, "foreign or malformed packet"),
             ),
         );
     }
 
-    /// The first that failed, and how many more did when.
+    /// Appends the first failed requests, followed by counts of the remaining failures per
+    /// interval.
     fn put_failed(&self, text: &mut String) {
         let (Some((first, ..)), Some((last, ..))) = (self.failed.first(), self.failed.last())
         else {
@@ -192,15 +200,13 @@ impl Summary {
         let failed = many(self.failed.len(), "request");
         put(
             text,
-            format_args!(
-                "{failed} failed that neither end meant to fail, from {first:.1} s to {last:.1} s:\n"
-            ),
+            format_args!("{failed} failed unexpectedly, from {first:.1} s to {last:.1} s:\n"),
         );
         for (at, id, how) in self.failed.iter().take(SHOWN) {
             let secs = super::print::seconds(*at);
-            put(text, format_args!("  {secs:10.3} s  request {id}: {how}\n"));
+            put(text, format_args!("  {secs:10.3} s  request {id}: {}\n", how.text));
         }
-        // As many as there are lines for, however long it took.
+        // Choose an interval that yields about 20 lines at most, however long the failures lasted.
         let more = self.failed.get(SHOWN..).unwrap_or_default();
         let secs = |at: &Instant| at.since(Instant::ZERO).as_secs();
         let all = more.first().zip(more.last()).map(|((a, ..), (b, ..))| secs(b) - secs(a));
@@ -216,11 +222,13 @@ impl Summary {
         }
     }
 
-    /// For programs.
+    /// Formats the summary as a JSON object.
     pub(super) fn json(&self) -> Value {
         let failed = self.failed.iter().map(|(at, id, how)| {
-            json!({ "at_s": super::print::seconds(*at), "request": id, "how": how })
+            json!({ "at_s": super::print::seconds(*at), "request": id, "how": how.json })
         });
+        let requests: BTreeMap<&str, u64> =
+            self.ends.iter().map(|(how, count)| (how.json.as_str(), *count)).collect();
         let seconds = |percent| self.quantile(percent).map(|took| took.as_secs_f64());
         let [half, most, all] = [50, 99, 100].map(seconds);
         let nodes = self
@@ -253,7 +261,7 @@ impl Summary {
             "simulated_s": super::print::seconds(self.until),
             "events": self.events,
             "trace": format!("{:016x}", self.sum),
-            "requests": self.ends,
+            "requests": requests,
             "failed": failed.collect::<Vec<_>>(),
             "took_s": { "median": half, "p99": most, "longest": all },
             "tunnels": { "came": self.tunnels.0, "went": self.tunnels.1 },
@@ -272,7 +280,20 @@ impl Summary {
     }
 }
 
-/// How a request ended, in words that are few and can be counted.
+/// Returns the outcome's name in text output.
+fn describe(outcome: &Outcome) -> String {
+    match outcome {
+        Outcome::Complete { .. } | Outcome::Error { .. } => end(outcome),
+        Outcome::Broken { begun: true, .. } => "truncated response".into(),
+        Outcome::Broken { begun: false, .. } => "closed before a response".into(),
+        Outcome::Unreachable => "could not connect".into(),
+        Outcome::Aborted => "aborted by the client, as planned".into(),
+        Outcome::Silence => "timed out".into(),
+        Outcome::Wrong(_) => "incorrect response".into(),
+    }
+}
+
+/// Returns the outcome's identifier in `--json` output. These strings are a stable interface.
 pub(super) fn end(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Complete { .. } => "complete".into(),
@@ -287,7 +308,7 @@ pub(super) fn end(outcome: &Outcome) -> String {
     }
 }
 
-/// So many of them, in words.
+/// Formats a count followed by the singular or plural of the noun `of`.
 pub(super) fn many(count: impl Into<Count>, of: &str) -> String {
     let Count(count) = count.into();
     match (count, of.ends_with('s')) {
@@ -297,7 +318,7 @@ pub(super) fn many(count: impl Into<Count>, of: &str) -> String {
     }
 }
 
-/// A number of things.
+/// A count that can be converted from either `u64` or `usize`.
 pub(super) struct Count(u64);
 
 impl From<u64> for Count {
@@ -313,12 +334,12 @@ impl From<usize> for Count {
 }
 
 fn put(text: &mut String, what: std::fmt::Arguments<'_>) {
-    text.write_fmt(what).expect("a string takes any text");
+    text.write_fmt(what).expect("writing to a String cannot fail");
 }
 
-/// How many failed requests are named one by one.
+/// The maximum number of failed requests, or of node exits, that are listed individually.
 const SHOWN: usize = 10;
-/// Of so few nodes each is named with its tunnels.
+/// The maximum cluster size for which the tunnel count of every node is listed.
 const SPREAD_MAX: usize = 20;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `swarm`: many seeds, on several threads.
+//! The `swarm` command, which simulates many seeds on several threads.
 
 use super::choose::Life;
 use super::crash::{self, Panic};
@@ -22,22 +22,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-/// Plays many seeds, and looks for those that break an invariant.
+/// Simulates many seeds and reports invariant violations.
 #[derive(Args, Clone)]
 pub(super) struct Swarm {
-    /// The seeds: from, and up to but without (1..=9 is with)
+    /// The range of seeds: 0..10 excludes the end, 1..=9 includes it
     #[arg(long, default_value = "0..1000", value_parser = seeds, allow_hyphen_values = true)]
     seeds: Range<u64>,
-    /// On how many threads; what is found does not depend on it [default: one a core]
+    /// The number of threads; does not affect the results [default: one per core]
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
-    /// Begin no more seeds after this time
+    /// Start no new seeds after this much real time
     #[arg(long, value_name = "SPAN")]
     time_box: Option<Span>,
-    /// Go on behind the first seed that breaks an invariant or panics
+    /// Continue after a seed violates an invariant or panics
     #[arg(long)]
     all: bool,
-    /// Print the trace of each seed: two builds that do the same print the same
+    /// Print each seed's trace hash, to compare the behavior of two builds
     #[arg(long)]
     traces: bool,
     /// Fail if a coverage point was never reached
@@ -47,34 +47,34 @@ pub(super) struct Swarm {
     life: Life,
 }
 
-/// What came of one seed.
+/// The result of simulating one seed.
 struct Played {
     seed: u64,
     fails: Option<Fails>,
     reached: Reached,
-    /// The hash of all that happened; none of one who panicked.
+    /// The trace hash, or `None` if the run panicked.
     trace: Option<u64>,
     events: u64,
-    /// Faults that were drawn, and those that have befallen anything.
+    /// The number of generated faults. The next field counts those that took effect.
     faults: usize,
     befell: usize,
 }
 
-/// How a seed fails.
+/// The failure of a seed: an invariant violation or a panic.
 enum Fails {
     Broken(Box<Broken>),
     Panics(Panic),
 }
 
-/// What a thread says.
+/// A message from a simulation thread to the main thread.
 enum Said {
-    /// What came of a seed.
+    /// The result for a seed.
     Played(u64, Result<Box<Played>, Refusal>),
-    /// It has nothing left to play.
+    /// The thread has finished and will simulate no more seeds.
     Idle,
 }
 
-/// One who plays seeds.
+/// The state of a thread that simulates seeds.
 #[derive(Clone)]
 struct Player {
     swarm: Arc<Swarm>,
@@ -84,7 +84,7 @@ struct Player {
     sender: mpsc::Sender<Said>,
 }
 
-/// What came of all so far, in the order of their seeds.
+/// The totals of the results so far, accumulated in seed order.
 #[derive(Default)]
 struct Tally {
     played: u64,
@@ -99,7 +99,7 @@ struct Tally {
 impl Swarm {
     pub(super) fn carry_out(self, context: &Context) -> Result<Verdict, Refusal> {
         crash::watch(context.json);
-        // What is wrong with the case is wrong with all of them.
+        // Report invalid options once, before any thread starts.
         self.life.case(Some(self.seeds.start))?;
         let cores = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let jobs = self.jobs.unwrap_or(cores).get();
@@ -109,12 +109,14 @@ impl Swarm {
         let (swarm, revision) = (Arc::new(self.clone()), context.revision);
         let player = Player { swarm, next, clock, revision, sender };
         (0..jobs).for_each(|_| player.clone().spawn());
-        // Whoever still plays behind the first failure ends with the process.
+        // Threads that are still running after the first failure end when the process exits.
         let tally = self.gather(&said, jobs, clock, context)?;
         if tally.played == 0 {
-            return Err(Refusal::Usage("no seed was played in that time".into()));
+            return Err(Refusal::Usage(
+                "no seed was simulated before the time limit; increase --time-box".into(),
+            ));
         }
-        // A failure is not to be looked for behind what was reached.
+        // After a failure, omit the coverage table so that the failure stays visible.
         let whole = self.cover || tally.broken + tally.panicked == 0;
         let text = || tally.text(whole);
         context.say(text, || tally.json())?;
@@ -126,7 +128,7 @@ impl Swarm {
         })
     }
 
-    /// Takes results in the order of their seeds, so that it does not matter who was faster.
+    /// Collects the results in seed order, so that the output does not depend on thread timing.
     fn gather(
         &self,
         said: &mpsc::Receiver<Said>,
@@ -139,7 +141,7 @@ impl Swarm {
         let mut early = BTreeMap::new();
         let (mut wanted, mut idle) = (self.seeds.start, 0);
         while idle < jobs {
-            match said.recv().expect("somebody plays as long as not all are idle") {
+            match said.recv().expect("a thread is running until all have reported idle") {
                 Said::Idle => idle += 1,
                 Said::Played(seed, played) => {
                     early.insert(seed, played);
@@ -189,12 +191,12 @@ impl Player {
     fn spawn(self) {
         thread::spawn(move || {
             while self.one() {}
-            // Nobody listens any more behind the first failure.
+            // The receiver may be gone after the first failure.
             let _ = self.sender.send(Said::Idle);
         });
     }
 
-    /// Plays the next seed, if there is one; says whether to go on.
+    /// Simulates the next seed, if there is one. Returns whether the thread should continue.
     fn one(&self) -> bool {
         let end = self.swarm.time_box.map(|span| Instant::ZERO + span.0);
         if end.is_some_and(|end| self.clock.now() >= end) {
@@ -207,8 +209,8 @@ impl Player {
         let case = match self.swarm.life.case(Some(seed)) {
             Ok(case) => case,
             Err(refusal) => {
-                // What is drawn from another seed may fit all the same, but a seed that is left
-                // out has proved nothing.
+                // The options may be valid for other seeds, but skipping this seed would leave it
+                // untested, so report an error.
                 let _ = self.sender.send(Said::Played(seed, Err(refusal)));
                 return false;
             }
@@ -255,7 +257,7 @@ impl Tally {
     fn text(&self, whole: bool) -> String {
         let mut lines = Vec::new();
         if whole {
-            lines.push("how many runs came to each coverage point:".to_owned());
+            lines.push("runs that reached each coverage point:".to_owned());
         }
         for point in Point::ALL.iter().copied().filter(|_| whole) {
             let count = self.reached.get(&point).copied().unwrap_or_default();
@@ -263,15 +265,15 @@ impl Tally {
             lines.push(format!("{count:7}  {}{mark}", point.name()));
         }
         let Self { played, broken, panicked, faults, befell, .. } = self;
-        lines.push(format!(
-            "{befell} of {} that were drawn befell anything",
-            many(*faults, "fault")
-        ));
+        lines.push(format!("{befell} of {} took effect", many(*faults, "generated fault")));
         let panicked = match panicked {
             0 => String::new(),
             count => format!(", {count} panicked"),
         };
-        lines.push(format!("{} played{panicked}, {broken} broken", many(*played, "seed")));
+        lines.push(format!(
+            "{} simulated{panicked}, {broken} with violations",
+            many(*played, "seed")
+        ));
         lines.join("\n")
     }
 
@@ -294,7 +296,7 @@ impl Tally {
     }
 }
 
-/// How far it is: one line that changes on a terminal, otherwise a line now and then.
+/// The progress display: one updating line on a terminal, and an occasional line otherwise.
 struct Progress {
     seeds: Range<u64>,
     clock: Clock,
@@ -318,16 +320,17 @@ impl Progress {
         let secs = now.since(Instant::ZERO).as_secs_f64();
         let all = self.seeds.end - self.seeds.start;
         let Tally { played, broken, .. } = tally;
-        // A rate for people: it decides nothing.
-        #[expect(clippy::cast_precision_loss, reason = "seeds that were played fit")]
+        // The rate is only displayed, so rounding does not matter.
+        #[expect(clippy::cast_precision_loss, reason = "seed counts are far below 2^53")]
         let rate = *played as f64 / secs;
-        let line = format!("{played} of {all} seeds, {broken} broken, {rate:.1} a second");
+        let line =
+            format!("{played} of {all} seeds, {broken} with violations, {rate:.1} per second");
         let [begin, end] = if self.terminal { ["\r\x1b[K", ""] } else { ["", "\n"] };
-        // Progress that cannot be shown is no matter.
+        // Ignore errors when writing progress.
         let _ = write!(io::stderr(), "{begin}{line}{end}");
     }
 
-    /// Makes place for something that stays.
+    /// Erases the progress line before permanent output is printed.
     fn clear(&self) {
         if self.terminal {
             let _ = write!(io::stderr(), "\r\x1b[K");
@@ -346,10 +349,11 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
     });
     let one = || number(text).and_then(|seed| Some(seed..seed.checked_add(1)?));
     let some = range.or_else(one).filter(|range| range.start < range.end);
-    some.ok_or_else(|| "expected seeds as in 0..1000".into())
+    some.ok_or_else(|| "expected a seed or a non-empty range such as 0..1000".into())
 }
 
 const EVERY: Duration = Duration::from_millis(200);
 const SELDOM: Duration = Duration::from_secs(10);
-/// Each panic leaves a thread behind, with all that it played.
+/// The number of panics after which `--all` stops. Each panic leaks a thread and the memory of its
+/// run.
 const PANICS_MAX: u64 = 64;

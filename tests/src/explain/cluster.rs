@@ -1,5 +1,5 @@
-//! What led to what a node knows of its cluster: who lived and died, what it was told, and what
-//! it heard and said last.
+//! Explains a violation of a gossip invariant: which nodes started and died, which events the
+//! affected node logged, and which messages it last received and sent.
 
 use super::{LINES_MAX, Line, words};
 use crate::case::Role;
@@ -11,12 +11,13 @@ use pico_core::Instant;
 use pico_core::id::Boot;
 use std::collections::BTreeMap;
 
-/// Whether an invariant is about what nodes know of each other.
+/// Returns whether the violated invariant is one of the gossip invariants (1 to 5).
 pub(super) const fn concerns(broken: &Broken) -> bool {
     broken.invariant.number <= 5
 }
 
-/// The faults among nodes so far, and the story; with how many lines were left out.
+/// Returns the faults that affected nodes before the violation, the events, and the number of
+/// omitted events.
 pub(super) fn of(run: &Run, broken: &Broken) -> (Vec<String>, Vec<Line>, usize) {
     let hosts = run.case.shape.hosts();
     let nodes = || hosts.iter().filter(|host| host.role == Role::Node);
@@ -29,10 +30,10 @@ pub(super) fn of(run: &Run, broken: &Broken) -> (Vec<String>, Vec<Line>, usize) 
     let mut lines = Vec::new();
     let names = names(run);
     for life in run.cast.of(Role::Node) {
-        let boot = boot(run, life).map(|boot| format!(", which is {boot:?}")).unwrap_or_default();
-        let starts = if life.number == 0 { "is started" } else { "is started again" };
+        let boot = boot(run, life).map(|boot| format!(" as {boot:?}")).unwrap_or_default();
+        let starts = if life.number == 0 { "starts" } else { "restarts" };
         put(&mut lines, life.born, &life.name, format!("{starts}{boot}"));
-        let ends = [(life.told, "is told to stop"), (life.ended, "ends")];
+        let ends = [(life.told, "begins shutting down"), (life.ended, "exits")];
         for (at, what) in ends.into_iter().filter_map(|(at, what)| Some((at?, what))) {
             put(&mut lines, at, &life.name, what.to_owned());
         }
@@ -44,7 +45,7 @@ pub(super) fn of(run: &Run, broken: &Broken) -> (Vec<String>, Vec<Line>, usize) 
     }
     lines.retain(|line| before(line.at));
     lines.sort_by_key(|line| line.at);
-    // What came last matters most; how everybody began is short.
+    // Omit lines from the middle: the latest events matter most, and startup takes few lines.
     let left_out = lines.len().saturating_sub(LINES_MAX);
     let begin = LINES_MAX / 3;
     if left_out > 0 {
@@ -61,13 +62,13 @@ fn boot(run: &Run, life: &Life) -> Option<Boot> {
     run.gossip(life).map(|gossip| gossip.me().boot)
 }
 
-/// Who is which boot.
+/// Maps each instance ID to its node's name.
 fn names(run: &Run) -> BTreeMap<Boot, String> {
     let lives = run.cast.of(Role::Node);
     lives.filter_map(|life| Some((boot(run, life)?, life.name.clone()))).collect()
 }
 
-/// What a node made of what it heard.
+/// Adds the events that a node logged, including its membership changes.
 fn told(run: &Run, life: &Life, names: &BTreeMap<Boot, String>, lines: &mut Vec<Line>) {
     let seat = life.seats[0];
     for (at, _, note) in run.world.notes().iter().filter(|(_, other, _)| *other == seat) {
@@ -76,17 +77,17 @@ fn told(run: &Run, life: &Life, names: &BTreeMap<Boot, String>, lines: &mut Vec<
         }
     }
     if run.case.shape.gossip_only {
-        // Its clock shows what it shows; drift is too little to matter here.
+        // Convert from the node's local clock. Clock drift is too small to matter here.
         let (now, local) = (run.world.now(), run.world.local(life.process));
         for (at, told) in &run.world.host::<Peer>(seat).told {
             let ago = local.since(*at);
             let at = Instant::ZERO + now.since(Instant::ZERO).saturating_sub(ago);
-            put(lines, at, &life.name, format!("finds: {}", named(&format!("{told:?}"), names)));
+            put(lines, at, &life.name, format!("observes: {}", named(&format!("{told:?}"), names)));
         }
     }
 }
 
-/// What a node heard and said last.
+/// Adds the last gossip messages that a node received and sent.
 fn heard(
     run: &Run,
     life: &Life,
@@ -111,26 +112,26 @@ fn heard(
     }
 }
 
-/// Boots by what they are called.
+/// Replaces the instance IDs in `text` with node names.
 fn named(text: &str, names: &BTreeMap<Boot, String>) -> String {
     names
         .iter()
         .fold(text.to_owned(), |text, (boot, name)| text.replace(&format!("{boot:?}"), name))
 }
 
-/// What nodes say to each other, if that is what a line of a trace is about.
+/// Describes the gossip message in a trace entry, or returns `None` if the entry has none.
 fn words_of(text: &str) -> Option<String> {
     let (peer, said) = text.strip_suffix(" }")?.split_once(", gossip: ")?;
     let (kind, peer) = peer.split_once(" { ")?;
     match (kind, peer.split_once(": ")?) {
-        ("Datagram", ("from", _)) => Some(format!("hears: {said}")),
+        ("Datagram", ("from", _)) => Some(format!("receives: {said}")),
         ("Datagram", ("to", whom)) => Some(format!("sends to {whom}: {said}")),
-        ("Received", ("conn", _)) => Some(format!("hears on a stream: {said}")),
+        ("Received", ("conn", _)) => Some(format!("receives on a stream: {said}")),
         _ => None,
     }
 }
 
-/// So much of it is told.
+/// The approximate number of gossip messages that an explanation shows.
 const SAID: usize = 30;
 
 #[cfg(test)]
@@ -141,11 +142,11 @@ mod tests {
     fn only_what_nodes_say_to_each_other_is_told() {
         let told = |text| words_of(text).unwrap_or_default();
         let heard = "Datagram { from: 10.1.0.2:8004, gossip: Boot(7) says ping, ack }";
-        assert_eq!(told(heard), "hears: Boot(7) says ping, ack");
+        assert_eq!(told(heard), "receives: Boot(7) says ping, ack");
         let sent = "Datagram { to: 10.1.0.2:8004, gossip: Boot(7) says ping }";
         assert_eq!(told(sent), "sends to 10.1.0.2:8004: Boot(7) says ping");
         let stream = "Received { conn: ConnId(3), gossip: Boot(7) says I join }";
-        assert_eq!(told(stream), "hears on a stream: Boot(7) says I join");
+        assert_eq!(told(stream), "receives on a stream: Boot(7) says I join");
         let numbers =
             "Letter { to: Node, letter: Numbers { gossip: Some(GossipNumbers { a: 1 }) } }";
         assert_eq!(words_of(numbers), None);

@@ -1,11 +1,15 @@
-//! How it came to a broken invariant, or what happened to one request: its causal past, and not
-//! the whole log.
+//! Explains an invariant violation or a single request by showing its causal history instead of the
+//! whole trace.
 //!
-//! A request leaves a *road*: the connections that carried it, from its client to its services,
-//! and the tunnels between. What happened on its road while it was under way is told, with who
-//! lived and died there, and the faults that concern it. Where an invariant names no request, the
-//! road is the machine that broke it, and what reached it is followed backwards, cause by cause. Where it is about what nodes know of each other,
-//! it is told who lived and died, and what the node was told that knows it otherwise.
+//! There are three kinds of explanation:
+//!
+//! - For a request, the explanation follows the request's *path*: the connections and tunnels that
+//!   carried it from the client to the services. It lists the events on that path while the request
+//!   was in flight, the processes that started or died there, and the relevant faults.
+//! - For a gossip invariant, it lists the nodes that started or died, and the messages received by
+//!   the node whose view is wrong.
+//! - For any other violation, it starts at the state machine that violated the invariant and
+//!   follows its inputs backward, cause by cause.
 
 mod cluster;
 mod past;
@@ -24,53 +28,54 @@ use road::Road;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
-/// What happened, and why.
+/// The causal history of a violation or a request.
 #[derive(Clone, Debug)]
 pub struct Explanation {
-    /// What is explained.
+    /// A heading that names the violation or the request.
     pub title: String,
-    /// The request in words, if it is about one: what it was to be, and what came of it.
+    /// The request's planned behavior and its outcome. Empty if the explanation is not about a
+    /// request.
     pub request: Vec<String>,
-    /// The faults that concern it.
+    /// Descriptions of the relevant faults.
     pub faults: Vec<String>,
-    /// What happened, in order.
+    /// The events in chronological order.
     pub lines: Vec<Line>,
-    /// How many lines were left out, to keep it short.
+    /// The number of events omitted to keep the explanation short.
     pub left_out: usize,
 }
 
-/// Something that happened.
+/// One event in an explanation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Line {
-    /// When it did, or began to.
+    /// The time at which the event started.
     pub at: Instant,
-    /// When it was over.
+    /// The time at which the event ended.
     pub until: Instant,
-    /// Who did it, or saw it.
+    /// The host or worker that performed or observed the event.
     pub who: String,
-    /// What it was.
+    /// A description of the event.
     pub what: String,
-    /// The line that it follows from, by its place in the list.
+    /// The index of the line that caused this event.
     pub because: Option<usize>,
 }
 
-/// Why there is nothing to explain.
+/// The reason why there is nothing to explain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unexplained {
-    /// Nothing was broken, and no request was asked for.
-    #[error("all invariants held; --request tells what happened to one request")]
+    /// No invariant was violated and no request was selected.
+    #[error("all invariants held; use --request to trace one request")]
     Held,
-    /// No such request was made.
-    #[error("no request {0} was made before the end of the run")]
+    /// The selected request was never sent.
+    #[error("no request {0} was sent during the run")]
     NoRequest(u64),
 }
 
 impl Explanation {
-    /// Explains what `run`, whose trace must be recorded, found broken; or what happened to a
-    /// request of it.
+    /// Explains the given request, or else the invariant violation in `run`. The run must have a
+    /// recorded trace.
     ///
     /// # Errors
-    /// There is nothing to explain.
+    /// Fails if the request was never sent, or if there is neither a request nor a violation.
     pub fn of(run: &Run, request: Option<u64>) -> Result<Self, Unexplained> {
         Self::about(run, run.broken(), request)
     }
@@ -81,7 +86,8 @@ impl Explanation {
         request: Option<u64>,
     ) -> Result<Self, Unexplained> {
         let id = request.or_else(|| broken.and_then(|broken| concerned(run, broken)));
-        // One that a judge has missed may never have begun, for what became of those before it.
+        // A request that an invariant checker reports as missing may never have been sent because
+        // an earlier request was stuck. Explain the latest earlier request in that case.
         let before = id.map(|id| request.unwrap_or(0)..=id).into_iter().flatten();
         let road = before.rev().find_map(|id| Some((id, Road::of(run, id)?)));
         if let (Some(id), None) = (request, &road) {
@@ -90,11 +96,11 @@ impl Explanation {
         let missed = id.filter(|id| road.as_ref().is_some_and(|(made, _)| made != id));
         match (road, broken) {
             (Some((id, road)), _) => {
-                // What was found is told in words below.
+                // Use only the headline, because the request section below gives the details.
                 let title = match (broken.filter(|_| request.is_none()), missed) {
                     (Some(broken), None) => broken.headline(),
                     (Some(broken), Some(missed)) => format!(
-                        "{}\nrequest {missed} was never made; the last before it was {id}",
+                        "{}\nrequest {missed} was never sent; the last request before it was {id}",
                         broken.headline()
                     ),
                     (None, _) => format!("what happened to request {id}"),
@@ -118,27 +124,28 @@ impl Explanation {
         }
     }
 
-    /// For people.
+    /// Formats the explanation as text.
     pub fn text(&self) -> String {
         let mut text = format!("{}\n", self.title);
-        let mut put = |what: &str| text.write_str(what).expect("a string takes any text");
+        let mut put = |what: &str| text.write_str(what).expect("writing to a String cannot fail");
         if !self.request.is_empty() {
-            put("\nthe request\n");
+            put("\nrequest\n");
             self.request.iter().for_each(|line| put(&format!("  {line}\n")));
         }
-        put("\nwhat goes wrong in this case, and concerns it\n");
+        put("\nrelevant faults\n");
         if self.faults.is_empty() {
-            put("  nothing\n");
+            put("  none\n");
         }
         self.faults.iter().for_each(|line| put(&format!("  {line}\n")));
-        put("\nwhat happened (simulated seconds; [n] is the line that it follows from)\n");
-        // Only of a request all is told that happened to it.
+        put("\nevents (in simulated seconds; [n] is the line that caused the event)\n");
+        // Report idle periods only if the list of events is complete, which is the case only for a
+        // request with no omitted lines.
         let all = !self.request.is_empty() && self.left_out == 0;
         let mut before = self.lines.first().map_or(Instant::ZERO, |line| line.at);
         for (at, line) in self.lines.iter().enumerate() {
             let idle = line.at.since(before);
             if all && idle >= IDLE {
-                put(&format!("      nothing of it moves for {:.1} s\n", idle.as_secs_f64()));
+                put(&format!("      no activity for {:.1} s\n", idle.as_secs_f64()));
             }
             before = before.max(line.until);
             let because = line.because.map(|at| format!("  [{}]", at + 1)).unwrap_or_default();
@@ -147,13 +154,13 @@ impl Explanation {
             put(&format!("{:4}  {secs:11.6}  {who:12}  {what}{because}\n", at + 1));
         }
         if self.left_out > 0 {
-            put(&format!("      {} lines about more of the same are left out\n", self.left_out));
+            put(&format!("      {} similar lines omitted\n", self.left_out));
         }
         text.truncate(text.trim_end().len());
         text
     }
 
-    /// For programs.
+    /// Formats the explanation as a JSON object.
     pub fn json(&self) -> Value {
         let lines = self.lines.iter().map(|line| {
             json!({
@@ -173,10 +180,10 @@ impl Explanation {
     }
 }
 
-/// The request that a broken invariant is about.
+/// Returns the ID of the request that a violation concerns, if any.
 fn concerned(run: &Run, broken: &Broken) -> Option<u64> {
     broken.request.or_else(|| {
-        // What came unasked came behind the answer to a request.
+        // Attribute unsolicited bytes to the request whose response they followed.
         let seat = broken.seat?;
         let life = run.cast.whose(seat)?;
         let strays = match life.member.role {
@@ -191,9 +198,9 @@ fn concerned(run: &Run, broken: &Broken) -> Option<u64> {
     })
 }
 
-/// So long a silence is a part of the story.
+/// The shortest idle period that an explanation mentions.
 const IDLE: Duration = Duration::from_secs(5);
-/// How long a story may be.
+/// The maximum number of events in an explanation.
 const LINES_MAX: usize = 60;
 
 #[cfg(test)]
@@ -211,12 +218,12 @@ mod tests {
             at: run.world.now(),
             seat: None,
             request: Some(last + 1),
-            detail: "it ended 0 times".into(),
+            detail: "finished 0 times".into(),
             dump: Box::default(),
         };
         let told = Explanation::about(&run, Some(&broken), None).unwrap();
         assert!(
-            told.title.ends_with(&format!("the last before it was {last}"))
+            told.title.ends_with(&format!("the last request before it was {last}"))
                 && !told.lines.is_empty(),
             "{}",
             told.text()

@@ -1,4 +1,5 @@
-//! What led to the state of one machine, where no request is known to be to blame.
+//! Explains a violation that involves no known request, by tracing the inputs of one state machine
+//! backward.
 
 use super::road::Road;
 use super::{Line, story};
@@ -9,12 +10,13 @@ use pico_core::Instant;
 use pico_core::id::ConnId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The story of what `broken` found, and where it takes place.
+/// Returns the state machines involved in the violation, the events that led to it, and the number
+/// of omitted events.
 pub(super) fn of(run: &Run, broken: &Broken) -> (Road, Vec<Line>, usize) {
     let steps = run.world.trace().steps();
     let seat = broken.seat.or_else(|| steps.last().map(|step| step.seat)).unwrap_or_default();
     let turns = match run.moment {
-        // What is left over is held by connections that nobody has closed.
+        // Leaked resources belong to connections that were never closed.
         Moment::Rest | Moment::Stopping | Moment::Over => held(run, seat),
         Moment::Chaos | Moment::Healed => BTreeSet::new(),
     };
@@ -28,8 +30,8 @@ pub(super) fn of(run: &Run, broken: &Broken) -> (Road, Vec<Line>, usize) {
     (road, lines, left_out)
 }
 
-/// The turns in which connections began that a machine still holds, and the last ones in which
-/// anything happened on each.
+/// Returns the first step and the last few steps of each connection that a state machine still has
+/// open.
 fn held(run: &Run, seat: SeatId) -> BTreeSet<u64> {
     let mut open: BTreeMap<ConnId, Vec<u64>> = BTreeMap::new();
     for step in run.world.trace().steps().iter().filter(|step| step.seat == seat) {
@@ -51,12 +53,13 @@ fn held(run: &Run, seat: SeatId) -> BTreeSet<u64> {
     ends.map(|(_, turn)| turn).collect()
 }
 
-/// The last turns of a machine, and those from which they follow, as far back as there is room.
+/// Returns the last steps of a state machine and the steps that transitively caused them, up to a
+/// limit.
 fn causes(steps: &[Step], seat: SeatId, at: Instant) -> BTreeSet<u64> {
     let mut turns = BTreeSet::new();
     let last = steps.iter().rev().filter(|step| step.seat == seat && step.at <= at);
     let mut wanted: BTreeSet<u64> = last.take(LAST).map(|step| step.serial).collect();
-    // The latest first: what is close matters most.
+    // Visit the latest steps first, because they are the most relevant.
     while let Some(turn) = wanted.pop_last().filter(|_| turns.len() < TURNS_MAX) {
         let Ok(place) = steps.binary_search_by_key(&turn, |step| step.serial) else { continue };
         turns.insert(turn);
@@ -66,7 +69,7 @@ fn causes(steps: &[Step], seat: SeatId, at: Instant) -> BTreeSet<u64> {
     turns
 }
 
-/// How many of the last turns are looked at.
+/// The number of most recent steps to examine per state machine or connection.
 const LAST: usize = 6;
-/// How many turns are told.
+/// The maximum number of steps in a causal history.
 const TURNS_MAX: usize = 40;

@@ -1,4 +1,4 @@
-//! The connections that carried a request, and everybody along them.
+//! Finds the path of a request: the connections that carried it and the hosts along them.
 
 use super::way::Handed;
 use super::words;
@@ -12,33 +12,35 @@ use pico_core::id::ConnId;
 use pico_core::note::Note;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where a story takes place.
+/// The connections, state machines and time range that an explanation covers.
 #[derive(Clone, Debug)]
 pub(super) struct Road {
-    /// From when on.
+    /// The start of the time range.
     pub(super) from: Instant,
-    /// Until when.
+    /// The end of the time range.
     pub(super) to: Instant,
-    /// Connections that carried it and, at that time, little else; with what they are called.
+    /// The connections that carried the request and little else at that time, each with a display
+    /// name.
     pub(super) conns: BTreeMap<(SeatId, ConnId), &'static str>,
-    /// Tunnels, which carry much at once.
+    /// The tunnels and links, which multiplex many requests, each with a display name.
     pub(super) tunnels: BTreeMap<(SeatId, ConnId), &'static str>,
-    /// Everybody's machines.
+    /// The state machines on the path.
     pub(super) seats: BTreeSet<SeatId>,
-    /// What the service, and so the log, knew the request by.
+    /// The request IDs under which the service and the access log recorded the request.
     pub(super) names: BTreeSet<String>,
-    /// Between which times connections carried it that carried others before and after.
+    /// For each reused connection, the time range in which it carried this request.
     pub(super) times: BTreeMap<(SeatId, ConnId), (Instant, Instant)>,
-    /// To whom nodes gave it.
+    /// The hops on which nodes forwarded the request.
     pub(super) handed: Vec<Handed>,
-    /// The far ends of links over which it went to other nodes.
+    /// The remote ends of the links that carried the request to other nodes.
     pub(super) links: BTreeSet<(SeatId, ConnId)>,
-    /// What workers of a node called it among each other, by the node's first machine.
+    /// The call IDs that workers used for the request, each with the first state machine of its
+    /// node.
     pub(super) calls: BTreeSet<(SeatId, String)>,
 }
 
 impl Road {
-    /// A place where nothing is known yet but when it was.
+    /// Creates an empty path that covers the given time range.
     pub(super) fn at(from: Instant, to: Instant) -> Self {
         Self {
             from,
@@ -54,17 +56,17 @@ impl Road {
         }
     }
 
-    /// The road of a request; `None` if it was never made.
+    /// Finds the path of request `id`, or returns `None` if the request was never sent.
     pub(super) fn of(run: &Run, id: u64) -> Option<Self> {
         let (records, arrivals) = (records(run, id), arrivals(run, id));
-        // Only what has ended is written down.
+        // Clients record only finished requests, so search the trace for an unfinished one.
         let seen = if records.is_empty() { seen_by_client(run, id) } else { Vec::new() };
         let begins = records.iter().map(|(_, record)| record.began);
         let begins = begins.chain(arrivals.iter().map(|(_, arrival)| arrival.began));
         let from = begins.chain(seen.iter().map(|(at, ..)| *at)).min()?;
         let ends = records.iter().map(|(_, record)| record.ended);
         let ends = ends.chain(arrivals.iter().filter_map(|(_, arrival)| arrival.ended));
-        // It may never have come to its end.
+        // If the request never finished, cover the rest of the run.
         let open = arrivals.iter().any(|(_, arrival)| arrival.ended.is_none());
         let to = if open || records.is_empty() { run.world.now() } else { ends.max()? };
         let mut road = Self::at(from, to + AFTER);
@@ -90,7 +92,7 @@ impl Road {
         }
         road.follow(run, id);
         if arrivals.is_empty() && road.handed.is_empty() {
-            // It may have been lost on the way to any of those who serve its endpoint.
+            // The request may have been lost on the way to any agent of its endpoint.
             let endpoint = run.work.plan(id).endpoint;
             for life in run.cast.of(Role::Agent) {
                 let there = life.born <= road.to && life.ended.is_none_or(|at| at + BEFORE > from);
@@ -102,7 +104,8 @@ impl Road {
         Some(road)
     }
 
-    /// From a client's connection to the worker that answers it, by way of a balancer.
+    /// Adds the path from a client's connection to the worker that accepted it, including any load
+    /// balancer.
     fn forwards(&mut self, run: &Run, seat: SeatId, conn: ConnId) {
         self.conns.insert((seat, conn), "its connection");
         self.seats.insert(seat);
@@ -118,7 +121,8 @@ impl Road {
         }
     }
 
-    /// Tells a request's time on a service's connection from that of others before and behind it.
+    /// Determines when a reused service connection carried this request rather than an earlier or
+    /// later one.
     fn share(&mut self, run: &Run, seat: SeatId, arrival: &Arrival) {
         let all = run.world.host::<Service>(seat).arrivals().iter();
         let others = all.filter(|other| other.conn == arrival.conn);
@@ -132,7 +136,7 @@ impl Road {
         }
         let near = (seat, arrival.conn);
         let far = run.world.net().other_end(seat, arrival.conn);
-        // The agent asks again once it has read the whole answer before.
+        // The agent reuses the connection only after it has read the whole previous response.
         if let Some(far) = far {
             let reads = |step: &&Step| {
                 let read =
@@ -148,12 +152,13 @@ impl Road {
         self.times.insert(near, (from, to));
     }
 
-    /// Whether what is on a connection at this time may be of the request.
+    /// Returns whether traffic on a connection at time `at` can belong to the request.
     pub(super) fn is_mine(&self, on: (SeatId, ConnId), at: Instant) -> bool {
         self.times.get(&on).is_none_or(|(from, to)| (*from..=*to).contains(&at))
     }
 
-    /// From a service's connection to the agent that dialled it, and its tunnels.
+    /// Adds the path from a service's connection back to the agent that dialed it, and that agent's
+    /// tunnels.
     fn backwards(&mut self, run: &Run, seat: SeatId, conn: ConnId) {
         self.conns.insert((seat, conn), "the agent's connection");
         self.seats.insert(seat);
@@ -162,7 +167,7 @@ impl Road {
         self.tunnels_of(run, agent);
     }
 
-    /// All tunnels that an agent ever had.
+    /// Adds all tunnels that an agent had during the run.
     fn tunnels_of(&mut self, run: &Run, agent: SeatId) {
         self.seats.insert(agent);
         for step in run.world.trace().steps().iter().filter(|step| step.seat == agent) {
@@ -194,12 +199,12 @@ impl Road {
         }
     }
 
-    /// Whether anything of this request can be about this connection.
+    /// Returns the display name of a connection if it is on the path.
     pub(super) fn has(&self, seat: SeatId, conn: ConnId) -> Option<&'static str> {
         self.conns.get(&(seat, conn)).or_else(|| self.tunnels.get(&(seat, conn))).copied()
     }
 
-    /// The lives along it, in the order in which they began.
+    /// Returns all processes that ran on the hosts of the path, ordered by start time.
     pub(super) fn lives<'a>(&self, run: &'a Run) -> Vec<&'a Life> {
         let members = self.members(run);
         let mut lives: Vec<&Life> = Vec::new();
@@ -215,14 +220,14 @@ impl Road {
         lives.map(|life| life.member).collect()
     }
 
-    /// The faults that concern it, in words.
+    /// Describes the faults that are relevant to the path.
     pub(super) fn faults(&self, run: &Run) -> Vec<String> {
         let members = self.members(run);
         let concerned = run.case.faults.iter().filter(|fault| self.concerns(run, fault, &members));
         let mut all: Vec<String> = concerned.map(words::fault).collect();
         let loss = run.case.link.loss.millionths();
         if loss > 0 {
-            all.push(format!("all links lose {loss} in a million packets"));
+            all.push(format!("all links lose {loss} packets per million"));
         }
         all
     }
@@ -240,7 +245,7 @@ impl Road {
     }
 }
 
-/// What the request was to be, and what came of it.
+/// Describes a request's planned behavior, its hops and its outcome.
 pub(super) fn request(run: &Run, id: u64, road: &Road) -> Vec<String> {
     let plan = run.work.plan(id);
     let mut lines = words::plan(&plan, &run.work.endpoints[plan.endpoint]);
@@ -251,18 +256,20 @@ pub(super) fn request(run: &Run, id: u64, road: &Road) -> Vec<String> {
         let hits = conns.filter(|conn| net.was_hit(*seat, **conn)).count();
         lines.push(words::ended(record));
         if hits > 0 {
-            lines.push(format!("a fault, or a lost packet, befell {hits} of its connections"));
+            lines.push(format!(
+                "a fault or packet loss affected {hits} of the request's connections"
+            ));
         }
     }
     if records.is_empty() {
-        lines.push("its client never saw it end".into());
+        lines.push("the request never finished at the client".into());
     }
     for Handed { at, by, to, turn, .. } in &road.handed {
         let when = match turn {
             Some(_) => format!("at {} ", words::time(*at)),
-            None => "in the end ".into(),
+            None => "finally ".into(),
         };
-        lines.push(format!("{when}{by} gave it to {to}"));
+        lines.push(format!("{when}{by} forwarded it to {to}"));
     }
     lines.extend(road.handed.iter().filter_map(|handed| given_up(run, handed)));
     let arrivals = arrivals(run, id);
@@ -271,14 +278,14 @@ pub(super) fn request(run: &Run, id: u64, road: &Road) -> Vec<String> {
         lines.push(words::arrived(&served, arrival));
     }
     if arrivals.is_empty() {
-        lines.push("it never reached a service".into());
+        lines.push("the request never reached a service".into());
     }
     lines.extend(records.iter().filter_map(|(_, record)| held(run, record, &arrivals)));
     lines
 }
 
-/// When and why a node gave up a tunnel to which it had given a request, before all was told to
-/// stop.
+/// Describes when and why a node closed a tunnel that it had forwarded the request on. Ignores the
+/// shutdown at the end of the run.
 fn given_up(run: &Run, handed: &Handed) -> Option<String> {
     let (seat, conn) = handed.on;
     let steps = run.world.trace().steps().iter();
@@ -299,7 +306,8 @@ fn given_up(run: &Run, handed: &Handed) -> Option<String> {
     Some(format!("at {at} {} closed the tunnel to {to}: {reason}", close.name))
 }
 
-/// What holds a request that has come to a stop in the middle, as far as its ends can tell.
+/// Describes where a stalled request is stuck, judging by the bytes that the client and the service
+/// received.
 fn held(run: &Run, record: &Record, arrivals: &[(SeatId, &Arrival)]) -> Option<String> {
     let plan = run.work.plan(record.id);
     let window = run.case.shape.window_bytes;
@@ -307,24 +315,28 @@ fn held(run: &Run, record: &Record, arrivals: &[(SeatId, &Arrival)]) -> Option<S
         return None;
     }
     let credit = |came: usize| {
-        let used = "which is all that its stream may carry before more is granted \
-                    (shape.window-bytes): who sends it waits for credit";
-        if came == window { used } else { "and the rest is on its way, or waits for credit" }
+        let used = "which is the stream's whole initial window (shape.window-bytes): the sender is \
+             waiting for flow-control credit";
+        if came == window {
+            used
+        } else {
+            "and the rest is in flight or waiting for flow-control credit"
+        }
     };
     let (came, whole) = (record.received, plan.body_len());
     if record.head.is_some() && came < whole {
         let credit = credit(came);
-        return Some(format!("{came} of {whole} bytes of the answer came, {credit}"));
+        return Some(format!("the client received {came} of {whole} response bytes, {credit}"));
     }
     let arrival = arrivals.last().map(|(_, arrival)| *arrival)?;
     let (came, whole) = (arrival.received, plan.request.len);
     (arrival.complete.is_none() && came < whole).then(|| {
         let credit = credit(came);
-        format!("{came} of {whole} bytes of its body came to the service, {credit}")
+        format!("the service received {came} of {whole} request body bytes, {credit}")
     })
 }
 
-/// The records of a request, of which there should be one.
+/// Returns the clients' records of a request. There should be exactly one.
 pub(super) fn records(run: &Run, id: u64) -> Vec<(SeatId, &Record)> {
     let seats = run.cast.of(Role::Client).flat_map(|life| &life.seats);
     let of = |seat: &SeatId| {
@@ -335,7 +347,7 @@ pub(super) fn records(run: &Run, id: u64) -> Vec<(SeatId, &Record)> {
     seats.flat_map(of).collect()
 }
 
-/// Its arrivals at services.
+/// Returns the services' records of a request.
 pub(super) fn arrivals(run: &Run, id: u64) -> Vec<(SeatId, &Arrival)> {
     let seats = run.cast.of(Role::Service).flat_map(|life| &life.seats);
     let of = |seat: &SeatId| {
@@ -346,8 +358,8 @@ pub(super) fn arrivals(run: &Run, id: u64) -> Vec<(SeatId, &Arrival)> {
     seats.flat_map(of).collect()
 }
 
-/// When a node saw the head of a request that no client wrote down, and on which of its client's
-/// connections.
+/// Finds a request that no client recorded. Returns when a node received its head, and on which
+/// client connection.
 fn seen_by_client(run: &Run, id: u64) -> Vec<(Instant, SeatId, ConnId)> {
     let target = format!(" /r/{id}?");
     let mut seen = Vec::new();
@@ -364,7 +376,8 @@ fn seen_by_client(run: &Run, id: u64) -> Vec<(Instant, SeatId, ConnId)> {
     seen
 }
 
-/// What a balancer dialled for a connection: its own end, and the node's.
+/// Returns the backend connections that a load balancer opened for the connection `front`, each as
+/// the load balancer's end and the node's end.
 pub(super) fn through(run: &Run, seat: SeatId, front: ConnId) -> Vec<(ConnId, SeatId, ConnId)> {
     let passages = run.world.host::<Balancer>(seat).passages().iter();
     let dials = passages.filter(|passage| passage.front == front).flat_map(|it| &it.dials);
@@ -375,7 +388,7 @@ pub(super) fn through(run: &Run, seat: SeatId, front: ConnId) -> Vec<(ConnId, Se
     ends.collect()
 }
 
-/// What happens right behind the end may still tell something.
+/// How long after the end of a request events are still included.
 const AFTER: Duration = Duration::from_millis(5);
-/// For so long a fault that is over may still be felt.
+/// How long after its end a fault is still considered relevant.
 const BEFORE: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! What happened along a road, line by line.
+//! Turns the trace steps along a request's path into the lines of an explanation.
 
 use super::road::Road;
 use super::way::name;
@@ -13,16 +13,16 @@ use pico_core::note::Note;
 use pico_core::{Instant, Reason};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A line in the making.
+/// An explanation line under construction.
 struct Draft {
     at: Instant,
     serial: u64,
     who: String,
     what: String,
-    /// The turns that it tells of, and the one that it follows from.
+    /// The trace steps that this line covers. The next field is the step that caused them.
     turns: BTreeSet<u64>,
     cause: Option<u64>,
-    /// Bytes that came on a connection, which more may follow.
+    /// The bytes received on a connection. Later reads may be merged into this line.
     data: Option<Data>,
     weight: Weight,
 }
@@ -36,7 +36,8 @@ struct Data {
     until: Instant,
 }
 
-/// What is left out first when there is too much to tell.
+/// The importance of a line. If an explanation is too long, the least important lines are omitted
+/// first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Weight {
     Detail,
@@ -44,7 +45,7 @@ enum Weight {
     Turn,
 }
 
-/// The story, and how many of its lines were left out.
+/// Returns the events on a request's path and the number of omitted events.
 pub(super) fn tell(run: &Run, road: &Road) -> (Vec<Line>, usize) {
     let mut teller =
         Teller { run, road, drafts: Vec::new(), told: BTreeMap::new(), last: BTreeMap::new() };
@@ -59,7 +60,7 @@ pub(super) fn tell(run: &Run, road: &Road) -> (Vec<Line>, usize) {
     finish(teller.drafts)
 }
 
-/// The story of these turns only, whatever they are about.
+/// Returns all events of the given trace steps and the number of omitted events.
 pub(super) fn tell_turns(run: &Run, road: &Road, turns: &BTreeSet<u64>) -> (Vec<Line>, usize) {
     let mut teller =
         Teller { run, road, drafts: Vec::new(), told: BTreeMap::new(), last: BTreeMap::new() };
@@ -75,14 +76,14 @@ struct Teller<'a> {
     run: &'a Run,
     road: &'a Road,
     drafts: Vec<Draft>,
-    /// Turns that a line tells of.
+    /// Maps each trace step to the index of the line that covers it.
     told: BTreeMap<u64, usize>,
-    /// When a machine last had a turn that is told, and in which line.
+    /// For each state machine, the time and line index of its last reported step.
     last: BTreeMap<SeatId, (Instant, usize)>,
 }
 
 impl Teller<'_> {
-    /// What of a turn is about the request.
+    /// Adds the inputs and actions of a step that concern the request.
     fn step(&mut self, step: &Step) {
         let names = self.own(step);
         let mine = |entry: &&Entry| {
@@ -94,7 +95,7 @@ impl Teller<'_> {
             let follows = entry.cause.is_some_and(|cause| self.told.contains_key(&cause));
             let about = match entry.conn {
                 Some(conn) if self.road.conns.contains_key(&(step.seat, conn)) => true,
-                // Of what a tunnel carries, only what this request brought about.
+                // A tunnel is shared, so report only the data that this request caused.
                 Some(conn) if self.road.tunnels.contains_key(&(step.seat, conn)) => {
                     follows || !is_data(entry)
                 }
@@ -118,7 +119,7 @@ impl Teller<'_> {
         self.go_on(step);
     }
 
-    /// To whom a node gives the request in this turn.
+    /// Adds a line for each hop on which a node forwards the request in this step.
     fn hand(&mut self, step: &Step) {
         let road = self.road;
         for handed in road.handed.iter().filter(|handed| handed.turn == Some(step.serial)) {
@@ -126,14 +127,15 @@ impl Teller<'_> {
             let on = what.copied().unwrap_or("a connection");
             let held = match name(self.run, handed.on.0) {
                 name if name == step.name => String::new(),
-                name => format!(", which {name} holds"),
+                name => format!(", owned by {name}"),
             };
-            let what = format!("gives the request to {to}, on {on}{held}");
+            let what = format!("forwards the request to {to} on {on}{held}");
             self.put(step, None, what, Weight::Turn);
         }
     }
 
-    /// What a machine has read in one turn it may write in one of its next: so the one is of the other.
+    /// Attributes a step that only writes to the line of the preceding read, because a state
+    /// machine may write data several steps after reading it.
     fn go_on(&mut self, step: &Step) {
         if let Some(at) = self.told.get(&step.serial) {
             self.last.insert(step.seat, (step.at, *at));
@@ -159,7 +161,8 @@ impl Teller<'_> {
         }
     }
 
-    /// How letters of this node name the request: by its client's connection.
+    /// Returns the identifiers that this node's internal messages use for the request: the client
+    /// connection and the call ID.
     fn own(&self, step: &Step) -> Vec<String> {
         let workers = self.run.cast.whose(step.seat).map(Life::workers).unwrap_or_default();
         let name = |(seat, conn): &(SeatId, ConnId)| {
@@ -173,7 +176,7 @@ impl Teller<'_> {
         names
     }
 
-    /// All of a turn.
+    /// Adds all inputs and actions of a step.
     fn whole(&mut self, step: &Step) {
         step.inputs.iter().for_each(|entry| self.came(step, entry));
         step.actions.iter().for_each(|entry| self.went(step, entry));
@@ -186,14 +189,12 @@ impl Teller<'_> {
             "Received" => return self.data(step, entry, named),
             "Sent" | "Unlistened" | "Datagram" => return,
             "Accepted" => (format!("accepts {named}{}", self.far(step, entry)), Weight::Step),
-            "Connected" => (format!("has {named}{}", self.far(step, entry)), Weight::Step),
+            "Connected" => (format!("establishes {named}{}", self.far(step, entry)), Weight::Step),
             "Unreachable" => (format!("cannot connect: {detail}"), Weight::Turn),
-            "Eof" => (format!("sees the end (FIN) of {named}"), Weight::Turn),
+            "Eof" => (format!("receives FIN on {named}"), Weight::Turn),
             "Lost" => (format!("loses {named}: {detail}"), Weight::Turn),
-            "Resolved" => (format!("is told what its name stands for: {detail}"), Weight::Detail),
-            "Letter" => {
-                (format!("hears from within its process: {}", letter(detail)), Weight::Step)
-            }
+            "Resolved" => (format!("receives a DNS result: {detail}"), Weight::Detail),
+            "Letter" => (format!("receives an internal message: {}", letter(detail)), Weight::Step),
             other => (format!("{other} {detail}"), Weight::Step),
         };
         self.put(step, entry.cause, what, weight);
@@ -205,21 +206,23 @@ impl Teller<'_> {
         let (what, weight) = match kind {
             "Write" | "Read" | "Note" | "Unlisten" | "Datagram" => return,
             "Dial" => (format!("dials {}", self.to(step, entry, detail)), Weight::Step),
-            "Resolve" => ("asks what a name stands for".into(), Weight::Detail),
-            "Finish" => (format!("ends its side (FIN) of {named}"), Weight::Turn),
+            "Resolve" => ("starts a DNS lookup".into(), Weight::Detail),
+            "Finish" => (format!("sends FIN on {named}"), Weight::Turn),
             "Close" => (format!("closes {named}{}", self.why(step, entry, named)), Weight::Turn),
-            "Letter" => (format!("says within its process: {}", letter(detail)), Weight::Step),
-            "Done" => ("is done".into(), Weight::Turn),
+            "Letter" => (format!("sends an internal message: {}", letter(detail)), Weight::Step),
+            "Done" => ("finishes".into(), Weight::Turn),
             other => (format!("{other} {detail}"), Weight::Step),
         };
         self.put(step, None, what, weight);
     }
 
-    /// Bytes came. What comes behind them on the same connection is added to the same line.
+    /// Adds a line for received bytes, or merges them into the previous line for the same
+    /// connection.
     fn data(&mut self, step: &Step, entry: &Entry, named: &'static str) {
         let Some(conn) = entry.conn else { return };
         let on = (step.seat, conn);
-        // Credits, ends and pings are too small to be told of, but something may follow from them.
+        // Credit, end-of-stream and ping frames get no line of their own, but they can cause later
+        // events.
         let cause = entry.cause.and_then(|cause| self.told.get(&cause).copied());
         if let Some(at) = cause.filter(|_| self.road.tunnels.contains_key(&on))
             && entry.bytes < SMALL
@@ -256,7 +259,7 @@ impl Teller<'_> {
     }
 
     fn put(&mut self, step: &Step, cause: Option<u64>, what: String, weight: Weight) {
-        // What a turn does follows from what came to it.
+        // A step's actions are caused by its inputs.
         let within = self.told.contains_key(&step.serial).then_some(step.serial);
         let cause = cause.filter(|cause| *cause != step.serial).or(within);
         self.told.entry(step.serial).or_insert(self.drafts.len());
@@ -265,7 +268,8 @@ impl Teller<'_> {
         self.drafts.push(Draft { at, serial, who, what, turns, cause, data: None, weight });
     }
 
-    /// Why a connection is closed, if people were told at that moment.
+    /// Returns the reason for closing a connection, if a log event or the load balancer recorded
+    /// one.
     fn why(&self, step: &Step, entry: &Entry, named: &str) -> String {
         let life = self.run.cast.whose(step.seat);
         if life.is_some_and(|life| life.member.role == Role::Balancer) {
@@ -273,9 +277,9 @@ impl Teller<'_> {
             let mut mine = passages.filter(|passage| Some(passage.front) == entry.conn);
             let why = match mine.next_back() {
                 Some(passage) if passage.dials.is_empty() => {
-                    ", for no node has told it yet that it is ready"
+                    ", because no node has reported ready yet"
                 }
-                Some(passage) if !passage.made => ", for no node takes it",
+                Some(passage) if !passage.made => ", because no node accepts the connection",
                 Some(_) | None => "",
             };
             return why.to_owned();
@@ -297,7 +301,7 @@ impl Teller<'_> {
         entry.conn.and_then(|conn| self.road.has(seat, conn)).unwrap_or("a connection")
     }
 
-    /// Who is at the other end.
+    /// Names the host at the remote end of the entry's connection.
     fn far(&self, step: &Step, entry: &Entry) -> String {
         let far = entry.conn.and_then(|conn| self.run.world.net().other_end(step.seat, conn));
         let life = far.and_then(|(seat, _)| self.run.cast.whose(seat));
@@ -316,15 +320,15 @@ impl Teller<'_> {
         host.map_or_else(|| address.to_owned(), crate::case::Member::name)
     }
 
-    /// Who came and went along the road.
+    /// Adds the shutdowns, exits and restarts of the processes on the path.
     fn lives(&mut self) {
         let (from, to) = (self.road.from, self.road.to);
         let early = Instant::from_nanos(from.as_nanos().saturating_sub(nanos(BEFORE)));
         for life in self.road.lives(self.run) {
-            let told = life.told.map(|at| (at, "is told to stop"));
-            let end = if life.told.is_some() { "has stopped" } else { "dies" };
+            let told = life.told.map(|at| (at, "begins shutting down"));
+            let end = if life.told.is_some() { "exits" } else { "dies" };
             let ended = life.ended.map(|at| (at, end));
-            let born = (life.number > 0).then_some((life.born, "is started again"));
+            let born = (life.number > 0).then_some((life.born, "restarts"));
             let client = life.member.role == Role::Client;
             for (at, what) in [told, ended, born].into_iter().flatten() {
                 if !client && (early..=to).contains(&at) {
@@ -334,7 +338,7 @@ impl Teller<'_> {
         }
     }
 
-    /// What people along the road were told.
+    /// Adds the events that the state machines on the path logged.
     fn notes(&mut self) {
         let (from, to) = (self.road.from, self.road.to);
         for (at, seat, note) in self.run.world.notes() {
@@ -343,7 +347,7 @@ impl Teller<'_> {
             }
             let Some(what) = said(note, &self.road.names) else { continue };
             let who = self.run.cast.whose(*seat).map(|life| life.name.clone());
-            // What people are told is told in a turn.
+            // Link the log event to the step that emitted it.
             let steps = self.run.world.trace().steps();
             let first = steps.partition_point(|step| step.at < *at);
             let mut now = steps[first..].iter().take_while(|step| step.at == *at);
@@ -362,13 +366,13 @@ impl Teller<'_> {
     }
 }
 
-/// Puts the lines in order, leaves out what is too much, and links them.
+/// Sorts the lines, omits lines beyond the limit, and links each line to its cause.
 fn finish(mut drafts: Vec<Draft>) -> (Vec<Line>, usize) {
     drafts.sort_by_key(|draft| (draft.at, draft.serial));
     let all = drafts.len();
     for weight in [Weight::Detail, Weight::Step, Weight::Turn] {
         let mut extra = drafts.len().saturating_sub(LINES_MAX);
-        // How it began and how it ended matters more than what was between.
+        // Omit lines only from the middle, because the start and the end matter most.
         let (begin, end) = (LINES_MAX / 3, drafts.len().saturating_sub(LINES_MAX / 3));
         let mut at = 0;
         drafts.retain(|draft| {
@@ -401,11 +405,11 @@ impl Data {
         let Self { named, head, bytes, reads, until, .. } = self;
         let head = head.as_ref().map(|head| format!("\"{head}\", ")).unwrap_or_default();
         let times = if *reads > 1 {
-            format!(" in {reads} pieces, until {}", words::time(*until))
+            format!(" in {reads} reads, until {}", words::time(*until))
         } else {
             String::new()
         };
-        debug_assert!(draft.at <= *until, "more of it came later");
+        debug_assert!(draft.at <= *until, "merged reads are in chronological order");
         format!("reads {head}{bytes} bytes{times}, on {named}")
     }
 }
@@ -414,7 +418,7 @@ fn is_data(entry: &Entry) -> bool {
     matches!(kind(entry).0, "Received" | "Sent" | "Write" | "Read")
 }
 
-/// What an entry is, and the rest of it.
+/// Splits a trace entry into its variant name and its details.
 fn kind(entry: &Entry) -> (&str, &str) {
     let text = entry.text.as_str();
     let end = text.find(|c: char| !c.is_alphanumeric()).unwrap_or(text.len());
@@ -424,7 +428,7 @@ fn kind(entry: &Entry) -> (&str, &str) {
     (kind, fault.or(result).unwrap_or(rest).trim())
 }
 
-/// A letter in fewer words.
+/// Summarizes a message between workers.
 fn letter(text: &str) -> String {
     let word = ["Request", "Response", "Data", "Trailers", "Reset", "Credit"];
     let found = word.iter().find(|word| text.contains(&format!("word: {word}")));
@@ -433,16 +437,17 @@ fn letter(text: &str) -> String {
             let why = text.split_once("reason: ").map(|(_, rest)| rest);
             let why = why.and_then(|rest| rest.split([',', ' ', '}']).next()).unwrap_or_default();
             let reason = Reason::ALL.iter().find(|reason| format!("{reason:?}") == why);
-            let code = reason.map_or("no reason", |reason| reason.told().code);
-            format!("the request is given up, because of {code}")
+            let code = reason.map_or("an unknown reason", |reason| reason.told().code);
+            format!("the request is reset because of {code}")
         }
         Some(&"Request") => "the request".into(),
-        Some(word) => format!("{} of its answer or its body", word.to_lowercase()),
+        Some(word) => format!("{} frame of the request body or the response", word.to_lowercase()),
         None => text.chars().take(60).collect(),
     }
 }
 
-/// That these bytes of a tunnel begin with its close frame, with the reason if it can be read.
+/// Describes the WebSocket close frame at the start of these bytes, if there is one, including its
+/// reason if readable.
 fn close_frame(text: &str) -> Option<String> {
     let bytes = text.split("bytes: b\"").nth(1)?;
     if bytes.starts_with("\\x88\\") {
@@ -455,7 +460,7 @@ fn close_frame(text: &str) -> Option<String> {
     None
 }
 
-/// The first line of an HTTP head, if these bytes begin with one.
+/// Returns the HTTP request line or status line at the start of these bytes, if there is one.
 fn head(text: &str) -> Option<String> {
     let bytes = text.split("bytes: b\"").nth(1)?;
     let line = bytes.split("\\r").next()?.trim_end_matches("\" }");
@@ -463,7 +468,7 @@ fn head(text: &str) -> Option<String> {
     heads.iter().any(|head| line.starts_with(head)).then(|| line.to_owned())
 }
 
-/// What people are told, as far as it may matter to a request with one of these names.
+/// Describes a log event. An access log entry is described only if its request ID is in `names`.
 fn said(note: &Note, names: &BTreeSet<String>) -> Option<String> {
     let Note::Request(request) = note else { return words::note(note) };
     let why = request.reason.map(|why| format!(", because of {}", why.told().code));
@@ -476,9 +481,9 @@ fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Who died so long before is still missed.
+/// How long before a request a process's exit or restart is still reported as relevant.
 const BEFORE: Duration = Duration::from_secs(30);
-/// So soon a machine writes what it has read.
+/// The longest delay between a read and a write for which the write is attributed to the read.
 const SOON: Duration = Duration::from_micros(500);
-/// Bytes that no piece of a body or a head is short of, as a rule.
+/// The size in bytes below which a read from a tunnel is assumed to be a control frame.
 const SMALL: usize = 20;

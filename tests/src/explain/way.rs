@@ -1,4 +1,5 @@
-//! To whom nodes gave a request: by which tunnel of an agent, or by which link to another node.
+//! Reconstructs where nodes forwarded a request: over an agent's tunnel, or over a link to another
+//! node.
 
 use super::road::{Road, through};
 use crate::case::Role;
@@ -11,22 +12,22 @@ use pico_core::note::Note;
 use pico_core::routing::Place;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A node gave a request to somebody.
+/// One hop on which a node forwarded a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Handed {
-    /// When.
+    /// The time at which the request was forwarded.
     pub(super) at: Instant,
-    /// The machine that did.
+    /// The name of the worker that forwarded the request.
     pub(super) by: String,
-    /// To whom.
+    /// The name of the agent or node that the request was forwarded to.
     pub(super) to: String,
-    /// In which turn, if it is known.
+    /// The serial number of the trace step that forwarded the request, if known.
     pub(super) turn: Option<u64>,
-    /// The node's end of the tunnel or the link.
+    /// The forwarding node's end of the tunnel or link.
     pub(super) on: (SeatId, ConnId),
 }
 
-/// The call that a letter between workers is about, as it shows itself.
+/// Extracts the call ID from the `Debug` text of a message between workers.
 pub(crate) fn call(text: &str) -> Option<&str> {
     let from = text.find("call: CallId {")?;
     let rest = &text[from..];
@@ -34,11 +35,11 @@ pub(crate) fn call(text: &str) -> Option<&str> {
 }
 
 impl Road {
-    /// Follows request `id` from the nodes that read it.
+    /// Follows request `id` from the nodes that read it, and records each hop.
     pub(super) fn follow(&mut self, run: &Run, id: u64) {
         let target = format!(" /r/{id}?");
         let mut turns: BTreeSet<u64> = BTreeSet::new();
-        // When a worker last read of it, and of nothing else, and wrote nothing yet.
+        // For each worker, the time of its last read, if that read contained only this request.
         let mut read: BTreeMap<SeatId, Instant> = BTreeMap::new();
         for step in run.world.trace().steps() {
             if !(self.from..=self.to).contains(&step.at) {
@@ -62,7 +63,8 @@ impl Road {
         self.logged(run, id);
     }
 
-    /// A worker asks another one that has the tunnel or the link.
+    /// Records a hop in which a worker passes the request to the worker that owns the tunnel or
+    /// link.
     fn asked(
         &mut self,
         run: &Run,
@@ -90,7 +92,7 @@ impl Road {
             turns.insert(step.serial);
             self.hand(run, step.at, step.seat, Some(step.serial), on);
         }
-        // Whoever is asked so writes it in this turn or the next.
+        // The worker that receives the message writes the request in this step or the next.
         let about = |entry: &Entry| {
             let is = |(node, call): &(SeatId, String)| {
                 *node == life.seats[0] && entry.text.contains(call)
@@ -103,14 +105,14 @@ impl Road {
         if own {
             turns.insert(step.serial);
         }
-        // It was given up elsewhere, and is tried once more.
+        // The call failed on another worker, and this worker retries it.
         if own && all {
             self.write(run, step, turns);
         }
     }
 
-    /// A worker writes what it has read of the request, and of no other, to its own tunnel or
-    /// link; whether it has read of it.
+    /// Records a hop if a worker read only this request in `step` and wrote to its own tunnel or
+    /// link. Returns whether all reads in the step belong to the request.
     fn wrote(&mut self, run: &Run, step: &Step, turns: &mut BTreeSet<u64>) -> bool {
         let mut reads = step.inputs.iter().filter(|entry| is_read(entry)).peekable();
         if reads.peek().is_none() {
@@ -129,7 +131,7 @@ impl Road {
         own
     }
 
-    /// A worker writes what this turn is about to its own tunnel or link.
+    /// Records each tunnel or link that the worker writes to in `step` as a hop of the request.
     fn write(&mut self, run: &Run, step: &Step, turns: &mut BTreeSet<u64>) {
         turns.insert(step.serial);
         for entry in step.actions.iter().filter(|entry| entry.text.starts_with("Write")) {
@@ -140,7 +142,7 @@ impl Road {
         }
     }
 
-    /// A node logs whom it gave the request to last.
+    /// Records the request's last upstream as a hop, using the node's access log.
     fn logged(&mut self, run: &Run, id: u64) {
         let path = format!("/r/{id}");
         for (at, seat, note) in run.world.notes() {
@@ -192,7 +194,7 @@ fn is_letter(entry: &Entry) -> bool {
     entry.text.starts_with("Letter")
 }
 
-/// What a machine is called.
+/// Returns the display name of a state machine, such as `agent-1`, or `node-0/1` for a worker.
 pub(super) fn name(run: &Run, seat: SeatId) -> String {
     let Some(life) = run.cast.whose(seat) else { return String::new() };
     match life.workers().iter().position(|worker| *worker == seat) {
@@ -201,7 +203,7 @@ pub(super) fn name(run: &Run, seat: SeatId) -> String {
     }
 }
 
-/// The other end of a node's connection, behind a balancer that stands between.
+/// Returns the remote end of a node's connection, looking through a load balancer if there is one.
 fn onward(run: &Run, on: (SeatId, ConnId)) -> Option<(SeatId, ConnId)> {
     let (seat, conn) = run.world.net().other_end(on.0, on.1)?;
     if run.cast.whose(seat)?.member.role != Role::Balancer {
@@ -215,5 +217,6 @@ fn onward(run: &Run, on: (SeatId, ConnId)) -> Option<(SeatId, ConnId)> {
     run.world.net().other_end(seat, mine.next()?.front)
 }
 
-/// So soon a worker writes what it has read.
+/// The longest delay between a worker's read and a write for which the write is attributed to the
+/// read.
 const SOON: Duration = Duration::from_micros(500);

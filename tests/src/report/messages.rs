@@ -1,4 +1,4 @@
-//! What passed between lanes: when it was sent, when it came, and of which request it was.
+//! Collects the network messages that the report draws as arrows between lanes.
 
 use super::{Lanes, secs};
 use crate::actors::{Client, Service};
@@ -10,21 +10,21 @@ use pico_core::id::ConnId;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// When a connection carried which request.
+/// For each connection, the time ranges in which it carried a request, with the request's ID.
 type Uses = BTreeMap<(SeatId, ConnId), Vec<(Instant, Instant, u64)>>;
 
-/// All messages as `[sent, from, came, to, bytes, kind, request]`, and how many there are no
-/// places for.
+/// Returns the messages as `[sent, from, received, to, bytes, kind, request]`, and the number of
+/// messages omitted because of the size limit.
 pub(super) fn of(run: &Run, lanes: &Lanes) -> (Vec<Value>, usize) {
     let uses = uses(run);
     let steps = run.world.trace().steps();
-    // Of which request a turn was, as far as it was of one.
+    // Maps each trace step to the request that it handled, where known.
     let mut turns: BTreeMap<u64, u64> = BTreeMap::new();
     let (mut messages, mut dropped) = (Vec::new(), 0);
     let mut calls = Calls::default();
     let mut before: BTreeMap<SeatId, u64> = BTreeMap::new();
     for step in steps {
-        // What a machine has read in one turn it may write in its next.
+        // A state machine may write in one step the data that it read in the previous step.
         let last = before.insert(step.seat, step.serial);
         let moves = |entry: &&Entry| entry.text.starts_with("Sent");
         if step.inputs.iter().all(|entry| moves(&entry))
@@ -69,12 +69,12 @@ pub(super) fn of(run: &Run, lanes: &Lanes) -> (Vec<Value>, usize) {
     (messages, dropped)
 }
 
-/// What workers of a node call requests among each other.
+/// Maps the call IDs that a node's workers use to request IDs.
 #[derive(Default)]
 struct Calls(BTreeMap<(SeatId, String), u64>);
 
 impl Calls {
-    /// The request that a letter between workers is about.
+    /// Returns the ID of the request that a message between workers concerns.
     fn request(&mut self, run: &Run, step: &Step, entry: &Entry) -> Option<u64> {
         if !entry.text.starts_with("Letter") {
             return None;
@@ -114,7 +114,7 @@ fn uses(run: &Run) -> Uses {
     uses
 }
 
-/// Whose own connection this came on.
+/// Returns the ID of the request that was using the entry's connection during this step.
 fn own(uses: &Uses, step: &Step, entry: &Entry) -> Option<u64> {
     let spans = uses.get(&(step.seat, entry.conn?))?;
     let mut on = spans.iter().filter(|(from, to, _)| (*from..=*to).contains(&step.at));
@@ -126,5 +126,5 @@ fn kind(entry: &Entry) -> Option<u8> {
     kinds.iter().find(|(name, _)| entry.text.starts_with(name)).map(|(_, kind)| *kind)
 }
 
-/// More than that no page can show.
+/// The maximum number of messages in a report, which keeps the page usable.
 const MESSAGES_MAX: usize = 100_000;

@@ -1,4 +1,4 @@
-//! A run as one page that any browser shows, without a network and without a server.
+//! Renders a run as a self-contained HTML page that works offline.
 
 mod messages;
 
@@ -11,15 +11,16 @@ use pico_core::Instant;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Draws `run`, whose trace must be recorded, as an HTML page.
+/// Renders `run` as an HTML page. The run must have a recorded trace.
 pub fn page(run: &Run, revision: &str) -> String {
-    // A script ends at its end tag, wherever that is.
+    // Escape `</`, because `</script>` would end the script element even inside a JSON string.
     let data = data(run, revision).to_string().replace("</", "<\\/");
     let parts = [("{{style}}", STYLE), ("{{script}}", SCRIPT), ("{{data}}", data.as_str())];
     parts.iter().fold(PAGE.to_owned(), |page, (place, part)| page.replacen(place, part, 1))
 }
 
-/// The lanes: hosts, in the order of a request's way, with everybody's machines.
+/// The lanes of the timeline: one per host, in the order in which a request passes them, and the
+/// lane of each state machine.
 struct Lanes {
     names: Vec<(String, Role)>,
     of: BTreeMap<SeatId, usize>,
@@ -31,7 +32,7 @@ impl Lanes {
             [Role::Operator, Role::Client, Role::Balancer, Role::Node, Role::Agent, Role::Service];
         let mut lanes = Self { names: Vec::new(), of: BTreeMap::new() };
         let hosts = run.case.shape.hosts();
-        // An agent's service is drawn beside it.
+        // Place each service next to its agent.
         let pairs = |role: Role| matches!(role, Role::Agent | Role::Service);
         let mut sorted: Vec<_> = hosts
             .iter()
@@ -149,7 +150,7 @@ fn requests(run: &Run, lanes: &Lanes) -> Vec<Value> {
             all.push(request(run, record, lanes.lane(seat), &came));
         }
     }
-    // Those that their client never saw end.
+    // Add the requests that reached a service but never finished at the client.
     for (id, came) in arrivals {
         let plan = run.work.plan(id);
         let from = came.first().map(|arrival| arrival["from"].clone());
@@ -162,7 +163,7 @@ fn requests(run: &Run, lanes: &Lanes) -> Vec<Value> {
             "class": "open",
             "method": plan.method,
             "endpoint": run.work.endpoints[plan.endpoint],
-            "how": "its client never saw it end",
+            "the request never finished at the client": "its client never saw it end",
             "plan": words::plan(&plan, &run.work.endpoints[plan.endpoint]),
             "arrivals": came,
         }));
@@ -200,7 +201,7 @@ fn request(run: &Run, record: &Record, lane: usize, arrivals: &[Value]) -> Value
     })
 }
 
-/// Seconds, to the microsecond.
+/// Converts a simulated instant to seconds, with microsecond precision.
 fn secs(at: Instant) -> f64 {
     let micros = u32::try_from(at.as_nanos() / 1_000 % 1_000_000).unwrap_or_default();
     let whole = u32::try_from(at.as_nanos() / 1_000_000_000).unwrap_or(u32::MAX);

@@ -2,15 +2,15 @@
 const data = JSON.parse(document.getElementById("data").textContent);
 const $ = id => document.getElementById(id);
 const CLASSES = {
-  complete: "complete", meant: "failed as planned", error: "error", cut: "cut off",
-  wrong: "wrong", open: "never ended",
+  complete: "complete", meant: "failed as planned", error: "error", cut: "connection failed",
+  wrong: "incorrect response", open: "unfinished",
 };
 const ROW = 7, PAD = 8, TOP = 26, NAMES = 96, ROWS_MAX = 40, ARROWS_MAX = 4000;
 const canvas = $("lanes"), pen = canvas.getContext("2d");
 const lanes = data.lanes, requests = data.requests, end = Math.max(data.end, 0.001);
 let view = [0, end], chosen = null, shown = new Set(requests), hits = [], colours = {};
 
-// Bars that overlap lie in rows of their own.
+// Assigns overlapping bars to separate rows, and returns the number of rows.
 function pack(bars) {
   const ends = [];
   for (const bar of bars.sort((a, b) => a.from - b.from)) {
@@ -154,10 +154,10 @@ function drawLives(w) {
       gone = life.ended ?? Infinity;
       if (role === "client") continue;
       const name = life.name;
-      if (life.born > 0) mark(lane, life.born, "▲", name + " is started again");
-      if (life.told !== null) mark(lane, life.told, "◇", name + " is told to stop");
+      if (life.born > 0) mark(lane, life.born, "▲", name + " restarts");
+      if (life.told !== null) mark(lane, life.told, "◇", name + " begins shutting down");
       if (life.ended !== null) {
-        const how = life.told === null ? " dies" : " has stopped";
+        const how = life.told === null ? " dies" : " exits";
         mark(lane, life.ended, "✕", name + how);
       }
     }
@@ -229,12 +229,12 @@ function drawArrows(w) {
     if (chosen ? message[6] !== chosen.id : some && !some.has(message[6])) continue;
     wanted.push(message);
     if (wanted.length > ARROWS_MAX) {
-      $("shown").textContent = "Too many messages to draw: zoom in, or choose a request.";
+      $("shown").textContent = "Too many messages to draw: zoom in, or select a request.";
       return;
     }
   }
-  const dropped = data.dropped ? `; ${data.dropped} later ones are not in this page` : "";
-  $("shown").textContent = `${wanted.length} messages are drawn${dropped}.`;
+  const dropped = data.dropped ? `; ${data.dropped} later messages were omitted from this report` : "";
+  $("shown").textContent = `${wanted.length} messages shown${dropped}.`;
   pen.globalAlpha = chosen ? 1 : Math.max(0.12, Math.min(0.8, 300 / (wanted.length + 1)));
   for (const [sent, from, came, to, bytes, kind, request] of wanted) {
     const [x0, y0, x1, y1] = [x(sent), middle(from), x(came), middle(to)];
@@ -250,7 +250,7 @@ function drawArrows(w) {
     pen.lineTo(x1 - 6 * Math.cos(angle - 0.35), y1 - 6 * Math.sin(angle - 0.35));
     pen.lineTo(x1 - 6 * Math.cos(angle + 0.35), y1 - 6 * Math.sin(angle + 0.35));
     pen.fill();
-    const what = [`${bytes} bytes`, "a connection", "FIN", "the connection is lost"][kind];
+    const what = [`${bytes} bytes`, "new connection", "FIN", "connection lost"][kind];
     const of = request === null ? "" : `, request ${request}`;
     const tip = `${seconds(sent, 6)} ${lanes[from].name} → ${lanes[to].name} ` +
       `${seconds(came, 6)}: ${what}${of}`;
@@ -307,9 +307,9 @@ function choose(request) {
     for (const line of request.plan) put("p", line);
     put("p", request.how);
     for (const arrival of request.arrivals) put("p", arrival.what);
-    if (!request.arrivals.length) put("p", "It never reached a service.");
-    put("button", "show it").onclick = () => show(request);
-    put("p", `pico-sim explain … --request ${request.id} tells it step by step.`);
+    if (!request.arrivals.length) put("p", "The request never reached a service.");
+    put("button", "zoom to request").onclick = () => show(request);
+    put("p", `To trace it step by step, run pico-sim explain … --request ${request.id}`);
   }
   for (const row of $("rows").children) row.classList.toggle("chosen", row.request === request);
   requestAnimationFrame(draw);
@@ -341,7 +341,7 @@ function begin() {
   const verdict = $("verdict");
   const lines = data.broken ? data.broken.text.split("\n") : ["All invariants held."];
   verdict.textContent = lines.slice(0, 2).join("\n");
-  // What follows are the records of both ends, for whoever knows them.
+  // The lines after the headline are details, shown in a collapsed section.
   $("found").hidden = lines.length < 3;
   $("found").lastChild.textContent = lines.slice(2).join("\n").trim();
   verdict.className = data.broken ? "broken" : "held";
@@ -371,7 +371,7 @@ function begin() {
   for (const fault of data.faults) {
     $("faults").append(Object.assign(document.createElement("li"), { textContent: fault.what }));
   }
-  if (!data.faults.length) $("faults").textContent = "Nothing but what clients and services do.";
+  if (!data.faults.length) $("faults").textContent = "No faults were injected.";
   $("case").textContent = data.case;
   listen();
   readColours();

@@ -1,4 +1,4 @@
-//! What a run that is over shows of nodes among each other.
+//! Detects cluster-related coverage points in a finished run.
 
 use super::{Point, Reached};
 use crate::case::{Fault, Intrusion, Role, Traffic};
@@ -12,7 +12,7 @@ use pico_core::id::Boot;
 use pico_core::note::{Gone, Note};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Adds the points that concern clusters.
+/// Adds the cluster-related coverage points that `run` reached.
 pub(super) fn observe(run: &Run, reached: &mut Reached) {
     let lives: Vec<&Life> = run.cast.of(Role::Node).collect();
     for life in &lives {
@@ -44,7 +44,7 @@ fn add(reached: &mut Reached, point: Point, yes: bool) {
     }
 }
 
-/// Whether a node was told of the same life that it is dead, and then that it lives.
+/// Returns whether a node saw the same instance of a member as dead and later as alive.
 fn told_back(peer: &Peer) -> bool {
     let mut dead: BTreeSet<Boot> = BTreeSet::new();
     peer.told.iter().any(|(_, told)| match told {
@@ -86,7 +86,8 @@ fn notes(run: &Run, lives: &[&Life], reached: &mut Reached) {
     }
 }
 
-/// Whether a fault let no datagram pass between nodes for long, and nobody was held dead.
+/// Returns whether a fault blocked UDP between nodes for a long time without any node being
+/// declared dead.
 fn deaf(run: &Run, fault: &Fault) -> bool {
     let Fault::Cut { from, to, both: true, only: Traffic::Datagrams, at, lasts, flaps: None } =
         fault
@@ -103,5 +104,5 @@ fn deaf(run: &Run, fault: &Fault) -> bool {
     others && nodes && begins + LONG <= ends && !run.world.notes().iter().any(dead)
 }
 
-/// Longer than anybody is suspected.
+/// A duration that exceeds the suspicion timeout.
 const LONG: Duration = Duration::from_secs(10);

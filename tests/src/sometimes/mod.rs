@@ -1,8 +1,8 @@
-//! Interesting situations that a swarm must reach now and then. One that it never reaches is one
-//! that nothing tests.
+//! Coverage points: situations that at least some runs of a swarm must reach. A point that no run
+//! reaches is untested.
 //!
-//! Most are seen in what a run leaves behind (`observe`); what leaves nothing is reported by a
-//! [`sometimes!`](crate::sometimes!) where the simulator sees it go by.
+//! Most points are detected from the records of a finished run (`observe`). Situations that leave
+//! no record are reported with [`sometimes!`](crate::sometimes!) when they occur.
 
 mod cluster;
 mod observe;
@@ -15,22 +15,22 @@ use core::fmt;
 
 macro_rules! points {
     ($($point:ident: $name:literal, $sentence:literal;)*) => {
-        /// A situation that some run must come to.
+        /// A coverage point: a situation that some run must reach.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum Point {
             $(#[doc = $sentence] $point,)*
         }
 
         impl Point {
-            /// All of them.
+            /// All coverage points.
             pub const ALL: &[Self] = &[$(Self::$point),*];
 
-            /// Its name.
+            /// Returns the name under which the point is reported.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$point => $name,)* }
             }
 
-            /// What happens.
+            /// Returns a one-line description of the point.
             pub const fn sentence(self) -> &'static str {
                 match self { $(Self::$point => $sentence,)* }
             }
@@ -40,121 +40,121 @@ macro_rules! points {
 
 points! {
     Reused: "connection-reused",
-        "a request was answered on a connection that had carried another";
+        "a request was answered on a reused connection";
     Pipelined: "pipelined",
-        "a request was answered that was sent before the answer to the one in front of it";
+        "a pipelined request was answered";
     Shared: "connection-shared",
-        "a request by HTTP/2 was answered while others were under way on its connection";
+        "an HTTP/2 request was answered while others were in flight on its connection";
     Interim: "interim-response",
-        "an interim response came through before the final one";
+        "an interim response arrived before the final response";
     Refused: "expectation-refused",
-        "a service refused a body that its client had announced, and the client sent none";
+        "a service rejected `Expect: 100-continue`, and the client sent no body";
     Early: "answered-while-uploading",
-        "a service answered before the request had ended, and the answer was complete";
+        "a service responded before the request was complete, and the whole response arrived";
     HalfClosed: "half-closed",
-        "a client that had sent FIN behind its request got a complete answer";
+        "a client sent FIN after its request and got a complete response";
     TunnelEnded: "upgrade-closed-by-halves",
-        "an upgraded connection was ended by FIN in one direction and then in the other";
+        "an upgraded connection was closed by FIN in one direction and then in the other";
     CreditStalled: "credit-stalled-a-stream",
-        "a client read so slowly that an answer larger than the window waited for credit";
+        "a client read so slowly that a response had to wait for flow-control credit";
     Streamed: "long-event-stream",
-        "an answer of several events came over more than five seconds";
+        "an event stream lasted more than five seconds";
     AcrossWorkers: "call-crossed-workers",
-        "a call was carried from one worker to a tunnel of another";
+        "a call passed from one worker to a tunnel of another worker";
     NotStarted: "not-started-seen",
-        "a tunnel gave a call back with the word that the service never saw it";
+        "a tunnel reset a call and reported that the service never received it";
     Elsewhere: "retried-on-another-upstream",
-        "a request reached two services, and the second answered it";
+        "a request reached two services, and the second one answered it";
     CutSignalled: "cut-body-signalled",
-        "a service broke off its answer, and the client saw that it was cut";
+        "a service aborted its response, and the client detected the truncation";
     ServiceLost: "service-closed-unanswered",
-        "a service closed its connection instead of answering, and the client got an error";
+        "a service closed its connection without responding, and the client got an error";
     Babbled: "service-babbled",
-        "a service answered with something else than HTTP, and the client got an error";
+        "a service responded with data that is not HTTP, and the client got an error";
     TimedOut: "service-timed-out",
-        "a service never answered, and the client got an error in time";
+        "a service never responded, and the client got an error in time";
     Aborted: "client-aborted",
-        "a client gave up within an answer, and the service's connection ended for it";
+        "a client aborted during a response, and the service's connection was closed";
     NoUpstream: "no-upstream",
-        "a request asked for an endpoint that nobody served just then";
+        "a request was for an endpoint that had no upstream at that time";
     Waited: "waited-for-an-agent",
-        "a request came before any agent of its endpoint, and was answered all the same";
+        "a request arrived before any agent of its endpoint had registered, and was answered";
     DialRefused: "dial-refused-and-retried",
-        "an agent's dial was refused, and a later one succeeded";
+        "an agent's connection attempt was refused, and a retry succeeded";
     NameFailed: "name-failed-then-found",
-        "a client could not look up the server's name, and could later";
+        "a client's DNS lookup failed, and a later lookup succeeded";
     NameKept: "name-failed-but-known",
-        "names could not be looked up, and an agent found its server by the address it knew";
+        "DNS lookups failed, and an agent reconnected to a cached address";
     Silence: "reconnected-after-silence",
-        "a tunnel went silent, its agent gave it up, and had another one later";
+        "an agent closed a tunnel after a heartbeat timeout and reconnected";
     Drained: "drained-with-calls",
-        "a drain began with calls under way, and cut none of them off";
+        "a drain started with calls in flight and aborted none of them";
     DrainUpgrade: "drained-with-an-upgrade",
-        "an upgraded connection was under way when its node or agent was told to stop, and ended well";
+        "an upgraded connection completed although its node or agent began shutting down";
     Returned: "agent-came-back",
-        "an agent died, was started again, and had a tunnel in its new life";
+        "an agent died, restarted and opened a tunnel again";
     Renamed: "agent-came-back-renamed",
-        "an agent died, and came back under another name";
+        "an agent died and reconnected under a different name";
     NodeReturned: "node-came-back",
-        "a node died, and agents found it in its next life";
+        "a node died and restarted, and agents reconnected to it";
     PowerLost: "power-lost-under-load",
-        "a machine lost its power with requests under way";
+        "a machine lost power with requests in flight";
     PausedLate: "paused-and-answered-late",
-        "a node or agent was paused with a request under way, and it was answered after the pause";
+        "a node or agent was paused during a request, and the response arrived afterward";
     LeftNode: "balancer-sent-to-a-node-that-left",
-        "a balancer sent a connection to a node that had been told to stop or had died";
+        "a load balancer sent a connection to a node that was shutting down or dead";
     SentAgain: "packet-sent-again",
-        "a packet was lost, and what it held arrived later";
+        "a lost packet was retransmitted";
     Forwarded: "call-crossed-nodes",
         "a request was answered over a link between two nodes";
     LinkLost: "link-lost-with-a-call",
-        "one of the two nodes that carried a call died under it";
+        "one of the two nodes that carried a call died during the call";
     DrainForwarded: "drained-with-a-forwarded-upgrade",
-        "an upgraded connection between two nodes was under way when one of them was told to stop, and ended well";
+        "an upgraded connection across two nodes completed although one began shutting down";
     Refuted: "suspicion-refuted",
-        "a node that was suspected said that it lives";
+        "a suspected node refuted the suspicion";
     CameBack: "held-dead-and-back",
-        "a node was held dead by another that found it again in the same life";
+        "a node was declared dead and then rediscovered without having restarted";
     Namesake: "namesake-ended",
-        "of two nodes with one name the older one ended";
+        "the older of two nodes with the same ID exited";
     Adopted: "generation-adopted",
-        "a node whose calendar had gone back took a higher generation than its last life had";
+        "a node whose wall clock was set back adopted a generation above its previous one";
     Unready: "ready-by-time-out",
-        "a node stopped waiting for what it was to catch up with, and served";
+        "a node timed out waiting for its initial sync and started serving";
     Snapshot: "snapshot-fetched",
-        "a node was too far behind a log that went on growing, and fetched all of it";
+        "a node fell too far behind a growing log and fetched a snapshot";
     Strange: "another-cluster-heard",
-        "a node heard packets of another cluster";
+        "a node received packets from another cluster";
     Replayed: "packets-replayed",
-        "packets were sent again by somebody else, much later";
+        "an attacker replayed old packets";
     Deaf: "datagrams-blocked",
-        "no datagram passed between two nodes for ten seconds, and neither held the other dead";
+        "UDP between two nodes was blocked for ten seconds, and neither was declared dead";
     Splice: "spliced-shortcut",
-        "a shortcut ran through another node";
+        "a shortcut was spliced through another node";
     ToldAcross: "operator-told-of-another-node",
-        "an operator asked one node about another, and was told";
+        "an operator queried one node about another node and got a response";
     ToldNothing: "operator-told-that-a-node-is-silent",
-        "an operator asked one node about another that could not be reached, and was told so in time";
+        "an operator queried one node about an unreachable node and got an error in time";
     RaceLost: "idle-connection-closed-under-a-request",
-        "a request was sent on a connection that was closed just then";
+        "a request was sent on an idle connection just as the connection was closed";
 }
 
-/// The points that were reached.
+/// A set of coverage points that were reached.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct Reached(u64);
 
 impl Reached {
-    /// One more was.
+    /// Adds a point to the set.
     pub const fn add(&mut self, point: Point) {
         self.0 |= bit(point);
     }
 
-    /// Whether this one was.
+    /// Returns whether the set contains `point`.
     pub const fn has(self, point: Point) -> bool {
         self.0 & bit(point) != 0
     }
 
-    /// Those that were.
+    /// Iterates over the points in the set.
     pub fn points(self) -> impl Iterator<Item = Point> {
         Point::ALL.iter().copied().filter(move |point| self.has(*point))
     }
@@ -166,7 +166,7 @@ impl fmt::Debug for Reached {
     }
 }
 
-/// Plays a case, and says what it came to.
+/// Simulates a case, and returns the finished run and the coverage points that it reached.
 pub fn play(case: Case, trace: Trace) -> (Run, Reached) {
     SEEN.set(Reached::default());
     let run = Run::play(case, trace);
@@ -175,14 +175,16 @@ pub fn play(case: Case, trace: Trace) -> (Run, Reached) {
     (run, reached)
 }
 
-/// Notes that this thread's run has come to a point: what [`sometimes!`](crate::sometimes!) does.
+/// Records that the run on this thread reached a point. Called by
+/// [`sometimes!`](crate::sometimes!).
 pub fn note(point: Point) {
     let mut seen = SEEN.get();
     seen.add(point);
     SEEN.set(seen);
 }
 
-/// Reports that a situation came about, if it did: `sometimes!(NotStarted if !reset.started)`.
+/// Records a coverage point, optionally under a condition: `sometimes!(NotStarted if
+/// !reset.started)`.
 #[macro_export]
 macro_rules! sometimes {
     ($point:ident if $condition:expr) => {
@@ -199,7 +201,7 @@ const fn bit(point: Point) -> u64 {
     1 << point as u64
 }
 
-const _: () = assert!(Point::ALL.len() <= 64, "a word has a bit for each point");
+const _: () = assert!(Point::ALL.len() <= 64, "`Reached` has only 64 bits");
 
 thread_local! {
     static SEEN: Cell<Reached> = const { Cell::new(Reached(0)) };

@@ -1,4 +1,4 @@
-//! What a run that is over shows of the points it came to.
+//! Detects coverage points in the records of a finished run.
 
 use super::{Point, Reached, cluster};
 use crate::actors::{
@@ -13,12 +13,13 @@ use pico_core::note::{Note, Why};
 use pico_core::{Instant, Reason};
 use std::collections::BTreeMap;
 
-/// A request's arrivals, each with the seat's number.
+/// For each request ID, its arrivals at services, each with the index of the service's state
+/// machine.
 type Arrivals<'a> = BTreeMap<u64, Vec<(usize, &'a Arrival)>>;
-/// For each agent, when its tunnels came up and at which node.
+/// For each agent, the times at which it came online and the node that it connected to.
 type Tunnels = BTreeMap<usize, Vec<(Instant, String)>>;
 
-/// Adds the points that can be seen in what `run` left behind.
+/// Adds the coverage points that the records of `run` show.
 pub(super) fn observe(run: &Run, reached: &mut Reached) {
     let mut arrivals = Arrivals::new();
     for life in run.cast.of(Role::Service) {
@@ -62,7 +63,7 @@ pub(super) fn observe(run: &Run, reached: &mut Reached) {
     }
 }
 
-/// What operators were told.
+/// Adds the coverage points for the responses that operators received.
 fn operators(run: &Run, reached: &mut Reached) {
     for life in run.cast.of(Role::Operator) {
         let questions = run.world.host::<Operator>(life.seats[0]).questions();
@@ -82,7 +83,7 @@ fn operators(run: &Run, reached: &mut Reached) {
     }
 }
 
-/// Looks at one request.
+/// Detects the coverage points that one request reached.
 struct Seer<'a> {
     run: &'a Run,
     record: &'a Record,
@@ -103,7 +104,7 @@ impl Seer<'_> {
         matches!(self.record.outcome, Outcome::Complete { .. })
     }
 
-    /// What went well.
+    /// Adds the coverage points for a request that succeeded.
     fn answers(&mut self) {
         let (record, plan) = (self.record, self.plan);
         if !self.complete() {
@@ -140,7 +141,7 @@ impl Seer<'_> {
         self.add(Point::Forwarded, forwarded);
     }
 
-    /// What did not.
+    /// Adds the coverage points for a request that failed.
     fn failures(&mut self) {
         let (outcome, plan) = (&self.record.outcome, self.plan);
         let error = matches!(outcome, Outcome::Error { .. });
@@ -159,7 +160,8 @@ impl Seer<'_> {
         self.add(Point::RaceLost, raced);
     }
 
-    /// What went on while it was under way.
+    /// Adds the coverage points for faults and shutdowns that occurred while the request was in
+    /// flight.
     fn times(&mut self) {
         let (run, record) = (self.run, self.record);
         let within = |at: Instant| record.began < at && at < record.ended;
@@ -202,8 +204,7 @@ impl Seer<'_> {
         self.add(Point::LinkLost, self.came.iter().any(lost));
     }
 
-    /// The node to which a request came, and the one that held the tunnel on which it went on, if
-    /// these are two.
+    /// Returns the request's entry node and owning node, if they differ.
     fn hop(&self, service: usize, arrival: &Arrival) -> Option<[String; 2]> {
         let words = arrival.via.iter().flat_map(|via| via.split([' ', ',']));
         let first = words.into_iter().find(|word| word.starts_with("node-"))?;
@@ -215,8 +216,8 @@ impl Seer<'_> {
     }
 }
 
-/// What agents and nodes said.
-#[expect(clippy::wildcard_enum_match_arm, reason = "few notes show that a point was reached")]
+/// Adds the coverage points that the log events of agents and nodes show.
+#[expect(clippy::wildcard_enum_match_arm, reason = "few events indicate a coverage point")]
 fn notes(run: &Run, reached: &mut Reached) {
     let mut down: BTreeMap<usize, Point> = BTreeMap::new();
     let mut calls: BTreeMap<usize, usize> = BTreeMap::new();
@@ -265,14 +266,14 @@ fn notes(run: &Run, reached: &mut Reached) {
     }
 }
 
-/// Whether nobody tells this host what names stand for.
+/// Returns whether DNS lookups fail for this host at time `now`.
 fn names_fail(run: &Run, life: &Life, now: Instant) -> bool {
     let heal = Instant::ZERO + run.case.heal.0;
     let fails = |fault: &Fault| {
         let Fault::Names { who, at, lasts, answer } = fault else { return false };
         let from = Instant::ZERO + at.0;
         let failing = matches!(answer, Answer::Fails | Answer::Never);
-        // It was dialled a moment before.
+        // Exclude a connection whose lookup may have completed just before the fault.
         let began = from + Duration::from_secs(1) < now;
         failing
             && began
@@ -282,7 +283,7 @@ fn names_fail(run: &Run, life: &Life, now: Instant) -> bool {
     run.case.faults.iter().any(fails)
 }
 
-/// Whom balancers sent to whom.
+/// Adds the coverage point for a load balancer that sent a connection to a node that had left.
 fn balancers(run: &Run, reached: &mut Reached) {
     for balancer in run.cast.of(Role::Balancer) {
         for passage in run.world.host::<Balancer>(balancer.seats[0]).passages() {
@@ -305,5 +306,5 @@ fn balancers(run: &Run, reached: &mut Reached) {
     }
 }
 
-/// A pause that somebody may notice.
+/// The duration above which a pause counts as noticeable.
 const LONG: Duration = Duration::from_millis(500);

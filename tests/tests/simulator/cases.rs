@@ -45,9 +45,9 @@ fn a_value_is_set_by_its_dotted_name() {
 #[test]
 fn what_makes_no_sense_is_refused_with_what_is_wrong() {
     for (assignment, why) in [
-        ("link.los=1", "there is no such value"),
+        ("link.los=1", "unknown key"),
         ("link.loss=2", "between 0 and 1"),
-        ("heal=soon", "a span"),
+        ("heal=soon", "a duration"),
         ("shape.workers=0", "shape.workers must not be 0"),
         ("shape.agents=70000", "at most 60000"),
         ("shape", "NAME=VALUE"),
@@ -60,7 +60,7 @@ fn what_makes_no_sense_is_refused_with_what_is_wrong() {
         Case { faults: vec![fault], ..Case::default() }.text()
     };
     for (text, why) in [
-        (pause("node-7", Span::secs(1)), "no host or group \"node-7\""),
+        (pause("node-7", Span::secs(1)), "unknown host or group \"node-7\""),
         (pause("node-0", Span::secs(100)), "before heal"),
         (pause("node-0", Span::secs(60)), "before heal"),
         ("faults:\n  - fault: flood\n".into(), "flood"),

@@ -95,7 +95,7 @@ fn a_broken_invariant_ends_with_1_and_says_what_replays_it() {
     assert_eq!(code(&output), 1, "{output:?}");
     let said = text(&output.stdout);
     let replay = format!("replay:  pico-sim replay {}", as_text(&file));
-    for part in ["seed 5", "revision ", "invariant 6 (answered) is broken at ", &replay] {
+    for part in ["seed 5", "revision ", "invariant 6 (answered) violated at ", &replay] {
         assert!(said.contains(part), "{part:?} is missing in: {said}");
     }
 }
@@ -138,7 +138,7 @@ fn a_swarm_stops_at_its_first_broken_seed_and_names_it() {
     let said = text(&output.stdout);
     assert!(said.contains("pico-sim run --seed "), "{said}");
     assert!(said.contains("--faults off --set link.rate=20"), "{said}");
-    assert!(said.trim_end().ends_with(", 1 broken"), "{said}");
+    assert!(said.trim_end().ends_with(", 1 with violations"), "{said}");
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn how_a_failure_came_about_is_told_about_its_request() {
     let output = sim(&["explain", as_text(&file)]);
     assert_eq!(code(&output), 1, "{output:?}");
     let said = text(&output.stdout);
-    assert!(said.contains("invariant 6 (answered)") && said.contains("the request\n"), "{said}");
+    assert!(said.contains("invariant 6 (answered)") && said.contains("\nrequest\n"), "{said}");
 }
 
 #[test]
@@ -279,15 +279,15 @@ fn what_cannot_be_done_is_one_line_and_2() {
         (&["replay", "no/such/file.yaml"][..], "no/such/file.yaml"),
         (&["replay", bad], "flood"),
         (&["run", "--seed", "1", "--nodes", "0"], "shape.nodes must not be 0"),
-        (&["run", "--seed", "1", "--set", "link.los=1"], "there is no such value"),
-        (&["run", "--scenario", "clam"], "no scenario is called clam"),
+        (&["run", "--seed", "1", "--set", "link.los=1"], "unknown key"),
+        (&["run", "--scenario", "clam"], "unknown scenario clam"),
         (&["run", "--seed", "one"], "'one'"),
         (&["run"], "expected --seed or --scenario"),
         (&["swarm", "--seeds", "9..3"], "0..1000"),
-        (&["swarm", "--seeds", "0..60", "--set", "shape.agents=2"], "there is no host"),
-        (&["swarm", "--seeds", "0..60", "--time-box", "0s"], "no seed was played"),
+        (&["swarm", "--seeds", "0..60", "--set", "shape.agents=2"], "unknown host or group"),
+        (&["swarm", "--seeds", "0..60", "--time-box", "0s"], "no seed was simulated"),
         (&["explain", "--seed", "1", "--request", "999"], "no request 999"),
-        (&["bench", "--scenario", "rumours"], "there is no benchmark rumours"),
+        (&["bench", "--scenario", "rumours"], "unknown benchmark rumours"),
         (&["frobnicate"], "frobnicate"),
         (&["shrink", bad], "--output <FILE>"),
         (
@@ -296,15 +296,15 @@ fn what_cannot_be_done_is_one_line_and_2() {
         ),
         (&["run", "--seed", "-1"], "'-1' for '--seed <SEED>'"),
         (&["run", "--seed", "1", "--for", "300years"], "heal must be at most 30days"),
-        (&["run", "--seed", "1", "--set", "shape=3"], "expected names with values"),
-        (&["run", "--scenario", "rolling-nodes", "--nodes", "9"], "the last of 9 at 7m 20s"),
+        (&["run", "--seed", "1", "--set", "shape=3"], "expected a mapping"),
+        (&["run", "--scenario", "rolling-nodes", "--nodes", "9"], "the last of 9 hosts at 7m 20s"),
         (&["run", "--scenario", "node-loss", "--nodes", "1"], "\"node-1\""),
     ] {
         let output = sim(arguments);
         assert_eq!(code(&output), 2, "{arguments:?}: {output:?}");
         // Where a seed takes long, it is told how far they are.
         let said = text(&output.stderr);
-        let said = said.lines().filter(|line| !line.ends_with(" a second")).collect::<Vec<_>>();
+        let said = said.lines().filter(|line| !line.ends_with(" per second")).collect::<Vec<_>>();
         let said = said.join("\n");
         assert_eq!(said.lines().count(), 1, "{arguments:?}: {said}");
         assert!(said.starts_with("pico-sim: ") && said.contains(why), "{arguments:?}: {said}");
@@ -322,11 +322,11 @@ fn both(arguments: &[&str]) -> (String, Value) {
 #[test]
 fn a_run_tells_plain_requests_before_while_and_after_a_zone_is_gone() {
     let (said, object) = both(&["run", "--scenario", "zone-loss"]);
-    for part in ["before the faults", "while they last", "after them", "over 1 s"] {
+    for part in ["before the faults", "during the faults", "after the faults", "over 1 s"] {
         assert!(said.contains(part), "{part:?} is missing in: {said}");
     }
     assert!(said.contains("faults from 30.0 s to 90.0 s"), "{said}");
-    assert!(said.contains("agents or nodes in: zone-1 "), "{said}");
+    assert!(said.contains("agent or node: zone-1 "), "{said}");
     let phases = object["phases"].as_array().expect("a list");
     let [before, during, after] = &phases[..] else { panic!("{object}") };
     let longest = |phase: &Value| phase["took_s"]["longest"].as_f64().expect("a number");
@@ -341,7 +341,10 @@ fn a_run_tells_plain_requests_before_while_and_after_a_zone_is_gone() {
 fn a_run_tells_how_soon_agents_are_back_and_how_evenly_before_all_are_told_to_stop() {
     let (said, object) = both(&["run", "--scenario", "node-loss"]);
     assert!(said.contains("node-1 died at 40.0 s with "), "{said}");
-    assert!(said.contains("the last was back ") && said.contains("5 nodes when the"), "{said}");
+    assert!(
+        said.contains("the last reconnected ") && said.contains("5 nodes at the end"),
+        "{said}"
+    );
     let [gone] = &object["returns"].as_array().expect("a list")[..] else { panic!("{object}") };
     assert_eq!((&gone["node"], &gone["told"]), (&"node-1".into(), &false.into()));
     assert!(gone["agents"].as_u64() > Some(0) && gone["agents"] == gone["back"], "{gone}");
@@ -376,13 +379,10 @@ fn a_story_tells_who_got_the_request_which_faults_strike_it_and_what_each_line_f
     let again = (330..400).map(|number: u32| number.to_string()).find(|number| {
         let said = sim(&[&explain[..], &[number]].concat()).stdout;
         let said = String::from_utf8_lossy(&said);
-        said.matches(" gave it to ").count() == 2 && said.contains("answer of service-0/0")
+        said.matches(" forwarded it to ").count() == 2 && said.contains("response from service-0/0")
     });
     let (said, object) = both(&[&explain[..], &[&again.expect("there is one")]].concat());
-    assert!(
-        said.contains("zone-1 loses its power") && said.contains("closed the tunnel"),
-        "{said}"
-    );
+    assert!(said.contains("zone-1 loses power") && said.contains("closed the tunnel"), "{said}");
     let lines = object["lines"].as_array().expect("a list");
     let last = lines.iter().rfind(|line| line["who"] == "client-0").expect("it has an answer");
     // From the client's answer all the way back to its request.
@@ -406,11 +406,11 @@ fn what_is_broken_is_said_in_words_and_shown_as_the_code_shows_it_with_the_trace
     let (said, object) = both(&["replay", as_text(&file)]);
     let detail = object["broken"]["detail"].as_str().expect("text");
     for text in [said.as_str(), detail] {
-        assert!(text.contains("got ") && text.contains("it was to be: "), "{text}");
+        assert!(text.contains("got ") && text.contains("planned: "), "{text}");
         assert!(!text.contains(" { ") && !text.contains("Plan"), "{text}");
     }
     let traced = text(&sim(&["replay", as_text(&file), "--trace"]).stdout);
-    assert!(traced.contains("seen in: Record {"), "the dump is with the trace");
+    assert!(traced.contains("debug data: Record {"), "the dump is with the trace");
 }
 
 #[test]

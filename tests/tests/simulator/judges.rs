@@ -51,7 +51,7 @@ fn a_cluster_that_stays_in_two_after_heal_is_not_the_truth() {
         case.faults.push(cut("node-0", "node-1,node-2", Span::secs(20), Span::secs(3_000)));
     });
     let detail = objection(run, 3);
-    assert!(detail.contains("misses"), "{detail}");
+    assert!(detail.contains("is missing"), "{detail}");
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_log_that_never_arrives_is_not_the_truth() {
         case.faults.push(Fault::Cut { from, to, both: true, only, at, lasts, flaps: None });
     });
     let detail = objection(run, 3);
-    assert!(detail.contains("knows the log of"), "{detail}");
+    assert!(detail.contains("has replicated the log of"), "{detail}");
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn nodes_that_know_each_other_have_to_when_those_that_could_be_joined_are_gone()
         case.faults.push(cut("node-4", "node-3", Span::secs(15), Span::secs(3_000)));
     });
     let detail = objection(run, 3);
-    assert!(detail.contains("misses"), "{detail}");
+    assert!(detail.contains("is missing"), "{detail}");
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn packets_that_nobody_sent_and_nobody_understands_come_from_strangers() {
     run.warm_up();
     run.world.inject(door(98), door(0), b"nonsense");
     let detail = objection(run, 4);
-    assert!(detail.contains("by nobody"), "{detail}");
+    assert!(detail.contains("no fault injects"), "{detail}");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn whoever_suspects_somebody_was_moved_to_it_if_there_are_strangers_alone() {
         case.faults.push(Fault::Pause { who: "node-0".into(), at, lasts });
     });
     let detail = objection(run, 4);
-    assert!(detail.contains("strangers alone"), "{detail}");
+    assert!(detail.contains("intruders alone"), "{detail}");
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn whoever_suspects_somebody_long_after_heal_is_not_quiet() {
         case.faults.push(Fault::Pause { who: "node-0".into(), at, lasts });
     });
     let detail = objection(run, 5);
-    assert!(detail.contains("nothing is wrong"), "{detail}");
+    assert!(detail.contains("no fault is active"), "{detail}");
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn an_operator_who_waits_for_longer_than_any_time_out_is_told_too_late() {
         case.faults.push(Fault::Pause { who: "node-0".into(), at, lasts });
     });
     let detail = objection(run, 15);
-    assert!(detail.contains("answered 200") || detail.contains("silence"), "{detail}");
+    assert!(detail.contains("answered 200") || detail.contains("timed out"), "{detail}");
 }
 
 #[test]
@@ -166,5 +166,5 @@ fn an_operator_whose_questions_never_end_is_not_told() {
         case.faults.push(cut("operator", "node-0", Span::secs(30), Span::secs(3_000)));
     });
     let detail = objection(run, 15);
-    assert!(detail.contains("never ended"), "{detail}");
+    assert!(detail.contains("never finished"), "{detail}");
 }

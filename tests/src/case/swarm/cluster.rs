@@ -1,14 +1,14 @@
-//! What a swarm draws of clusters: how many nodes there are, and what goes wrong between them.
+//! Generates the cluster part of a random case: the number of nodes and the faults between them.
 //!
-//! All of it comes from streams of its own, so that a seed with one node stands for the same case
-//! whether or not clusters are drawn at all.
+//! These choices use separate RNG streams, so a seed that yields one node produces the same case
+//! whether or not clusters are enabled.
 
 use super::When;
 use crate::case::{Answer, Case, Fault, Intrusion, Join, Shape, Span, Traffic};
 use crate::draw::Draw as _;
 use pico_core::{Dice, Seed};
 
-/// How many nodes: small clusters most often.
+/// Picks a random number of nodes, biased toward small clusters.
 pub(super) fn nodes(root: &Seed, most: usize) -> usize {
     let mut dice = root.fork("nodes").roll();
     let nodes = match dice.below(16) {
@@ -21,7 +21,8 @@ pub(super) fn nodes(root: &Seed, most: usize) -> usize {
     nodes.min(most)
 }
 
-/// How they find each other, and whether they do anything else.
+/// Picks the cluster options: the discovery method, name length, mixed versions and gossip-only
+/// mode.
 pub(super) fn shape(root: &Seed, shape: &mut Shape) {
     let mut dice = root.fork("cluster").roll();
     shape.join = if dice.chance(1, 2) { Join::Name } else { Join::First };
@@ -30,7 +31,7 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape) {
     shape.gossip_only |= dice.chance(1, 6);
 }
 
-/// The kinds of faults that concern nodes among others, so that each can be on or off.
+/// The categories of cluster faults. Each category is enabled or disabled for a whole run.
 #[derive(Clone, Copy)]
 enum Sort {
     Reborn,
@@ -66,9 +67,9 @@ const SORTS: [Sort; 14] = [
     Sort::Names,
 ];
 
-/// What goes wrong between nodes.
+/// Generates the faults between nodes.
 pub(super) fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
-    // By itself, stopping in good order must lose nothing.
+    // Add no faults to a case that tests that graceful shutdown alone loses no requests.
     if super::is_orderly(root) {
         return Vec::new();
     }
@@ -95,7 +96,7 @@ fn fault(case: &Case, on: &[Sort], when: &When, dice: &mut Dice) -> Vec<Fault> {
     let (all, nodes) = (Traffic::All, || "nodes".to_owned());
     match *dice.pick(on) {
         Sort::Reborn => {
-            // So soon that nobody has missed it.
+            // Restart the node before the other nodes declare it dead.
             let back = Some(Span::millis(dice.between(50, 4_000)));
             let who = if dice.chance(1, 8) { nodes() } else { who };
             vec![Fault::Crash { who, at, back, renamed: false }]
@@ -120,7 +121,7 @@ fn fault(case: &Case, on: &[Sort], when: &When, dice: &mut Dice) -> Vec<Fault> {
             let (one, rest) = parts(case.shape.nodes, dice);
             cut(one, rest, true, all, None)
         }
-        // Everybody else still reaches both.
+        // All other nodes can still reach both nodes of the pair.
         Sort::Pair => cut(who, other, true, all, None),
         Sort::OneWay => {
             let to = if dice.chance(1, 2) { nodes() } else { other };
@@ -151,14 +152,15 @@ fn fault(case: &Case, on: &[Sort], when: &When, dice: &mut Dice) -> Vec<Fault> {
     }
 }
 
-/// Two different nodes of at least two.
+/// Picks two different nodes. `nodes` must be at least 2.
 fn two(nodes: usize, dice: &mut Dice) -> [String; 2] {
     let one = dice.index(nodes);
     let other = (one + 1 + dice.index(nodes - 1)) % nodes;
     [one, other].map(|at| format!("node-{at}"))
 }
 
-/// Some nodes, and others; perhaps some more that are in neither part and reach both.
+/// Splits the nodes into the two sides of a partition. Sometimes one node is on neither side and
+/// can reach both.
 fn parts(nodes: usize, dice: &mut Dice) -> (String, String) {
     let bridged = nodes > 2 && dice.chance(1, 3);
     let cut = 1 + dice.index(nodes - 1 - usize::from(bridged));

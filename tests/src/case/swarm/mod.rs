@@ -1,4 +1,4 @@
-//! Cases drawn from a seed.
+//! Generates random cases from a seed (swarm testing).
 
 mod cluster;
 mod tls;
@@ -8,36 +8,36 @@ use super::{Answer, Case, Chance, Fault, Kind, Link, Load, Shape, Span, Way};
 use crate::draw::Draw as _;
 use pico_core::{Dice, Seed};
 
-/// From what swarm mode draws: how large cases may be, and what may go wrong in them.
+/// The bounds for generated cases: their maximum size and number of faults.
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    /// The largest shape; each count is drawn between 1 and what it says. Nodes do nothing but
-    /// gossip if it says so.
+    /// The largest topology. Each count is chosen between 1 and the value given here. If
+    /// `gossip_only` is set, it applies to every case.
     pub most: Shape,
-    /// So many nodes, whatever the largest shape says.
+    /// A fixed number of nodes that overrides `most.nodes`.
     pub nodes: Option<usize>,
-    /// The largest load.
+    /// The largest workload.
     pub load: Load,
-    /// At most so many faults.
+    /// The maximum number of faults.
     pub faults: u64,
-    /// When everything heals.
+    /// The time at which all faults heal.
     pub heal: Span,
 }
 
 impl Swarm {
-    /// Nothing goes wrong but what clients and services do.
+    /// Returns bounds without injected faults. Clients and services can still misbehave.
     pub fn calm() -> Self {
         Self { faults: 0, ..Self::rough() }
     }
 
-    /// Everything may go wrong.
+    /// Returns bounds that allow every kind of fault.
     pub fn rough() -> Self {
         let most =
             Shape { nodes: 16, workers: 3, endpoints: 3, lanes: 4, zones: 2, ..Shape::default() };
         Self { most, nodes: None, load: Load::default(), faults: 12, heal: Span::secs(60) }
     }
 
-    /// With so many nodes.
+    /// Fixes the number of nodes.
     #[must_use]
     pub fn of(self, nodes: usize) -> Self {
         Self { nodes: Some(nodes), ..self }
@@ -45,8 +45,8 @@ impl Swarm {
 }
 
 impl Case {
-    /// The case that `seed` stands for: each kind of fault and of request is on or off for a
-    /// whole run.
+    /// Generates the case for `seed`. Each kind of fault and request is randomly enabled or
+    /// disabled for the whole run.
     pub fn swarm(seed: u64, swarm: &Swarm) -> Self {
         let root = Seed::from_u64(seed).fork("case");
         let mut dice = root.fork("shape").roll();
@@ -72,8 +72,8 @@ impl Case {
         let stormy = swarm.faults > 0;
         let link = link(&mut root.fork("link").roll(), stormy);
         let warm = match (shape.nodes, shape.balancer) {
-            // Nodes find each other before a balancer finds them, and agents by it. Sometimes they
-            // only just have.
+            // The nodes must form a cluster before the load balancer, and then the agents, can
+            // reach them. Some cases leave barely enough time for that.
             (2.., true) => Span::secs(16),
             (2.., false) if root.fork("warm").roll().chance(1, 2) => Span::secs(15),
             (2.., false) | (_, true) => Span::secs(5),
@@ -86,14 +86,14 @@ impl Case {
         Self { faults, ..case }
     }
 
-    /// Has go wrong what is drawn from its seed, in place of what went wrong in it before.
+    /// Replaces the faults of the case with faults generated from its seed.
     pub fn draw_faults(&mut self, swarm: &Swarm) {
         let root = Seed::from_u64(self.seed).fork("case");
         self.faults = all_faults(self, swarm.faults, &root);
     }
 }
 
-/// What goes wrong with hosts and links, and then what goes wrong between nodes.
+/// Generates host and link faults, followed by cluster, TLS and token faults.
 fn all_faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     let mut all = faults(case, most, root);
     all.extend(cluster::faults(case, most, root));
@@ -108,14 +108,15 @@ fn all_faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
 
 fn shape(dice: &mut Dice, most: &Shape) -> Shape {
     let mut up_to = |most: usize| 1 + dice.index(most);
-    // Nodes are drawn apart; one is, so that what follows stays where it was.
+    // The node count comes from a separate RNG stream. This draw remains so that existing seeds
+    // keep producing the same values below.
     let nodes = up_to(1);
     let (agents, clients) = (up_to(most.agents), up_to(most.clients));
     let (endpoints, lanes) = (up_to(agents.min(most.endpoints)), up_to(most.lanes));
     let (workers, zones) = (up_to(usize::from(most.workers)), up_to(most.zones));
     Shape {
         nodes,
-        workers: u16::try_from(workers).expect("at most as many as the largest shape has"),
+        workers: u16::try_from(workers).expect("the count is at most `most.workers`"),
         agents,
         endpoints,
         clients,
@@ -130,7 +131,8 @@ fn shape(dice: &mut Dice, most: &Shape) -> Shape {
 }
 
 fn load(dice: &mut Dice, most: &Load) -> Load {
-    // Who has no token is drawn apart, so that what follows stays where it was.
+    // `Kind::Unauthorized` comes from a separate RNG stream, so that existing seeds keep producing
+    // the same values below.
     let kinds = most.kinds.iter().filter(|kind| **kind != Kind::Unauthorized);
     let kinds = kinds.copied().filter(|_| dice.chance(1, 2)).collect();
     let every = if dice.chance(1, 4) { Span::millis(20) } else { most.every };
@@ -149,7 +151,7 @@ fn link(dice: &mut Dice, stormy: bool) -> Link {
     Link { latency, jitter, loss, rate, ..Link::default() }
 }
 
-/// The kinds of faults, so that each can be on or off.
+/// The categories of host and link faults. Each category is enabled or disabled for a whole run.
 #[derive(Clone, Copy)]
 enum Sort {
     Crash,
@@ -185,7 +187,7 @@ const SORTS: [Sort; 14] = [
     Sort::Names,
 ];
 
-/// Whether all that goes wrong is that hosts are told to stop.
+/// Returns whether graceful shutdowns are the only faults in this seed's case.
 fn is_orderly(root: &Seed) -> bool {
     root.fork("order").roll().chance(1, 8)
 }
@@ -193,7 +195,7 @@ fn is_orderly(root: &Seed) -> bool {
 fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     let mut dice = root.fork("kinds").roll();
     let mut on: Vec<Sort> = SORTS.into_iter().filter(|_| dice.chance(1, 3)).collect();
-    // By itself, stopping in good order must lose nothing.
+    // These cases test that graceful shutdown alone loses no requests.
     if is_orderly(root) {
         on = vec![Sort::Stop];
     }
@@ -206,15 +208,17 @@ fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     (0..count).map(draw).collect()
 }
 
-/// When something goes wrong, and for how long.
+/// The start time and duration of a fault.
 struct When {
     at: Span,
     lasts: Span,
 }
 
 impl When {
-    /// Most of what there is to disturb happens in the first seconds: of the processes in half of
-    /// all cases, and of the requests in the others. Something is left of the time until heal.
+    /// Picks a start time and a duration that end before `heal`.
+    ///
+    /// Most activity happens in the first seconds, so the start time is biased toward process
+    /// startup in half of the cases and toward the first requests in the other half.
     fn draw(case: &Case, dice: &mut Dice, begins: &mut Dice) -> Self {
         let heal = case.heal.0;
         let latest = *dice.pick(&[heal / 20, heal / 4, heal]);
@@ -232,7 +236,7 @@ fn fault(case: &Case, on: &[Sort], when: &When, dice: &mut Dice) -> Fault {
     let When { at, lasts } = *when;
     let back = dice.chance(3, 4).then_some(lasts);
     let server = |dice: &mut Dice| host(case, &["node", "agent"], dice);
-    // Nodes that are alone dial nobody.
+    // A single node makes no outgoing connections.
     let diallers: &[&str] = if case.shape.nodes > 1 {
         &["agent", "agent", "client", "node"]
     } else {
@@ -279,7 +283,7 @@ fn fault(case: &Case, on: &[Sort], when: &When, dice: &mut Dice) -> Fault {
     }
 }
 
-/// One of the hosts of these roles, or sometimes all of one.
+/// Picks a random host with one of the given roles, or sometimes the whole group of that role.
 fn host(case: &Case, roles: &[&'static str], dice: &mut Dice) -> String {
     let role = *dice.pick(roles);
     let hosts = case.shape.hosts();
@@ -288,7 +292,7 @@ fn host(case: &Case, roles: &[&'static str], dice: &mut Dice) -> String {
     };
     let mut hosts = of(role);
     if hosts.is_empty() {
-        // Where nodes do nothing but gossip there is nobody else.
+        // A gossip-only case has no hosts other than nodes.
         hosts = of("node");
     }
     let role = hosts[0].role.name();

@@ -1,5 +1,5 @@
-//! What a swarm draws of TLS, from streams of its own: certificates that are renewed under load,
-//! and dates by which none of them holds. Handshakes are stalled and cut by what befalls streams.
+//! Generates TLS faults from separate RNG streams: certificate renewals under load, and wrong dates
+//! that make certificates invalid. The general stream faults cover stalled and reset handshakes.
 
 use super::{When, host, is_orderly};
 use crate::case::{Case, Fault, Span};

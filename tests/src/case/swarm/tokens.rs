@@ -1,12 +1,13 @@
-//! What a swarm draws of tokens, from streams of its own: how long they hold, who has none, and whose
-//! are revoked.
+//! Generates token settings and faults from separate RNG streams: token lifetimes, requests without
+//! a valid token, and revocations.
 
 use super::{When, host, is_orderly};
 use crate::case::{Case, Fault, Kind, Load, Shape, Span};
 use crate::draw::Draw as _;
 use pico_core::Seed;
 
-/// Has the ports of nodes ask for tokens, of which some end while the run goes on.
+/// Enables token authentication in a quarter of the cases. Some lifetimes are short enough that
+/// tokens expire during the run.
 pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
     let mut dice = root.fork("tokens").roll();
     if !shape.gossip_only && dice.chance(1, 4) {

@@ -1,4 +1,4 @@
-//! How fast news travels among nodes, beside what is promised of it.
+//! Benchmarks of the gossip protocol, compared with its performance targets.
 
 use super::super::progress::shown;
 use super::super::{Context, Refusal, Verdict};
@@ -12,36 +12,37 @@ use core::time::Duration;
 use pico_core::gossip;
 use serde_json::json;
 
-/// What is measured of gossip.
+/// A gossip benchmark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Scenario {
-    /// As [`measure`] does it.
+    /// Measures how long an operation takes, using [`measure`].
     Spans(Subject),
-    /// Bytes a second in which nothing happens for so long.
+    /// Measures the bytes per second that a node of an idle cluster sends, over the given duration.
     Idle(Duration),
-    /// Healthy nodes that are held dead while others are slow for so long.
+    /// Counts the healthy nodes that are declared dead while other nodes are slow, over the given
+    /// duration.
     SlowNodes(Duration),
-    /// Nodes that are held dead in so long and are not.
+    /// Counts the live nodes that are wrongly declared dead, over the given duration.
     FalseDeaths(Duration),
-    /// Bytes of memory for each of so many endpoints of each node.
+    /// Measures the memory per endpoint, with the given number of endpoints per node.
     Memory(usize, Names),
 }
 
-/// How much there is of what is measured.
+/// The size parameters of a gossip benchmark.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sizes {
-    /// Endpoints of each node before anything is measured.
+    /// The initial number of endpoints per node.
     pub(super) endpoints: Option<usize>,
-    /// What they are called.
+    /// How the endpoints are named.
     pub(super) names: Names,
-    /// Changes a second.
+    /// The number of endpoint changes per second.
     pub(super) changes: u64,
-    /// How long it is watched what happens by itself.
+    /// How long the cluster is observed in benchmarks that count events or bytes.
     pub(super) watch: Duration,
 }
 
 impl Scenario {
-    /// The one that is called so.
+    /// Returns the benchmark with the given name.
     pub(super) fn of(name: &str, sizes: &Sizes) -> Option<Self> {
         Some(match name {
             "convergence" => Self::Spans(Subject::Convergence),
@@ -64,8 +65,8 @@ impl Scenario {
         })
     }
 
-    /// The most that is promised, in milliseconds at 99 %, for so many nodes; nothing is of
-    /// other numbers, or of more loss.
+    /// Returns the target for the 99th percentile, in milliseconds. Targets exist only for 10, 100
+    /// and 1,000 nodes.
     fn target(self, nodes: usize, loss: Chance) -> Option<u64> {
         let Self::Spans(subject) = self else { return None };
         let at = [10, 100, 1_000].iter().position(|of| *of == nodes)?;
@@ -81,10 +82,11 @@ impl Scenario {
         row.get(at).copied()
     }
 
-    /// What theory says of it, in milliseconds, as a check on the simulator itself: rumours of
-    /// push and pull take log2 N + ln N rounds (Karp et al., 2000), here of the 20 ms for which
-    /// ops are gathered; somebody probes one that is dead within e / (e - 1) periods (SWIM,
-    /// section 3), and suspects it as soon as the probe has failed.
+    /// Returns the theoretical duration in milliseconds, as a sanity check of the simulator.
+    ///
+    /// Push-pull rumor spreading takes log2 N + ln N rounds (Karp et al., 2000), and a round here
+    /// is the 20 ms for which operations are batched. Some node probes a dead node within e /
+    /// (e - 1) protocol periods (SWIM, section 3) and suspects it as soon as the probe fails.
     fn theory(self, nodes: usize) -> Option<u64> {
         let Self::Spans(subject) = self else { return None };
         let pace = gossip::Pace::default();
@@ -109,7 +111,7 @@ pub(super) fn carry_out(
     seeds: &[u64],
 ) -> Result<Verdict, Refusal> {
     if nodes.iter().any(|nodes| *nodes < 2) {
-        return Err(Refusal::Usage("expected 2 nodes or more".into()));
+        return Err(Refusal::Usage("--nodes must be at least 2 for a gossip benchmark".into()));
     }
     if let Scenario::Memory(endpoints, names) = scenario {
         return nodes.iter().try_fold(Verdict::Held, |held, nodes| {
@@ -129,18 +131,21 @@ pub(super) fn carry_out(
                 Scenario::Idle(lasts) => {
                     let most = idle_target(*nodes);
                     let of = |setting: &Setting| idle(setting, lasts);
-                    tell_number(context, "bytes/s of each", &settings, of, most)?;
+                    let label = "bytes/s per node";
+                    tell_number(context, "bytes/s of each", label, &settings, of, most)?;
                 }
                 Scenario::SlowNodes(lasts) => {
                     let of = |setting: &Setting| slow_nodes(setting, *nodes / 8, lasts) as u64;
-                    tell_number(context, "healthy held dead", &settings, of, Some(0))?;
+                    let label = "healthy nodes declared dead";
+                    tell_number(context, "healthy held dead", label, &settings, of, Some(0))?;
                 }
                 Scenario::FalseDeaths(lasts) => {
                     let of = |setting: &Setting| false_deaths(setting, lasts) as u64;
                     let runs = settings.len() as u64;
                     let hours = lasts.as_secs() * *nodes as u64 * runs / 3_600;
                     let what = format!("held dead in {hours} node-hours");
-                    tell_number(context, &what, &settings, of, Some(0))?;
+                    let label = format!("false deaths in {hours} node-hours");
+                    tell_number(context, &what, &label, &settings, of, Some(0))?;
                 }
                 Scenario::Memory(..) => {}
             }
@@ -162,7 +167,7 @@ fn tell_spans(
     let unfinished = settings.len() - samples.len();
     let mut spans: Vec<Duration> = samples.iter().flat_map(|sample| sample.spans.clone()).collect();
     spans.sort();
-    // The least of which so many of 100 are no more (nearest rank).
+    // Compute percentiles with the nearest-rank method.
     let rank = |part: usize| (spans.len() * part).div_ceil(100).saturating_sub(1);
     let at = |part: usize| spans.get(rank(part)).copied().unwrap_or_default();
     let [median, late] = [at(50), at(99)].map(|span| u64::try_from(span.as_millis()).unwrap_or(0));
@@ -171,10 +176,10 @@ fn tell_spans(
     let text = || {
         let told = told(target.map(|target| format!("{target} ms")), met);
         let amounts: String = amounts.iter().map(Amount::text).collect();
-        let theory = theory.map_or(String::new(), |span| format!("  in theory {span} ms"));
+        let theory = theory.map_or(String::new(), |span| format!("  theoretical {span} ms"));
         format!(
-            "{nodes} nodes, loss {}: {median} ms (median), {late} ms (99 %), \
-             {} spans, {unfinished} without end{theory}{told}{amounts}",
+            "{nodes} nodes, loss {}: {median} ms (median), {late} ms (p99), {} samples, \
+             {unfinished} unfinished{theory}{told}{amounts}",
             percent(loss),
             spans.len()
         )
@@ -198,31 +203,44 @@ fn tell_spans(
     context.say(text, value)
 }
 
-/// What something cost beside the time that it took, at most in all runs.
+/// A cost other than time, such as bytes sent. The value is the maximum over all runs.
 struct Amount {
+    /// The cost's identifier in `--json` output.
     what: &'static str,
+    /// The cost's name in text output.
+    label: &'static str,
     number: u64,
     target: Option<u64>,
 }
 
 impl Amount {
-    /// What there is to tell of a subject.
+    /// Returns the costs to report for a benchmark.
     fn all(subject: Subject, nodes: usize, samples: &[Sample]) -> Vec<Self> {
         let most = |of: fn(&Sample) -> u64| samples.iter().map(of).max().unwrap_or_default();
         match subject {
             Subject::Churn { rate, .. } => {
-                // So much at so many changes; nothing is promised of fewer.
+                // The bandwidth target applies only to 1,000 nodes at 5,000 changes per second.
                 let target = (nodes == 1_000 && rate == 5_000).then_some(CHURN_BYTES);
                 let number = most(|sample| sample.bytes_s);
-                vec![Self { what: "bytes/s of each", number, target }]
+                vec![Self { what: "bytes/s of each", label: "bytes/s per node", number, target }]
             }
             Subject::Join(..) => {
                 let endpoints = most(|sample| sample.endpoints as u64);
                 let target = (endpoints >= MILLION).then(|| endpoints * JOIN_BYTES);
                 let (ready, whole) = (most(|one| one.joined[0]), most(|one| one.joined[1]));
                 vec![
-                    Self { what: "bytes until it is ready", number: ready, target: None },
-                    Self { what: "until all know everything", number: whole, target },
+                    Self {
+                        what: "bytes until it is ready",
+                        label: "bytes until ready",
+                        number: ready,
+                        target: None,
+                    },
+                    Self {
+                        what: "until all know everything",
+                        label: "bytes until converged",
+                        number: whole,
+                        target,
+                    },
                 ]
             }
             Subject::Convergence | Subject::Suspicion | Subject::Detection | Subject::Heal(_) => {
@@ -237,11 +255,11 @@ impl Amount {
 
     fn text(&self) -> String {
         let told = told(self.target.map(|target| target.to_string()), self.met());
-        format!("  {} {}{told}", self.number, self.what)
+        format!("  {} {}{told}", self.number, self.label)
     }
 
     fn value(&self) -> serde_json::Value {
-        let Self { what, number, target } = self;
+        let Self { what, number, target, .. } = self;
         json!({ "what": what, "number": number, "target": target, "met": self.met() })
     }
 }
@@ -253,14 +271,18 @@ fn tell_memory(
     names: Names,
 ) -> Result<(), Refusal> {
     let Some(memory) = memory(nodes, endpoints, names) else {
-        return Err(Refusal::Usage("expected endpoints, and a system that tells of memory".into()));
+        return Err(Refusal::Usage(
+            "cannot measure memory: --endpoints must be at least 1, and the operating system must \
+             report memory usage"
+                .into(),
+        ));
     };
     let (what, number, target) = ("bytes for an endpoint", memory.directory, Some(ENDPOINT_BYTES));
-    let amount = Amount { what, number, target };
+    let amount = Amount { what, label: "bytes per endpoint", number, target };
     let text = || {
         let routes = memory.routes;
         let total = nodes * endpoints;
-        format!("{total} endpoints of {nodes} nodes:{}  {routes} in routes", amount.text())
+        format!("{total} endpoints on {nodes} nodes:{}  {routes} in routes", amount.text())
     };
     let value = || {
         json!({
@@ -273,16 +295,18 @@ fn tell_memory(
     context.say(text, value)
 }
 
-/// The most bytes a second that are promised of a cluster in which nothing happens.
+/// Returns the target for the bytes per second that each node of an idle cluster sends.
 fn idle_target(nodes: usize) -> Option<u64> {
     let rows = [(10, 800), (100, 1_200), (1_000, 1_500)];
     rows.into_iter().find(|(of, _)| *of == nodes).map(|(_, most)| most)
 }
 
-/// Tells the highest of what came of all runs.
+/// Prints the maximum of a measurement over all runs. The measurement is named `what` in JSON
+/// output and `label` in text output.
 fn tell_number(
     context: &Context,
     what: &str,
+    label: &str,
     settings: &[Setting],
     of: impl Fn(&Setting) -> u64,
     target: Option<u64>,
@@ -292,7 +316,7 @@ fn tell_number(
     let met = target.map(|target| number <= target);
     let text = || {
         let told = told(target.map(|target| target.to_string()), met);
-        format!("{nodes} nodes, loss {}: {number} {what}{told}", percent(loss))
+        format!("{nodes} nodes, loss {}: {number} {label}{told}", percent(loss))
     };
     let value = || {
         json!({
@@ -308,7 +332,7 @@ fn tell_number(
     context.say(text, value)
 }
 
-/// What was promised, and whether that was kept.
+/// Formats a target and whether it was met.
 fn told(target: Option<String>, met: Option<bool>) -> String {
     match (target, met) {
         (Some(target), Some(true)) => format!("  target {target}: met"),
@@ -321,15 +345,15 @@ fn percent(loss: Chance) -> String {
     format!("{} %", loss.millionths() / 10_000)
 }
 
-/// Endpoints of each node that another joins, or that one holds, unless told otherwise.
+/// The default numbers of endpoints per node for the `join` and `memory` benchmarks.
 const JOINED_ENDPOINTS: usize = 1_000;
 const HELD_ENDPOINTS: usize = 100_000;
-/// What is promised of endpoints, from so many on: bytes of each on the wire for a node that
-/// joins, and bytes in memory.
+/// The targets per endpoint: bytes transferred when a node joins, which applies from a million
+/// endpoints upward, and bytes of memory.
 const MILLION: u64 = 1_000_000;
 const JOIN_BYTES: u64 = 20;
 const ENDPOINT_BYTES: u64 = 96;
-/// Bytes a second of each of 1,000 nodes at 5,000 changes a second.
+/// The target for the bytes per second that each of 1,000 nodes sends at 5,000 changes per second.
 const CHURN_BYTES: u64 = 1_000_000;
-/// How long a cluster is cut in two before it heals.
+/// The duration of the partition in the `heal` benchmark.
 const CUT: Duration = Duration::from_mins(2);
