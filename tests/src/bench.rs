@@ -110,7 +110,7 @@ fn load(case: Case) -> Result<Sample, Void> {
     let meter = Meter::start(&run.world);
     run.disturb();
     let sample = meter.stop(&run.world);
-    sound(&run)?;
+    ensure_no_violation(&run)?;
     Ok(Sample { answered: answered(&run), ..sample })
 }
 
@@ -123,7 +123,7 @@ fn swarm(seeds: u64) -> Result<Sample, Void> {
         all.cpu += cpu().saturating_sub(begun);
         all.simulated += run.world.now().since(Instant::ZERO);
         all.events += run.world.events();
-        sound(&run)?;
+        ensure_no_violation(&run)?;
     }
     Ok(all)
 }
@@ -136,7 +136,7 @@ fn answered(run: &Run) -> u64 {
 }
 
 /// Rejects a run that an invariant violation ended early.
-fn sound(run: &Run) -> Result<(), Void> {
+fn ensure_no_violation(run: &Run) -> Result<(), Void> {
     let broken = run.broken().map(|broken| format!("the benchmark was aborted: {broken}"));
     broken.map_or(Ok(()), |why| Err(Void(why)))
 }

@@ -43,7 +43,7 @@ struct Search<F> {
 
 impl<F: FnMut(&Case) -> bool> Search<F> {
     /// Adopts `smaller` as the current case if it also fails. Returns whether it was adopted.
-    fn offer(&mut self, mut smaller: Case) -> bool {
+    fn try_candidate(&mut self, mut smaller: Case) -> bool {
         let shape = smaller.shape.clone();
         smaller.faults.retain(|fault| fault.names().iter().all(|name| shape.knows(name)));
         // Do not leave an endpoint without an agent: that would cause a different failure.
@@ -67,7 +67,7 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
     }
 
     /// Removes as many of `items` as possible, in chunks of decreasing size (delta debugging).
-    fn thin<T: Clone>(&mut self, mut items: Vec<T>, put: impl Fn(&mut Case, &[T])) {
+    fn remove_chunks<T: Clone>(&mut self, mut items: Vec<T>, put: impl Fn(&mut Case, &[T])) {
         let mut piece = items.len();
         while piece > 0 {
             let mut at = 0;
@@ -75,7 +75,7 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
                 let end = (at + piece).min(items.len());
                 let mut fewer = items.clone();
                 fewer.drain(at..end);
-                if self.offer(self.with(|case| put(case, &fewer))) {
+                if self.try_candidate(self.with(|case| put(case, &fewer))) {
                     items = fewer;
                 } else {
                     at = end;
@@ -87,14 +87,14 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
 
     fn faults(&mut self) {
         let faults = self.case.faults.clone();
-        self.thin(faults, |case, fewer| case.faults = fewer.to_vec());
+        self.remove_chunks(faults, |case, fewer| case.faults = fewer.to_vec());
     }
 
     fn requests(&mut self) {
         let load = &self.case.load;
         let ids: Vec<u64> = load.ids(false).chain(load.ids(true)).collect();
         // Keep at least one request, because an empty `only` set selects all requests.
-        self.thin(ids, |case, fewer| {
+        self.remove_chunks(ids, |case, fewer| {
             if !fewer.is_empty() {
                 case.load.only = fewer.iter().copied().collect();
             }
@@ -103,7 +103,7 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
 
     fn kinds(&mut self) {
         let kinds: Vec<Kind> = self.case.load.kinds.iter().copied().collect();
-        self.thin(kinds, |case, fewer| {
+        self.remove_chunks(kinds, |case, fewer| {
             case.load.kinds = fewer.iter().copied().collect::<BTreeSet<_>>();
         });
     }
@@ -127,11 +127,11 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
             |case, value| case.shape.workers = u16::try_from(value).unwrap_or(1),
             |case| usize::from(case.shape.workers),
         );
-        self.offer(self.with(|case| case.shape.balancer = false));
+        self.try_candidate(self.with(|case| case.shape.balancer = false));
         let usual = Shape::default();
-        self.offer(self.with(|case| case.shape.window_bytes = usual.window_bytes));
-        self.offer(self.with(|case| case.shape.outbox_bytes = usual.outbox_bytes));
-        self.offer(self.with(|case| case.shape.drain_delay = Span::default()));
+        self.try_candidate(self.with(|case| case.shape.window_bytes = usual.window_bytes));
+        self.try_candidate(self.with(|case| case.shape.outbox_bytes = usual.outbox_bytes));
+        self.try_candidate(self.with(|case| case.shape.drain_delay = Span::default()));
     }
 
     /// Minimizes a count by repeatedly trying 1, half the count, and the count minus one.
@@ -140,8 +140,9 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
             let count = now(&self.case);
             let tries = [1, count / 2, count.saturating_sub(1)];
             let better = tries.into_iter().filter(|less| *less >= 1 && *less < count);
-            let taken =
-                better.into_iter().any(|less| self.offer(self.with(|case| put(case, less))));
+            let taken = better
+                .into_iter()
+                .any(|less| self.try_candidate(self.with(|case| put(case, less))));
             if !taken {
                 return;
             }
@@ -149,13 +150,13 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
     }
 
     fn weaken(&mut self) {
-        self.offer(self.with(|case| case.link = Link::default()));
-        self.offer(self.with(|case| case.link.loss = Link::default().loss));
-        self.offer(self.with(|case| case.link.rate = 0));
-        self.offer(self.with(|case| case.load.every = Span::default()));
+        self.try_candidate(self.with(|case| case.link = Link::default()));
+        self.try_candidate(self.with(|case| case.link.loss = Link::default().loss));
+        self.try_candidate(self.with(|case| case.link.rate = 0));
+        self.try_candidate(self.with(|case| case.load.every = Span::default()));
         for body_bytes in [100, 10_000] {
             if body_bytes < self.case.load.body_bytes {
-                self.offer(self.with(|case| case.load.body_bytes = body_bytes));
+                self.try_candidate(self.with(|case| case.load.body_bytes = body_bytes));
             }
         }
         for at in 0..self.case.faults.len() {
@@ -166,7 +167,7 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
                             *place = weaker;
                         }
                     };
-                    if !self.offer(self.with(put)) {
+                    if !self.try_candidate(self.with(put)) {
                         break;
                     }
                 }

@@ -60,7 +60,7 @@ impl Case {
     pub fn parse(text: &str) -> Result<Self, CaseError> {
         let options = serde_saphyr::options! { with_snippet: false };
         let case: Self = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
-            CaseError::Text(match blame(text) {
+            CaseError::Text(match first_invalid_key(text) {
                 Some(key) => format!("{key}: {}", plain(&error.to_string())),
                 None => plain(&error.to_string()),
             })
@@ -189,7 +189,7 @@ fn plain(why: &str) -> String {
 }
 
 /// Returns the key of the first value in `text` that fails to deserialize.
-fn blame(text: &str) -> Option<String> {
+fn first_invalid_key(text: &str) -> Option<String> {
     let all: Value = serde_saphyr::from_str(text).ok()?;
     let usual = serde_json::to_value(Case::default()).ok()?;
     for (name, value) in all.as_object()? {

@@ -1,6 +1,6 @@
 //! Invariant 6: every request gets a response or a clean error.
 
-use super::{Broken, Invariant, Judge as Look, New};
+use super::{Broken, Cursor, Invariant, Judge};
 use crate::actors::{Client, Outcome, Plan, Record};
 use crate::case::{Chance, Kind, Role};
 use crate::explain::words;
@@ -10,15 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks that every request finishes exactly once, with an outcome that the faults permit.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    new: New,
+pub(super) struct Checker {
+    new: Cursor,
     ended: BTreeMap<u64, u32>,
     /// The requests that are allowed to fail because of their own client or service, or because of
     /// an earlier request on the same connection.
     excused: BTreeSet<u64>,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 6,
@@ -37,7 +37,7 @@ impl Look for Judge {
                 if before || fails(&run.work.plan(record.id)) {
                     self.excused.insert(record.id);
                 }
-                self.fair(run, life, record)?;
+                self.check_outcome(run, life, record)?;
                 // The failure may have closed the connection, which excuses requests pipelined
                 // after this one.
                 if !matches!(record.outcome, Outcome::Complete { .. }) {
@@ -62,35 +62,37 @@ impl Look for Judge {
     }
 }
 
-impl Judge {
+impl Checker {
     /// Checks that the outcome of a request is permitted in this run.
-    fn fair(&self, run: &Run, life: &Life, record: &Record) -> Result<(), Broken> {
+    fn check_outcome(&self, run: &Run, life: &Life, record: &Record) -> Result<(), Broken> {
         let plan = run.work.plan(record.id);
         let seat = life.seats[0];
         let hit = run.world.net().was_hit(seat, record.conn)
             || record.tried.iter().any(|conn| run.world.net().was_hit(seat, *conn));
         let late = record.id >= run.case.load.requests;
         let excused = self.excused.contains(&record.id);
-        let wild = (!run.is_calm() || run.is_cold()) && (!late || !reachable(run, &plan));
-        let may_fail = wild || excused;
-        let fair = match &record.outcome {
+        let disrupted = (!run.is_calm() || run.is_cold()) && (!late || !reachable(run, &plan));
+        let may_fail = disrupted || excused;
+        let permitted = match &record.outcome {
             Outcome::Complete { .. } => true,
-            Outcome::Error { status, code } => known(*status, code) && may_fail,
+            Outcome::Error { status, code } => is_defined_error(*status, code) && may_fail,
             // The response may have started at the node even if the client received no headers.
             Outcome::Broken { begun, .. } => {
-                wild || (excused && (*begun || saw(run, record.id) || record.behind.is_some()))
+                disrupted
+                    || (excused
+                        && (*begun || reached_service(run, record.id) || record.behind.is_some()))
             }
             Outcome::Unreachable => !run.is_calm() && (!late || !reachable(run, &plan)),
             // The load balancer has no timeouts, and a machine without power sends nothing.
             Outcome::Silence => {
                 let gone = |life: &Life| life.ended.is_some_and(|ended| ended >= record.began);
                 let silent = run.case.shape.balancer || run.cast.of(Role::Node).any(gone);
-                (hit || silent) && wild
+                (hit || silent) && disrupted
             }
             Outcome::Aborted => plan.is(Kind::ClientAborts),
             Outcome::Wrong(_) => false,
         };
-        if fair {
+        if permitted {
             return Ok(());
         }
         let broken = self.broken(run, words::verdict(record, &plan)).of_request(record.id);
@@ -122,12 +124,12 @@ fn reachable(run: &Run, plan: &Plan) -> bool {
 }
 
 /// Returns whether any service received the request.
-fn saw(run: &Run, id: u64) -> bool {
+fn reached_service(run: &Run, id: u64) -> bool {
     super::services(run).any(|(_, service)| service.arrivals().iter().any(|a| a.id == id))
 }
 
 /// Returns whether Pico defines an error with this status and code.
-fn known(status: u16, code: &str) -> bool {
+fn is_defined_error(status: u16, code: &str) -> bool {
     let fits = |reason: &Reason| {
         let told = reason.told();
         told.status == status && (told.code == code || code.is_empty())

@@ -1,6 +1,6 @@
 //! Invariant 17: tokens determine who is served.
 
-use super::{Broken, Invariant, Judge as Look, New};
+use super::{Broken, Cursor, Invariant, Judge};
 use crate::actors::{Client, Outcome, Record};
 use crate::case::{Fault, Kind, Role};
 use crate::explain::words;
@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 
 /// Checks which requests reach services, which are rejected, and which agents keep their tunnels.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    arrivals: New,
-    records: New,
+pub(super) struct Checker {
+    arrivals: Cursor,
+    records: Cursor,
     read: usize,
     tunnels: BTreeMap<SeatId, Tunnels>,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 17,
@@ -57,20 +57,20 @@ impl Look for Judge {
                 }
             }
         }
-        self.revoked(run)
+        self.check_revocations(run)
     }
 }
 
-impl Judge {
+impl Checker {
     /// Checks that no agent keeps a tunnel after its token was revoked.
-    fn revoked(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check_revocations(&mut self, run: &Run) -> Result<(), Broken> {
         let notes = run.world.notes();
         for (_, seat, note) in notes.get(self.read..).unwrap_or_default() {
             self.tunnels.entry(*seat).or_default().hear(note);
         }
         self.read = notes.len();
         let now = run.world.now();
-        let due = |at| now > at + HEEDED;
+        let due = |at| now > at + REVOCATION_DEADLINE;
         for ended in run.ended_tokens().iter().filter(|one| due(one.at) && now < one.until) {
             let agent = run.cast.now(ended.who).filter(|life| life.born < ended.at);
             let Some(seat) = agent.map(|life| life.seats[0]).filter(|_| is_plain(run)) else {
@@ -105,4 +105,4 @@ fn is_plain(run: &Run) -> bool {
 }
 
 /// The time within which all nodes must enforce a revocation.
-const HEEDED: Duration = Duration::from_secs(3);
+const REVOCATION_DEADLINE: Duration = Duration::from_secs(3);

@@ -1,6 +1,6 @@
 //! Invariant 10: buffers are bounded, and a stalled stream does not block other streams.
 
-use super::{Broken, Invariant, Judge as Look, New};
+use super::{Broken, Cursor, Invariant, Judge};
 use crate::actors::Client;
 use crate::case::{Kind, Link, Role, Span};
 use crate::explain::words;
@@ -10,11 +10,11 @@ use pico_core::Limits;
 
 /// Checks the size of send buffers and the gaps between response bytes.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    new: New,
+pub(super) struct Checker {
+    new: Cursor,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 10,

@@ -1,6 +1,6 @@
 //! Invariant 9: the bytes received equal the bytes sent.
 
-use super::{Broken, Invariant, Judge as Look, New};
+use super::{Broken, Cursor, Invariant, Judge};
 use crate::actors::{Client, Outcome, Record, Stray};
 use crate::case::Role;
 use crate::explain::words;
@@ -8,16 +8,16 @@ use crate::run::Run;
 
 /// Checks the records of clients and services for corrupted data and leaked headers.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    records: New,
-    strays: New,
+pub(super) struct Checker {
+    records: Cursor,
+    strays: Cursor,
     /// The requests still in progress at a service. They are checked again because corruption can
     /// appear at any time.
     open: Vec<(crate::kernel::SeatId, usize)>,
-    arrivals: New,
+    arrivals: Cursor,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 9,

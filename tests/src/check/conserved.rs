@@ -1,15 +1,15 @@
 //! Invariant 13: the request counters are consistent.
 
-use super::{Broken, Invariant, Judge as Look};
+use super::{Broken, Invariant, Judge};
 use crate::case::Role;
 use crate::run::{Life, Run};
 use pico_core::server::Worker;
 
 /// Checks that each worker's request counters add up.
 #[derive(Debug, Default)]
-pub(super) struct Judge;
+pub(super) struct Checker;
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 13,

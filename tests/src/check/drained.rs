@@ -1,6 +1,6 @@
 //! Invariant 11: graceful shutdown loses no requests.
 
-use super::{Broken, Invariant, Judge as Look, New};
+use super::{Broken, Cursor, Invariant, Judge};
 use crate::actors::{Client, Outcome, Record};
 use crate::case::{Fault, Kind, Role};
 use crate::explain::words;
@@ -9,11 +9,11 @@ use core::time::Duration;
 
 /// Checks the requests of runs whose only faults are graceful shutdowns and certificate renewals.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    new: New,
+pub(super) struct Checker {
+    new: Cursor,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 11,
@@ -24,13 +24,13 @@ impl Look for Judge {
     }
 
     fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        let gentle = |fault: &Fault| {
+        let graceful = |fault: &Fault| {
             matches!(fault, Fault::Stop { who, .. }
                 if who.starts_with("agent") || who.starts_with("node"))
                 || matches!(fault, Fault::Renewal { .. })
         };
-        let gentle = run.case.faults.iter().all(gentle) && run.case.link.loss.millionths() == 0;
-        if !gentle || run.case.faults.is_empty() {
+        let graceful = run.case.faults.iter().all(graceful) && run.case.link.loss.millionths() == 0;
+        if !graceful || run.case.faults.is_empty() {
             return Ok(());
         }
         for life in run.cast.of(Role::Client) {
@@ -55,7 +55,7 @@ fn lost(run: &Run, record: &Record) -> bool {
     if plan.is_failed() || plan.is_half_closed() || unwanted.iter().any(|kind| plan.is(*kind)) {
         return false;
     }
-    let served = covered(run, record, plan.endpoint);
+    let served = upstream_available(run, record, plan.endpoint);
     match &record.outcome {
         Outcome::Complete { .. } | Outcome::Aborted => false,
         Outcome::Broken { begun: true, .. } | Outcome::Silence | Outcome::Wrong(_) => true,
@@ -68,14 +68,14 @@ fn lost(run: &Run, record: &Record) -> bool {
 
 /// Returns whether a node and an agent of the endpoint were available for the whole request. A node
 /// that is shutting down counts as available during its drain delay.
-fn covered(run: &Run, record: &Record, endpoint: usize) -> bool {
+fn upstream_available(run: &Run, record: &Record, endpoint: usize) -> bool {
     let throughout = |life: &Life| {
         let settled = life.born + SETTLED <= record.began;
         let stays = life.told.is_none_or(|told| told > record.ended);
         settled && stays && life.ended.is_none_or(|ended| ended > record.ended)
     };
     let mut nodes = run.cast.of(Role::Node).filter(|life| run.case.shape.takes_agents(life.member));
-    let node = nodes.any(|life| throughout(life) || lingers(run, life, record));
+    let node = nodes.any(|life| throughout(life) || within_drain_delay(run, life, record));
     let mut agents = run.cast.of(Role::Agent);
     let agent = agents
         .any(|life| life.member.at % run.case.shape.endpoints == endpoint && throughout(life));
@@ -84,7 +84,7 @@ fn covered(run: &Run, record: &Record, endpoint: usize) -> bool {
 
 /// Returns whether the request started during a node's drain delay and finished within its grace
 /// period. This does not apply behind a load balancer, which avoids a draining node.
-fn lingers(run: &Run, life: &Life, record: &Record) -> bool {
+fn within_drain_delay(run: &Run, life: &Life, record: &Record) -> bool {
     let shape = &run.case.shape;
     let settled = life.born + SETTLED <= record.began;
     let meant = life.told.is_some_and(|told| {

@@ -1,7 +1,7 @@
 //! Invariant 2: dead members stay dead unless they announce a newer version of themselves.
 
-use super::gossipers::{self, Found, Gossiper, Turns};
-use super::{Broken, Invariant, Judge as Look};
+use super::gossipers::{self, Found, Gossiper, RoundRobin};
+use super::{Broken, Invariant, Judge};
 use crate::kernel::SeatId;
 use crate::run::{Moment, Run};
 use pico_core::gossip::Member;
@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 
 /// Checks that no node revives a dead member without a newer generation or incarnation.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
+pub(super) struct Checker {
     graves: Graves,
-    turns: Turns,
+    round_robin: RoundRobin,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 2,
@@ -27,7 +27,7 @@ impl Look for Judge {
 
     fn look(&mut self, run: &Run) -> Result<(), Broken> {
         let all = gossipers::all(run);
-        let some = self.turns.of(&all, run.moment == Moment::Rest);
+        let some = self.round_robin.of(&all, run.moment == Moment::Rest);
         match self.graves.look(&all, &some) {
             Ok(()) => Ok(()),
             Err(Found { seat, detail }) => Err(self.broken(run, detail).by(seat)),
@@ -36,12 +36,12 @@ impl Look for Judge {
 }
 
 /// The generation and incarnation of a membership record, which order the records of one instance.
-type Age = (u64, u64);
+type Version = (u64, u64);
 
 /// The members that each node has marked as dead or left, with the version at which it did so.
 #[derive(Debug, Default)]
 pub struct Graves {
-    gone: BTreeMap<(SeatId, Boot), Age>,
+    gone: BTreeMap<(SeatId, Boot), Version>,
 }
 
 impl Graves {
@@ -55,7 +55,7 @@ impl Graves {
         let owners = gossipers::owners(all);
         for one in some {
             for member in one.gossip.members() {
-                let own = owners.get(&member.boot).map(|owner| age(owner.gossip.me()));
+                let own = owners.get(&member.boot).map(|owner| version(owner.gossip.me()));
                 let seen = self.see(one.seat, member, own);
                 seen.map_err(|detail| Found { seat: one.seat, detail })?;
             }
@@ -65,8 +65,8 @@ impl Graves {
 
     /// Checks one node's record of `member`. `own` is the version that the member itself has
     /// reached.
-    fn see(&mut self, seat: SeatId, member: &Member, own: Option<Age>) -> Result<(), String> {
-        let (key, held) = ((seat, member.boot), age(member));
+    fn see(&mut self, seat: SeatId, member: &Member, own: Option<Version>) -> Result<(), String> {
+        let (key, held) = ((seat, member.boot), version(member));
         if own.is_some_and(|own| held > own) {
             return Err(format!("{member:?} is newer than the member's own version {own:?}"));
         }
@@ -84,7 +84,7 @@ impl Graves {
     }
 }
 
-const fn age(member: &Member) -> Age {
+const fn version(member: &Member) -> Version {
     (member.generation, member.incarnation)
 }
 

@@ -58,31 +58,35 @@ pub(super) fn owners<'a>(all: &[Gossiper<'a>]) -> BTreeMap<Boot, Gossiper<'a>> {
 /// If no node at the join addresses is alive, nodes that never had contact cannot discover each
 /// other. The result is then the node's connected component: the nodes that it knows, the nodes
 /// that know it, and so on.
-pub(super) fn circle(run: &Run, one: &Gossiper<'_>, live: &[Gossiper<'_>]) -> BTreeSet<Boot> {
+pub(super) fn reachable_members(
+    run: &Run,
+    one: &Gossiper<'_>,
+    live: &[Gossiper<'_>],
+) -> BTreeSet<Boot> {
     let boots: BTreeSet<Boot> = live.iter().map(|other| other.gossip.me().boot).collect();
     if run.can_be_joined() {
         return boots;
     }
-    let mut circle = BTreeSet::from([one.gossip.me().boot]);
+    let mut reachable_members = BTreeSet::from([one.gossip.me().boot]);
     loop {
-        let before = circle.len();
+        let before = reachable_members.len();
         for other in live {
             let mut heard: BTreeSet<Boot> =
                 other.gossip.members().map(|member| member.boot).collect();
             heard.insert(other.gossip.me().boot);
-            if !heard.is_disjoint(&circle) {
-                circle.extend(heard.intersection(&boots));
+            if !heard.is_disjoint(&reachable_members) {
+                reachable_members.extend(heard.intersection(&boots));
             }
         }
-        if circle.len() == before {
-            return circle;
+        if reachable_members.len() == before {
+            return reachable_members;
         }
     }
 }
 
 /// Returns the time of the last fault, node start or node exit. Returns `None` before `heal` and
 /// while a node is shutting down.
-pub(super) fn still_since(run: &Run) -> Option<Instant> {
+pub(super) fn stable_since(run: &Run) -> Option<Instant> {
     if !matches!(run.moment, Moment::Healed | Moment::Rest) {
         return None;
     }
@@ -125,11 +129,11 @@ pub fn bound(run: &Run) -> Duration {
 
 /// Spreads the checks of a large cluster over several calls, round-robin.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct RoundRobin {
     next: usize,
 }
 
-impl Turns {
+impl RoundRobin {
     /// Returns the running nodes to check in this call. Returns all running nodes if the cluster is
     /// small or `last` is set.
     pub(super) fn of<'a>(&mut self, all: &[Gossiper<'a>], last: bool) -> Vec<Gossiper<'a>> {

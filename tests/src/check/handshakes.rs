@@ -1,6 +1,6 @@
 //! Invariant 16: TLS handshakes are limited in number and duration.
 
-use super::{Broken, Invariant, Judge as Look};
+use super::{Broken, Invariant, Judge};
 use crate::case::Role;
 use crate::run::{HANDSHAKES, Run};
 use core::time::Duration;
@@ -8,9 +8,9 @@ use pico_core::host::Port;
 
 /// Checks the TLS handshakes in progress at each node.
 #[derive(Debug, Default)]
-pub(super) struct Judge;
+pub(super) struct Checker;
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 16,

@@ -1,7 +1,7 @@
 //! Invariant 4: packets from outside the cluster have no effect.
 
-use super::gossipers::{self, Found, Gossiper, Turns};
-use super::{Broken, Invariant, Judge as Look};
+use super::gossipers::{self, Found, Gossiper, RoundRobin};
+use super::{Broken, Invariant, Judge};
 use crate::case::{Fault, Intrusion};
 use crate::run::{Moment, Run};
 use pico_core::gossip::Counts;
@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks that membership lists contain only real members and that foreign packets change no state.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    turns: Turns,
+pub(super) struct Checker {
+    round_robin: RoundRobin,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 4,
@@ -27,14 +27,14 @@ impl Look for Judge {
     fn look(&mut self, run: &Run) -> Result<(), Broken> {
         let ours = gossipers::all(run);
         let theirs = gossipers::foreign(run);
-        let some = self.turns.of(&ours, run.moment == Moment::Rest);
+        let some = self.round_robin.of(&ours, run.moment == Moment::Rest);
         let owners = gossipers::owners(&ours);
         let boots: BTreeSet<Boot> = gossipers::owners(&theirs).into_keys().collect();
-        let found = some.iter().find_map(|one| strangers(one, &owners).err());
+        let found = some.iter().find_map(|one| check_members(one, &owners).err());
         let found = found
-            .or_else(|| theirs.iter().find_map(|one| outside(one, &boots).err()))
-            .or_else(|| some.iter().find_map(|one| misread(run, one).err()))
-            .or_else(|| some.iter().find_map(|one| moved(run, one).err()));
+            .or_else(|| theirs.iter().find_map(|one| check_foreign_members(one, &boots).err()))
+            .or_else(|| some.iter().find_map(|one| check_packet_counts(run, one).err()))
+            .or_else(|| some.iter().find_map(|one| check_intruder_effect(run, one).err()));
         match found {
             Some(Found { seat, detail }) => Err(self.broken(run, detail).by(seat)),
             None => Ok(()),
@@ -43,7 +43,7 @@ impl Look for Judge {
 }
 
 /// Checks that a node knows only members of its own cluster, with their correct IDs and addresses.
-fn strangers(one: &Gossiper<'_>, owners: &BTreeMap<Boot, Gossiper<'_>>) -> Result<(), Found> {
+fn check_members(one: &Gossiper<'_>, owners: &BTreeMap<Boot, Gossiper<'_>>) -> Result<(), Found> {
     for member in one.gossip.members() {
         let own = owners.get(&member.boot).map(|owner| owner.gossip.me());
         if own.is_none_or(|own| own.id != member.id || own.addr != member.addr) {
@@ -55,7 +55,7 @@ fn strangers(one: &Gossiper<'_>, owners: &BTreeMap<Boot, Gossiper<'_>>) -> Resul
 }
 
 /// Checks that a node of the foreign cluster knows only members of that cluster.
-fn outside(one: &Gossiper<'_>, theirs: &BTreeSet<Boot>) -> Result<(), Found> {
+fn check_foreign_members(one: &Gossiper<'_>, theirs: &BTreeSet<Boot>) -> Result<(), Found> {
     match one.gossip.members().find(|member| !theirs.contains(&member.boot)) {
         Some(member) => {
             let detail = format!("the foreign cluster has the member {member:?}");
@@ -66,7 +66,7 @@ fn outside(one: &Gossiper<'_>, theirs: &BTreeSet<Boot>) -> Result<(), Found> {
 }
 
 /// Checks that a node received no foreign or malformed packets, unless a fault injects them.
-fn misread(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
+fn check_packet_counts(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
     let noisy = |fault: &Fault| match fault {
         Fault::Intruder { how, .. } => *how != Intrusion::Replay,
         Fault::Recycled { .. } => true,
@@ -103,7 +103,7 @@ fn misread(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
 }
 
 /// Checks that intruders alone caused no suspicion, death or refutation.
-fn moved(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
+fn check_intruder_effect(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
     let link = &run.case.link;
     let strangers = |fault: &Fault| matches!(fault, Fault::Intruder { .. });
     let alone = run.case.faults.iter().all(strangers) && link.loss.millionths() == 0;
@@ -131,7 +131,7 @@ mod tests {
     use pico_core::gossip::{self, NodeId};
     use pico_core::{Instant, Machine as _, Seed};
 
-    fn door(at: usize) -> SocketAddr {
+    fn gossip_addr(at: usize) -> SocketAddr {
         SocketAddr::new(Member { role: Role::Node, at }.ip(), 8004)
     }
 
@@ -143,12 +143,12 @@ mod tests {
             boot: Boot(99),
             generation: 1,
             id: NodeId::parse(b"the node ID is valid").expect("a fine name"),
-            addr: door(98),
+            addr: gossip_addr(98),
             notes: Vec::new(),
             pace: gossip::Pace::default(),
         };
         let mut machine = gossip::Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
-        machine.handle(Instant::ZERO, gossip::Input::Seeds(vec![door(0)]));
+        machine.handle(Instant::ZERO, gossip::Input::Seeds(vec![gossip_addr(0)]));
         let said = core::iter::from_fn(|| machine.poll()).find_map(|action| match action {
             gossip::Action::Datagram { bytes, .. } => Some(bytes),
             gossip::Action::Consult { .. }
@@ -169,11 +169,11 @@ mod tests {
         let shape = Shape { nodes: 3, gossip_only: true, ..Shape::default() };
         let mut run = Run::new(Case { shape, ..Case::default() }, Trace::default());
         run.warm_up();
-        let mut judge = Judge::default();
-        assert_eq!(judge.look(&run), Ok(()));
-        run.world.inject(door(98), door(0), &stranger());
+        let mut checker = Checker::default();
+        assert_eq!(checker.look(&run), Ok(()));
+        run.world.inject(gossip_addr(98), gossip_addr(0), &stranger());
         run.world.run(run.world.now() + Duration::from_millis(100), |_| false);
-        let broken = judge.look(&run).expect_err("a node knows a member that was never started");
+        let broken = checker.look(&run).expect_err("a node knows a member that was never started");
         assert!(broken.detail.contains("nobody"), "{broken}");
     }
 }

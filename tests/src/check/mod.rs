@@ -121,31 +121,31 @@ impl fmt::Display for Broken {
 /// Returns a new checker for every invariant.
 pub fn judges() -> Vec<Box<dyn Judge>> {
     vec![
-        Box::<bounded::Judge>::default(),
-        Box::<answered::Judge>::default(),
-        Box::<once::Judge>::default(),
-        Box::<placed::Judge>::default(),
-        Box::<bytes::Judge>::default(),
-        Box::<drained::Judge>::default(),
-        Box::<rest::Judge>::default(),
-        Box::<conserved::Judge>::default(),
-        Box::<prefix::Judge>::default(),
-        Box::<ghosts::Judge>::default(),
-        Box::<truth::Judge>::default(),
-        Box::<isolated::Judge>::default(),
-        Box::<quiet::Judge>::default(),
-        Box::<returned::Judge>::default(),
-        Box::<told::Judge>::default(),
-        Box::<handshakes::Judge>::default(),
-        Box::<authorized::Judge>::default(),
+        Box::<bounded::Checker>::default(),
+        Box::<answered::Checker>::default(),
+        Box::<once::Checker>::default(),
+        Box::<placed::Checker>::default(),
+        Box::<bytes::Checker>::default(),
+        Box::<drained::Checker>::default(),
+        Box::<rest::Checker>::default(),
+        Box::<conserved::Checker>::default(),
+        Box::<prefix::Checker>::default(),
+        Box::<ghosts::Checker>::default(),
+        Box::<truth::Checker>::default(),
+        Box::<isolated::Checker>::default(),
+        Box::<quiet::Checker>::default(),
+        Box::<returned::Checker>::default(),
+        Box::<told::Checker>::default(),
+        Box::<handshakes::Checker>::default(),
+        Box::<authorized::Checker>::default(),
     ]
 }
 
 /// A read cursor per state machine into an append-only list.
 #[derive(Debug, Default)]
-struct New(BTreeMap<SeatId, usize>);
+struct Cursor(BTreeMap<SeatId, usize>);
 
-impl New {
+impl Cursor {
     /// Returns the entries of `all` that were appended since the last call for this state machine.
     fn of<'a, T>(&mut self, seat: SeatId, all: &'a [T]) -> &'a [T] {
         let seen = self.0.insert(seat, all.len()).unwrap_or_default();

@@ -1,18 +1,18 @@
 //! Invariant 7: non-idempotent requests are delivered at most once.
 
-use super::{Broken, Invariant, Judge as Look, New};
+use super::{Broken, Cursor, Invariant, Judge};
 use crate::explain::words;
 use crate::run::Run;
 use std::collections::BTreeMap;
 
 /// Counts how often each request reaches a service.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    new: New,
+pub(super) struct Checker {
+    new: Cursor,
     arrived: BTreeMap<u64, usize>,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 7,

@@ -1,6 +1,6 @@
 //! Invariant 8: requests are routed to the correct endpoint.
 
-use super::{Broken, Invariant, Judge as Look, New};
+use super::{Broken, Cursor, Invariant, Judge};
 use crate::actors::{Client, Outcome};
 use crate::case::Role;
 use crate::explain::words;
@@ -11,14 +11,14 @@ use std::collections::BTreeSet;
 
 /// Compares each request's endpoint with the service that received it.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    records: New,
-    arrivals: New,
+pub(super) struct Checker {
+    records: Cursor,
+    arrivals: Cursor,
     /// The pairs of request ID and service that received the request.
     saw: BTreeSet<(u64, SeatId)>,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 8,

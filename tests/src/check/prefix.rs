@@ -1,7 +1,7 @@
 //! Invariant 1: each replica of a node's endpoint log is a prefix of that log.
 
-use super::gossipers::{self, Found, Gossiper, Turns};
-use super::{Broken, Invariant, Judge as Look};
+use super::gossipers::{self, Found, Gossiper, RoundRobin};
+use super::{Broken, Invariant, Judge};
 use crate::hash::Hash;
 use crate::kernel::SeatId;
 use crate::run::{Moment, Run};
@@ -12,12 +12,12 @@ use std::collections::BTreeMap;
 
 /// Records every node's endpoint log and compares all replicas with it.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
+pub(super) struct Checker {
     logs: Logs,
-    turns: Turns,
+    round_robin: RoundRobin,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 1,
@@ -29,7 +29,7 @@ impl Look for Judge {
 
     fn look(&mut self, run: &Run) -> Result<(), Broken> {
         let all = gossipers::all(run);
-        let some = self.turns.of(&all, run.moment == Moment::Rest);
+        let some = self.round_robin.of(&all, run.moment == Moment::Rest);
         match self.logs.look(&all, &some) {
             Ok(()) => Ok(()),
             Err(Found { seat, detail }) => Err(self.broken(run, detail).by(seat)),

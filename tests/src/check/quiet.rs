@@ -1,7 +1,7 @@
 //! Invariant 5: gossip stays within its size limits, and a healthy cluster raises no suspicions.
 
-use super::gossipers::{self, Found, Gossiper, Turns};
-use super::{Broken, Invariant, Judge as Look};
+use super::gossipers::{self, Found, Gossiper, RoundRobin};
+use super::{Broken, Invariant, Judge};
 use crate::case::Fault;
 use crate::kernel::SeatId;
 use crate::run::{Moment, Run};
@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 
 /// Checks datagram sizes, the sizes of gossip data structures, and the suspicion counters.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    turns: Turns,
+pub(super) struct Checker {
+    round_robin: RoundRobin,
     /// Each node's count of suspicions, deaths and refutations when the cluster settled.
     before: BTreeMap<SeatId, u64>,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 5,
@@ -30,12 +30,12 @@ impl Look for Judge {
 
     fn look(&mut self, run: &Run) -> Result<(), Broken> {
         let long = run.world.net().counts().datagrams_too_long;
-        if long > 0 && wide(run) {
+        if long > 0 && mtu_suffices(run) {
             return Err(self.broken(run, format!("{long} datagrams were too long")));
         }
         let all = gossipers::all(run);
-        let some = self.turns.of(&all, run.moment == Moment::Rest);
-        let found = some.iter().find_map(|one| overfull(one).err());
+        let some = self.round_robin.of(&all, run.moment == Moment::Rest);
+        let found = some.iter().find_map(|one| check_sizes(one).err());
         let found = found.or_else(|| self.suspicious(run, &all));
         match found {
             Some(Found { seat, detail }) => Err(self.broken(run, detail).by(seat)),
@@ -44,7 +44,7 @@ impl Look for Judge {
     }
 }
 
-impl Judge {
+impl Checker {
     /// Finds a node that raised or refuted a suspicion although no fault is active.
     fn suspicious(&mut self, run: &Run, all: &[Gossiper<'_>]) -> Option<Found> {
         let link = &run.case.link;
@@ -53,7 +53,7 @@ impl Judge {
             return None;
         }
         let calm = run.is_calm() && run.moment < Moment::Stopping;
-        let settled = gossipers::still_since(run)
+        let settled = gossipers::stable_since(run)
             .is_some_and(|since| run.world.now() >= since + gossipers::bound(run));
         if !calm && !settled {
             self.before.clear();
@@ -74,7 +74,7 @@ impl Judge {
 }
 
 /// Checks that a node's gossip data structures are within their limits.
-fn overfull(one: &Gossiper<'_>) -> Result<(), Found> {
+fn check_sizes(one: &Gossiper<'_>) -> Result<(), Found> {
     sometimes!(Snapshot if one.gossip.held().fetches > 0);
     match one.gossip.held().beyond(&Held::MOST) {
         Some((what, count)) => {
@@ -86,7 +86,7 @@ fn overfull(one: &Gossiper<'_>) -> Result<(), Found> {
 }
 
 /// Returns whether every link's MTU is large enough for the largest gossip datagram.
-fn wide(run: &Run) -> bool {
+fn mtu_suffices(run: &Run) -> bool {
     let narrow =
         |fault: &Fault| matches!(fault, Fault::Weather { link, .. } if link.mtu < DATAGRAM_MAX);
     run.case.link.mtu >= DATAGRAM_MAX && !run.case.faults.iter().any(narrow)

@@ -1,6 +1,6 @@
 //! Invariant 12: an idle cluster leaks no resources, and every drain finishes.
 
-use super::{Broken, Invariant, Judge as Look};
+use super::{Broken, Invariant, Judge};
 use crate::actors::Client;
 use crate::case::Role;
 use crate::kernel::SeatId;
@@ -11,9 +11,9 @@ use pico_core::server::Worker;
 /// Checks for leaked resources once the cluster is idle, and for running processes after the final
 /// shutdown.
 #[derive(Debug, Default)]
-pub(super) struct Judge;
+pub(super) struct Checker;
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 12,
@@ -26,8 +26,10 @@ impl Look for Judge {
     fn look(&mut self, run: &Run) -> Result<(), Broken> {
         let found = match run.moment {
             Moment::Chaos | Moment::Healed | Moment::Stopping => None,
-            Moment::Rest => run.cast.alive().find_map(|life| left(run, life)),
-            Moment::Over => run.cast.of(Role::Node).chain(run.cast.of(Role::Agent)).find_map(over),
+            Moment::Rest => run.cast.alive().find_map(|life| find_leak(run, life)),
+            Moment::Over => {
+                run.cast.of(Role::Node).chain(run.cast.of(Role::Agent)).find_map(still_running)
+            }
         };
         match found {
             Some((seat, detail)) => {
@@ -40,7 +42,7 @@ impl Look for Judge {
 }
 
 /// Describes the calls or connections that an idle process has leaked, if any.
-fn left(run: &Run, life: &Life) -> Option<(SeatId, String)> {
+fn find_leak(run: &Run, life: &Life) -> Option<(SeatId, String)> {
     match life.member.role {
         Role::Node => life
             .workers()
@@ -96,7 +98,7 @@ fn request_at(run: &Run, seat: SeatId) -> Option<u64> {
 }
 
 /// Reports a process that is still running after the final shutdown.
-fn over(life: &Life) -> Option<(SeatId, String)> {
+fn still_running(life: &Life) -> Option<(SeatId, String)> {
     let seat = life.seats[0];
     life.is_alive().then(|| (seat, format!("{} is still running after its shutdown", life.name)))
 }

@@ -1,6 +1,6 @@
 //! Invariant 14: after a node dies, its agents reconnect promptly and evenly.
 
-use super::{Broken, Invariant, Judge as Look};
+use super::{Broken, Invariant, Judge};
 use crate::case::{Fault, Member, Role};
 use crate::kernel::SeatId;
 use crate::run::{Life, Moment, Run, Tunnels};
@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Tracks the tunnels of all agents and checks their reconnection after a node exits.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
+pub(super) struct Checker {
     read: usize,
     /// The current tunnels of each agent.
     at: BTreeMap<SeatId, Tunnels>,
     /// The node processes whose exit has already been handled.
-    mourned: BTreeSet<SeatId>,
+    handled_exits: BTreeSet<SeatId>,
     /// The agents that lost their only node, each with its reconnection deadline and the node's
     /// name.
     due: BTreeMap<SeatId, (Instant, String)>,
@@ -33,7 +33,7 @@ struct Wave {
     came: BTreeMap<SeatId, usize>,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 14,
@@ -45,39 +45,39 @@ impl Look for Judge {
     }
 
     fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        self.mourn(run);
-        self.hear(run);
-        self.alone(run)?;
-        if !plain(run) {
+        self.record_exits(run);
+        self.process_events(run);
+        self.check_tunnel_counts(run)?;
+        if !only_node_exits(run) {
             return Ok(());
         }
-        self.late(run)?;
-        self.crowded(run)
+        self.check_deadlines(run)?;
+        self.check_balance(run)
     }
 }
 
-impl Judge {
+impl Checker {
     /// Finds nodes that have exited, and sets a reconnection deadline for the agents connected only
     /// to them.
-    fn mourn(&mut self, run: &Run) {
+    fn record_exits(&mut self, run: &Run) {
         let dead: Vec<(SeatId, Instant, String)> = run
             .cast
             .of(Role::Node)
             .filter_map(|life| Some((life.seats[0], life.ended?, life.name.clone())))
-            .filter(|(seat, ..)| self.mourned.insert(*seat))
+            .filter(|(seat, ..)| self.handled_exits.insert(*seat))
             .collect();
         for (_, ended, name) in dead {
             let there = self.at.iter().filter(|(_, at)| at.is_only_at(&name));
             let lost: Vec<SeatId> = there.map(|(seat, _)| *seat).collect();
             for seat in &lost {
-                self.due.entry(*seat).or_insert((ended + BACK, name.clone()));
+                self.due.entry(*seat).or_insert((ended + RECONNECT_DEADLINE, name.clone()));
             }
             self.waves.push(Wave { began: ended, lost: lost.len(), came: BTreeMap::new() });
         }
     }
 
     /// Processes the events that agents and nodes have logged since the last check.
-    fn hear(&mut self, run: &Run) {
+    fn process_events(&mut self, run: &Run) {
         let notes = run.world.notes();
         for (at, seat, note) in notes.get(self.read..).unwrap_or_default() {
             let tunnels = self.at.entry(*seat).or_default();
@@ -88,7 +88,7 @@ impl Judge {
                 && let Some(node) = run.cast.whose(*seat)
             {
                 for wave in &mut self.waves {
-                    let within = (wave.began..=wave.began + BACK).contains(at);
+                    let within = (wave.began..=wave.began + RECONNECT_DEADLINE).contains(at);
                     if within && throughout(node, wave.began) {
                         *wave.came.entry(node.seats[0]).or_default() += 1;
                     }
@@ -99,7 +99,7 @@ impl Judge {
     }
 
     /// Checks that no agent has missed its reconnection deadline.
-    fn late(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check_deadlines(&mut self, run: &Run) -> Result<(), Broken> {
         let now = run.world.now();
         for (seat, (due, at)) in self.due.extract_if(.., |_, (due, _)| *due < now) {
             let there =
@@ -113,7 +113,7 @@ impl Judge {
     }
 
     /// Checks that each agent in an idle cluster has as many tunnels as it should.
-    fn alone(&self, run: &Run) -> Result<(), Broken> {
+    fn check_tunnel_counts(&self, run: &Run) -> Result<(), Broken> {
         // A load balancer may route every connection attempt to the same node.
         if run.moment != Moment::Rest || run.case.shape.balancer {
             return Ok(());
@@ -130,11 +130,11 @@ impl Judge {
     }
 
     /// Checks that no node received more than twice its share of the reconnecting agents.
-    fn crowded(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check_balance(&mut self, run: &Run) -> Result<(), Broken> {
         let now = run.world.now();
         let waves = core::mem::take(&mut self.waves);
         let (over, open): (Vec<Wave>, Vec<Wave>) =
-            waves.into_iter().partition(|wave| wave.began + BACK < now);
+            waves.into_iter().partition(|wave| wave.began + RECONNECT_DEADLINE < now);
         // Skip overlapping waves, because a reconnection cannot be attributed to one of them.
         let alone = open.is_empty() && over.len() == 1;
         self.waves = open;
@@ -155,7 +155,7 @@ impl Judge {
 }
 
 /// Returns whether node exits are the only faults that can affect reconnection.
-fn plain(run: &Run) -> bool {
+fn only_node_exits(run: &Run) -> bool {
     let ends = |fault: &Fault| match fault {
         Fault::Crash { who, .. } | Fault::PowerLoss { who, .. } | Fault::Stop { who, .. } => {
             let hosts = run.case.shape.hosts();
@@ -189,7 +189,7 @@ fn is_node(member: &Member) -> bool {
 
 /// Returns whether some node accepted agents from the time of the death until the deadline `due`.
 fn could_return(run: &Run, due: Instant) -> bool {
-    let died = Instant::ZERO + due.since(Instant::ZERO + BACK);
+    let died = Instant::ZERO + due.since(Instant::ZERO + RECONNECT_DEADLINE);
     run.cast
         .of(Role::Node)
         .filter(|life| run.case.shape.takes_agents(life.member))
@@ -199,14 +199,14 @@ fn could_return(run: &Run, due: Instant) -> bool {
 /// Returns whether a node was running and settled at time `at`, and did not start shutting down
 /// within the reconnection period.
 fn throughout(life: &Life, at: Instant) -> bool {
-    let settled = life.born == Instant::ZERO || life.born + BACK <= at;
+    let settled = life.born == Instant::ZERO || life.born + RECONNECT_DEADLINE <= at;
     settled
-        && life.told.is_none_or(|told| told > at + BACK)
+        && life.told.is_none_or(|told| told > at + RECONNECT_DEADLINE)
         && life.ended.is_none_or(|end| end > at)
 }
 
 /// The time within which an agent must reconnect after its node dies.
-const BACK: Duration = Duration::from_secs(30);
+const RECONNECT_DEADLINE: Duration = Duration::from_secs(30);
 /// The smallest share per node at which receiving twice the share cannot plausibly be chance.
 const SHARE_MIN: usize = 16;
 
@@ -227,8 +227,8 @@ mod tests {
         (run, seat)
     }
 
-    fn crowded(waves: Vec<Wave>, run: &Run) -> Result<(), Broken> {
-        Judge { waves, ..Judge::default() }.crowded(run)
+    fn check_balance(waves: Vec<Wave>, run: &Run) -> Result<(), Broken> {
+        Checker { waves, ..Checker::default() }.check_balance(run)
     }
 
     #[test]
@@ -238,11 +238,12 @@ mod tests {
             let came = BTreeMap::from([(seat, came)]);
             Wave { began: Instant::ZERO, lost: 80, came }
         };
-        assert_eq!(crowded(vec![wave(40)], &run), Ok(()));
-        let broken = crowded(vec![wave(41)], &run).expect_err("41 is more than twice the share");
+        assert_eq!(check_balance(vec![wave(40)], &run), Ok(()));
+        let broken =
+            check_balance(vec![wave(41)], &run).expect_err("41 is more than twice the share");
         assert!(broken.detail.contains("41 of 80"), "{broken}");
         assert_eq!(
-            crowded(vec![wave(41), wave(41)], &run),
+            check_balance(vec![wave(41), wave(41)], &run),
             Ok(()),
             "overlapping waves are skipped"
         );

@@ -1,6 +1,6 @@
 //! Invariant 15: status API queries get a timely response.
 
-use super::{Broken, Invariant, Judge as Look, New};
+use super::{Broken, Cursor, Invariant, Judge};
 use crate::actors::{Answer, Operator, Question};
 use crate::case::{Fault, Member, Role};
 use crate::kernel::SeatId;
@@ -10,13 +10,13 @@ use pico_core::{Instant, Limits, Reason};
 
 /// Checks the outcomes of the operator's status API queries.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    new: New,
+pub(super) struct Checker {
+    new: Cursor,
     /// The queries that were still in progress at the last check.
     open: Vec<usize>,
 }
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 15,
@@ -38,7 +38,7 @@ impl Look for Judge {
                 let question = &all[at];
                 if question.ended.is_none() {
                     self.open.push(at);
-                } else if !fair(run, seat, question) {
+                } else if !is_permitted(run, seat, question) {
                     let broken = self.broken(run, verdict(question));
                     let broken = broken.seen(format_args!("{question:?}"));
                     let ended = question.ended.unwrap_or(question.began);
@@ -56,7 +56,7 @@ impl Look for Judge {
 }
 
 /// Returns whether the outcome of a query is permitted in this run.
-fn fair(run: &Run, seat: SeatId, question: &Question) -> bool {
+fn is_permitted(run: &Run, seat: SeatId, question: &Question) -> bool {
     let ended = question.ended.unwrap_or(question.began);
     let calm = calm(run, question.began);
     let hit = run.world.net().was_hit(seat, question.conn);
@@ -64,13 +64,14 @@ fn fair(run: &Run, seat: SeatId, question: &Question) -> bool {
     let asked = Member { role: Role::Node, at: question.to };
     let mut lives = run.cast.of(Role::Node).filter(|life| life.member == asked);
     let gone = !lives.any(|life| throughout(life, question.began, ended));
-    let excused = hit || gone || sleeps(run, asked);
+    let excused = hit || gone || may_be_slow(run, asked);
     match &question.answer {
         Answer::Open | Answer::Wrong(_) => false,
-        Answer::Said(200, _) => quick(question, ended) || excused,
+        Answer::Said(200, _) => is_timely(question, ended) || excused,
         Answer::Said(status, code) => {
-            let fits = known(*status, code, question);
-            fits && (quick(question, ended) || excused) && (!calm || meant(*status, question, run))
+            let fits = is_defined_error(*status, code, question);
+            fits && (is_timely(question, ended) || excused)
+                && (!calm || is_expected_error(*status, question, run))
         }
         Answer::Unreachable | Answer::Broken => excused || !calm,
         Answer::Silence => excused || question.connected.is_none(),
@@ -96,23 +97,23 @@ fn verdict(question: &Question) -> String {
 
 /// Returns whether the response arrived within the applicable status timeouts plus the network
 /// delay.
-fn quick(question: &Question, ended: Instant) -> bool {
+fn is_timely(question: &Question, ended: Instant) -> bool {
     let limits = Limits::default();
     let remote = question.about.map_or(Duration::ZERO, |_| limits.status_remote_timeout);
     let began = question.connected.unwrap_or(question.began);
-    question.head.unwrap_or(ended).since(began) <= limits.status_timeout + remote + WAY
+    question.head.unwrap_or(ended).since(began) <= limits.status_timeout + remote + NETWORK_DELAY
 }
 
 /// Returns whether Pico defines an error with this status and code, or the response is a 503 from
 /// `/ready`.
-fn known(status: u16, code: &str, question: &Question) -> bool {
+fn is_defined_error(status: u16, code: &str, question: &Question) -> bool {
     let told = Reason::ALL.iter().map(|reason| reason.told());
     let mut fits = told.filter(|told| told.status == status && told.code == code);
     fits.next().is_some() || (status == 503 && question.path.starts_with("/ready"))
 }
 
 /// Returns whether an error is the correct response to the query.
-fn meant(status: u16, question: &Question, run: &Run) -> bool {
+fn is_expected_error(status: u16, question: &Question, run: &Run) -> bool {
     let nobody = question.about == Some(run.case.shape.nodes);
     // The queried node may be shutting down, or may have restarted under a different name.
     let there = |life: &Life| {
@@ -143,7 +144,7 @@ fn throughout(life: &Life, from: Instant, to: Instant) -> bool {
 }
 
 /// Returns whether the case pauses or slows down the given node.
-fn sleeps(run: &Run, member: Member) -> bool {
+fn may_be_slow(run: &Run, member: Member) -> bool {
     run.case.faults.iter().any(|fault| match fault {
         Fault::Pause { who, .. } | Fault::Slow { who, .. } => run.case.shape.means(who, member),
         Fault::Crash { .. }
@@ -170,4 +171,4 @@ fn sleeps(run: &Run, member: Member) -> bool {
 }
 
 /// The allowance for network delay: a few round trips on the slowest link.
-const WAY: Duration = Duration::from_secs(3);
+const NETWORK_DELAY: Duration = Duration::from_secs(3);

@@ -1,7 +1,7 @@
 //! Invariant 3: every node's view of the cluster converges after the faults heal.
 
-use super::gossipers::{self, Gossiper, Turns};
-use super::{Broken, Invariant, Judge as Look};
+use super::gossipers::{self, Gossiper, RoundRobin};
+use super::{Broken, Invariant, Judge};
 use crate::case::Case;
 use crate::kernel::SeatId;
 use crate::run::{Moment, Run};
@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Compares every node's membership, logs and routes with the actual state of the cluster.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    turns: Turns,
+pub(super) struct Checker {
+    round_robin: RoundRobin,
     /// The latest position of each node's log. The next field is the time of the last change to any
     /// log.
     heads: BTreeMap<Boot, u64>,
@@ -26,7 +26,7 @@ pub(super) struct Judge {
 /// The node whose view is wrong, and a description of the difference.
 type Wrong = (SeatId, String);
 
-impl Look for Judge {
+impl Judge for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 3,
@@ -37,7 +37,7 @@ impl Look for Judge {
     }
 
     fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        let Some(since) = gossipers::still_since(run) else { return Ok(()) };
+        let Some(since) = gossipers::stable_since(run) else { return Ok(()) };
         let all: Vec<Gossiper<'_>> = gossipers::all(run).into_iter().filter(|one| one.up).collect();
         let now = run.world.now();
         let heads: BTreeMap<Boot, u64> = all.iter().map(head).collect();
@@ -47,11 +47,11 @@ impl Look for Judge {
         if now < since + gossipers::bound(run) {
             return Ok(());
         }
-        let some = self.turns.of(&all, run.moment == Moment::Rest);
+        let some = self.round_robin.of(&all, run.moment == Moment::Rest);
         let longest = self.heads.values().max().copied().unwrap_or(0);
-        let told = now >= self.written + SPREAD + carried(&run.case, longest);
+        let told = now >= self.written + SPREAD + transfer_time(&run.case, longest);
         let wrong = some.iter().find_map(|one| {
-            let boots = gossipers::circle(run, one, &all);
+            let boots = gossipers::reachable_members(run, one, &all);
             let logs = || if told { logs(one, &all, &boots) } else { None };
             let known = members(one, &boots).or_else(logs);
             known.or_else(|| if told { routes(run, one) } else { None })
@@ -172,11 +172,11 @@ const SPREAD: Duration = Duration::from_secs(10);
 ///
 /// The slowest simulated stream carries `WINDOW` bytes per round trip. On a lossy link, each lost
 /// packet delays the following data by one retransmission timeout.
-fn carried(case: &Case, entries: u64) -> Duration {
+fn transfer_time(case: &Case, entries: u64) -> Duration {
     let (link, name) = (&case.link, case.shape.name_bytes * 2);
-    let bytes = entries * (name.max(SHORT) + BESIDE) as u64;
+    let bytes = entries * (name.max(NAME_BYTES) + ENTRY_OVERHEAD) as u64;
     let round = (link.latency.0 + link.jitter.0 + link.zone_latency.0) * 2;
-    let lost = AGAIN.as_nanos() * 2 * u128::from(link.loss.millionths()) / 1_000_000;
+    let lost = RETRANSMIT_TIMEOUT.as_nanos() * 2 * u128::from(link.loss.millionths()) / 1_000_000;
     let window = round.as_nanos() + lost;
     let paced = window * u128::from(bytes) / WINDOW;
     let rated = u128::from(bytes) * 1_000_000_000 / u128::from(link.rate.max(1));
@@ -185,10 +185,10 @@ fn carried(case: &Case, entries: u64) -> Duration {
 }
 
 /// The size in bytes of an unpadded endpoint name, and the overhead of a log entry.
-const SHORT: usize = 16;
-const BESIDE: usize = 4;
+const NAME_BYTES: usize = 16;
+const ENTRY_OVERHEAD: usize = 4;
 /// The smallest window of any stream, in bytes: a quarter of the smallest window that `kernel::net`
 /// generates.
 const WINDOW: u128 = 1_000;
 /// The initial TCP retransmission timeout.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);

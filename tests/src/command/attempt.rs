@@ -1,7 +1,7 @@
 //! The hidden `try` command. `shrink` uses it to run each candidate case in a child process, so
 //! that a panic terminates only the child.
 
-use super::{Context, Refusal, Verdict, summary};
+use super::{CommandError, Context, Verdict, summary};
 use crate::actors::Client;
 use crate::case::{Case, Role};
 use crate::kernel::Trace;
@@ -23,7 +23,7 @@ pub(super) struct Attempt {
 /// The signature of a failure, which `shrink` must preserve.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Fails {
+pub(super) enum FailureSignature {
     /// The case does not fail.
     Not,
     /// The case violates an invariant.
@@ -44,9 +44,9 @@ pub(super) enum Fails {
     },
 }
 
-impl Fails {
+impl FailureSignature {
     /// Returns whether both failures are the same, ignoring when they occur.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    pub(super) fn matches(&self, other: &Self) -> bool {
         match (self, other) {
             (
                 Self::Breaks { invariant, end, .. },
@@ -59,14 +59,14 @@ impl Fails {
     }
 
     /// Writes the case to the file `scratch`, runs it in a child process and returns its failure.
-    pub(super) fn of(case: &Case, scratch: &Path) -> Result<Self, Refusal> {
+    pub(super) fn of(case: &Case, scratch: &Path) -> Result<Self, CommandError> {
         case.save(scratch)?;
         let mut child = Command::new(std::env::current_exe()?);
         child.arg("try").arg(scratch).stdin(Stdio::null()).stderr(Stdio::null());
         let output = child.output()?;
         serde_json::from_slice(&output.stdout).map_err(|_| {
             let how = output.status;
-            Refusal::Usage(format!(
+            CommandError::Usage(format!(
                 "cannot shrink: the child process for a candidate case gave no result ({how})"
             ))
         })
@@ -74,29 +74,29 @@ impl Fails {
 }
 
 impl Attempt {
-    pub(super) fn carry_out(self, _: &Context) -> Result<Verdict, Refusal> {
+    pub(super) fn execute(self, _: &Context) -> Result<Verdict, CommandError> {
         panic::set_hook(Box::new(|info| {
             let place = info.location().map(|at| format!("{}:{}", at.file(), at.line()));
             let why = info.payload_as_str().unwrap_or_default().to_owned();
-            tell(&Fails::Panics { place: place.unwrap_or_default(), why });
+            print_result(&FailureSignature::Panics { place: place.unwrap_or_default(), why });
             process::exit(1);
         }));
         let run = Run::play(Case::load(&self.file)?, Trace::default());
-        tell(&found(&run));
+        print_result(&signature(&run));
         Ok(if run.broken().is_some() { Verdict::Broken } else { Verdict::Held })
     }
 }
 
-fn found(run: &Run) -> Fails {
-    let Some(broken) = run.broken() else { return Fails::Not };
+fn signature(run: &Run) -> FailureSignature {
+    let Some(broken) = run.broken() else { return FailureSignature::Not };
     let clients = run.cast.of(Role::Client).flat_map(|life| &life.seats);
     let mut records = clients.flat_map(|seat| run.world.host::<Client>(*seat).records());
     let record = records.find(|record| Some(record.id) == broken.request);
     let end = record.map(|record| summary::end(&record.outcome));
-    Fails::Breaks { invariant: broken.invariant.number, end, at: broken.at.as_nanos() }
+    FailureSignature::Breaks { invariant: broken.invariant.number, end, at: broken.at.as_nanos() }
 }
 
-fn tell(fails: &Fails) {
+fn print_result(fails: &FailureSignature) {
     let text = serde_json::to_string(fails).expect("a failure is representable in JSON");
     // Ignore write errors: they mean that the parent process no longer reads the result.
     let _ = writeln!(io::stdout(), "{text}");

@@ -2,8 +2,8 @@
 
 mod gossip;
 
-use super::progress::shown;
-use super::{Context, Refusal, Verdict};
+use super::progress::with_progress;
+use super::{CommandError, Context, Verdict};
 use crate::bench::{Sample, Subject, measure, median};
 use crate::case::{Chance, Span};
 use crate::gossip::measure::Names;
@@ -46,7 +46,7 @@ pub(super) struct Bench {
     endpoints: Option<usize>,
     /// How endpoints are named, for join and memory
     #[arg(long, value_enum, default_value = "numbered")]
-    names: Called,
+    names: NameStyle,
     /// The endpoint changes per second in the whole cluster, for churn
     #[arg(long, default_value_t = 500)]
     changes: u64,
@@ -63,7 +63,7 @@ pub(super) struct Bench {
 
 /// How the 20-byte endpoint names are generated.
 #[derive(Clone, Copy, ValueEnum)]
-enum Called {
+enum NameStyle {
     /// Sequential numbers, so that consecutive names are nearly identical.
     Numbered,
     /// Random names that have almost nothing in common.
@@ -71,19 +71,19 @@ enum Called {
 }
 
 impl Bench {
-    pub(super) fn carry_out(self, context: &Context) -> Result<Verdict, Refusal> {
+    pub(super) fn execute(self, context: &Context) -> Result<Verdict, CommandError> {
         let nodes = |usual: &[usize]| self.nodes.clone().unwrap_or_else(|| usual.to_vec());
         let (endpoints, changes, watch) = (self.endpoints, self.changes, self.watch.0);
         let names = match self.names {
-            Called::Numbered => Names::Numbered,
-            Called::Drawn => Names::Drawn,
+            NameStyle::Numbered => Names::Numbered,
+            NameStyle::Drawn => Names::Drawn,
         };
         let sizes = gossip::Sizes { endpoints, names, changes, watch };
         if let Some(what) = gossip::Scenario::of(&self.scenario, &sizes) {
             let nodes = nodes(&[10, 100]);
             let runs = self.runs.get() as u64;
             let seeds: Vec<u64> = (0..runs).map(|run| self.seed.wrapping_add(run)).collect();
-            return gossip::carry_out(context, what, &nodes, &self.loss, self.latency, &seeds);
+            return gossip::execute(context, what, &nodes, &self.loss, self.latency, &seeds);
         }
         let usual: &[usize] = if self.scenario == "gossip" { &[10, 100] } else { &[1] };
         let subjects = self.subjects(&nodes(usual))?;
@@ -91,24 +91,24 @@ impl Bench {
             eprintln("this is a debug build: a release build is many times faster");
         }
         for subject in subjects {
-            self.tell(context, subject)?;
+            self.run_benchmark(context, subject)?;
         }
         Ok(Verdict::Held)
     }
 
     /// Returns the speed benchmarks to run, in order.
-    fn subjects(&self, nodes: &[usize]) -> Result<Vec<Subject>, Refusal> {
+    fn subjects(&self, nodes: &[usize]) -> Result<Vec<Subject>, CommandError> {
         if self.lasts.0.is_zero() {
-            return Err(Refusal::Usage("--for must be greater than 0".into()));
+            return Err(CommandError::Usage("--for must be greater than 0".into()));
         }
         match self.scenario.as_str() {
-            "speed" => Ok(PROMISED.iter().map(|(subject, _)| *subject).collect()),
+            "speed" => Ok(SPEED_TARGETS.iter().map(|(subject, _)| *subject).collect()),
             "gossip" if nodes.iter().any(|nodes| *nodes < 2) => {
-                Err(Refusal::Usage("--nodes must be at least 2 for a gossip benchmark".into()))
+                Err(CommandError::Usage("--nodes must be at least 2 for a gossip benchmark".into()))
             }
             "gossip" => Ok(nodes.iter().map(|nodes| Subject::Gossip { nodes: *nodes }).collect()),
             "load" if self.agents.contains(&0) || nodes.contains(&0) => {
-                Err(Refusal::Usage("--nodes and --agents must be at least 1".into()))
+                Err(CommandError::Usage("--nodes and --agents must be at least 1".into()))
             }
             "load" => {
                 let mut all = Vec::new();
@@ -121,17 +121,19 @@ impl Bench {
                 let load = |(nodes, agents, rate)| Subject::Load { nodes, agents, rate };
                 Ok(all.into_iter().map(load).collect())
             }
-            "swarm" if self.seeds == 0 => Err(Refusal::Usage("--seeds must be at least 1".into())),
+            "swarm" if self.seeds == 0 => {
+                Err(CommandError::Usage("--seeds must be at least 1".into()))
+            }
             "swarm" => Ok(vec![Subject::Swarm { seeds: self.seeds }]),
-            other => Err(Refusal::Usage(format!(
+            other => Err(CommandError::Usage(format!(
                 "unknown benchmark {other}; see `pico-sim bench --help`"
             ))),
         }
     }
 
-    fn tell(&self, context: &Context, subject: Subject) -> Result<(), Refusal> {
-        let samples = shown(|| measure(subject, self.lasts.0, self.runs.get()));
-        let samples = samples.map_err(|void| Refusal::Usage(void.to_string()))?;
+    fn run_benchmark(&self, context: &Context, subject: Subject) -> Result<(), CommandError> {
+        let samples = with_progress(|| measure(subject, self.lasts.0, self.runs.get()));
+        let samples = samples.map_err(|void| CommandError::Usage(void.to_string()))?;
         let Some(sample) = median(samples) else { return Ok(()) };
         let (speed, events) = (sample.speed(), sample.events_per_s());
         let name = match subject {
@@ -165,13 +167,13 @@ impl Bench {
                 "target": target,
             })
         };
-        context.say(text, value)
+        context.print(text, value)
     }
 }
 
 /// Returns the description of a benchmark's speed target and whether the sample meets it.
 fn target(subject: Subject, sample: &Sample) -> Option<(String, bool)> {
-    if let Some((_, target)) = PROMISED.iter().find(|(promised, _)| *promised == subject) {
+    if let Some((_, target)) = SPEED_TARGETS.iter().find(|(promised, _)| *promised == subject) {
         return Some((format!("{target} simulated s/s"), sample.speed() >= f64::from(*target)));
     }
     let Subject::Swarm { seeds } = subject else { return None };
@@ -193,7 +195,7 @@ fn eprintln(line: &str) {
 }
 
 /// The simulator's speed targets, in simulated seconds per second of CPU time.
-const PROMISED: [(Subject, u32); 3] = [
+const SPEED_TARGETS: [(Subject, u32); 3] = [
     (Subject::Gossip { nodes: 100 }, 1_000),
     (Subject::Gossip { nodes: 1_000 }, 50),
     (Subject::Load { nodes: 5, agents: 10, rate: 200 }, 100),
@@ -216,7 +218,7 @@ mod tests {
         }
         let cli: Cli = clap::Parser::parse_from(["bench"]);
         let subjects = cli.bench.subjects(&[1]).expect("the default options are valid");
-        assert_eq!(subjects, PROMISED.map(|(subject, _)| subject));
+        assert_eq!(subjects, SPEED_TARGETS.map(|(subject, _)| subject));
         let slow = |simulated| Sample {
             cpu: Duration::from_secs(1),
             simulated: Duration::from_secs(simulated),

@@ -1,6 +1,6 @@
 //! The command-line options that select and modify a case.
 
-use super::Refusal;
+use super::CommandError;
 use crate::case::{Case, Span, Swarm};
 use crate::scenario;
 use clap::Args;
@@ -14,12 +14,12 @@ pub(super) struct Choice {
     #[arg(long, allow_negative_numbers = true)]
     pub(super) seed: Option<u64>,
     #[command(flatten)]
-    pub(super) life: Life,
+    pub(super) options: CaseOptions,
 }
 
 /// The case options other than the seed.
 #[derive(Args, Clone, Debug, Default)]
-pub(super) struct Life {
+pub(super) struct CaseOptions {
     /// A scenario name or a case file [default: generate the case from the seed]
     #[arg(long, value_name = "NAME|FILE")]
     pub(super) scenario: Option<PathBuf>,
@@ -45,55 +45,55 @@ pub(super) struct Life {
 
 /// The options that select a case by file, seed or scenario.
 #[derive(Args, Clone, Debug)]
-pub(super) struct Chosen {
+pub(super) struct CaseSource {
     /// A case file
     file: Option<PathBuf>,
     #[command(flatten)]
     choice: Choice,
 }
 
-impl Chosen {
+impl CaseSource {
     /// Returns the selected case and the command-line arguments that reproduce it.
-    pub(super) fn case(&self) -> Result<(Case, String), Refusal> {
+    pub(super) fn case(&self) -> Result<(Case, String), CommandError> {
         let mut choice = self.choice.clone();
         if let Some(file) = &self.file {
-            if choice.life.scenario.is_some() {
-                return Err(Refusal::Usage(
+            if choice.options.scenario.is_some() {
+                return Err(CommandError::Usage(
                     "specify either a case file or --scenario, not both".into(),
                 ));
             }
             // Prefix a bare file name with `./` so that it is not taken for a scenario name.
-            choice.life.scenario = Some(if file.components().count() == 1 {
+            choice.options.scenario = Some(if file.components().count() == 1 {
                 Path::new(".").join(file)
             } else {
                 file.clone()
             });
         }
-        if choice.seed.is_none() && choice.life.scenario.is_none() {
-            return Err(Refusal::Usage(
+        if choice.seed.is_none() && choice.options.scenario.is_none() {
+            return Err(CommandError::Usage(
                 "no case selected: expected a case file, --seed or --scenario".into(),
             ));
         }
-        Ok((choice.case()?, choice.words()))
+        Ok((choice.case()?, choice.args()))
     }
 }
 
 impl Choice {
     /// Builds the selected case.
-    pub(super) fn case(&self) -> Result<Case, Refusal> {
-        self.life.case(self.seed)
+    pub(super) fn case(&self) -> Result<Case, CommandError> {
+        self.options.case(self.seed)
     }
 
     /// Returns the command-line arguments that reproduce the case.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn args(&self) -> String {
         let seed = self.seed.map(|seed| format!(" --seed {seed}")).unwrap_or_default();
-        format!("{seed}{}", self.life.words()).trim_start().to_owned()
+        format!("{seed}{}", self.options.args()).trim_start().to_owned()
     }
 }
 
-impl Life {
+impl CaseOptions {
     /// Builds the case for `seed` and applies the options to it.
-    pub(super) fn case(&self, seed: Option<u64>) -> Result<Case, Refusal> {
+    pub(super) fn case(&self, seed: Option<u64>) -> Result<Case, CommandError> {
         let off = self.faults.as_deref().is_some_and(|faults| faults == "off");
         let mut swarm = if off { Swarm::calm() } else { Swarm::rough() };
         swarm.nodes = self.nodes;
@@ -140,33 +140,33 @@ impl Life {
     }
 
     /// Returns these options as command-line arguments, each preceded by a space.
-    pub(super) fn words(&self) -> String {
-        let mut words = Vec::new();
-        let put = |words: &mut Vec<String>, flag: &str, value: &OsStr| {
-            words.push(format!(" --{flag} {}", quoted(&value.to_string_lossy())));
+    pub(super) fn args(&self) -> String {
+        let mut args = Vec::new();
+        let put = |args: &mut Vec<String>, flag: &str, value: &OsStr| {
+            args.push(format!(" --{flag} {}", quoted(&value.to_string_lossy())));
         };
         if let Some(scenario) = &self.scenario {
-            put(&mut words, "scenario", scenario.as_os_str());
+            put(&mut args, "scenario", scenario.as_os_str());
         }
         if let Some(nodes) = self.nodes {
-            put(&mut words, "nodes", nodes.to_string().as_ref());
+            put(&mut args, "nodes", nodes.to_string().as_ref());
         }
         if self.gossip {
-            words.push(" --gossip".to_owned());
+            args.push(" --gossip".to_owned());
         }
         if self.tls {
-            words.push(" --tls".to_owned());
+            args.push(" --tls".to_owned());
         }
         if let Some(lasts) = self.lasts {
-            put(&mut words, "for", lasts.to_string().as_ref());
+            put(&mut args, "for", lasts.to_string().as_ref());
         }
         if let Some(faults) = &self.faults {
-            put(&mut words, "faults", faults.as_os_str());
+            put(&mut args, "faults", faults.as_os_str());
         }
         for assignment in &self.sets {
-            put(&mut words, "set", assignment.as_ref());
+            put(&mut args, "set", assignment.as_ref());
         }
-        words.concat()
+        args.concat()
     }
 }
 
@@ -185,15 +185,15 @@ mod tests {
 
     #[test]
     fn words_of_a_choice_are_words_of_a_shell() {
-        let life = Life {
+        let options = CaseOptions {
             scenario: Some("my case.yaml".into()),
             lasts: Some(Span::secs(90)),
             sets: vec!["load.kinds=[\"upgrade\"]".into()],
-            ..Life::default()
+            ..CaseOptions::default()
         };
-        let words = Choice { seed: Some(7), life }.words();
+        let args = Choice { seed: Some(7), options }.args();
         let expected = "--seed 7 --scenario 'my case.yaml' --for '1m 30s' \
                         --set 'load.kinds=[\"upgrade\"]'";
-        assert_eq!(words, expected);
+        assert_eq!(args, expected);
     }
 }

@@ -12,14 +12,14 @@ use std::thread;
 
 thread_local! {
     /// The run in progress on this thread.
-    static PLAYED: RefCell<Option<Played>> = const { RefCell::new(None) };
+    static ACTIVE_RUN: RefCell<Option<ActiveRun>> = const { RefCell::new(None) };
 }
 
 /// The information that the panic hook needs about the run in progress.
-struct Played {
+struct ActiveRun {
     failure: Failure,
     /// The callback that takes over after a panic, or `None` if the process should exit.
-    heir: Option<Box<dyn FnOnce(Panic)>>,
+    on_panic: Option<Box<dyn FnOnce(Panic)>>,
 }
 
 /// The message and location of a panic.
@@ -53,24 +53,24 @@ impl Panic {
             "revision": failure.revision,
             "message": self.message,
             "location": self.location,
-            "replay": failure.again(),
+            "replay": failure.replay_command(),
         })
     }
 }
 
 /// Installs a panic hook that reports a panic in a run, with the command that reproduces it, and
 /// exits with code 1. With `json`, the report is a JSON object.
-pub(super) fn watch(json: bool) {
-    let usual = panic::take_hook();
+pub(super) fn install_hook(json: bool) {
+    let default_hook = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
-        let played = PLAYED.with(|played| played.try_borrow_mut().ok()?.take());
-        let Some(Played { failure, heir }) = played else { return usual(info) };
+        let active = ACTIVE_RUN.with(|active| active.try_borrow_mut().ok()?.take());
+        let Some(ActiveRun { failure, on_panic }) = active else { return default_hook(info) };
         let panic = Panic::of(info);
         if std::env::var_os("RUST_BACKTRACE").is_some() {
-            usual(info);
+            default_hook(info);
         }
-        if let Some(heir) = heir {
-            heir(panic);
+        if let Some(on_panic) = on_panic {
+            on_panic(panic);
             // With `panic = "abort"`, returning would abort the process, so park this thread
             // forever. The thread keeps the panic hook's lock, so no other hook may be installed
             // afterward.
@@ -91,24 +91,27 @@ pub(super) fn watch(json: bool) {
 
 /// Calls a function that runs a simulation. A panic in it is reported with the details in
 /// `failure`.
-pub(super) fn within<T>(failure: &Failure, play: impl FnOnce() -> T) -> T {
-    playing(Played { failure: failure.clone(), heir: None }, play)
+pub(super) fn run_or_exit<T>(failure: &Failure, simulate: impl FnOnce() -> T) -> T {
+    run_tracked(ActiveRun { failure: failure.clone(), on_panic: None }, simulate)
 }
 
 /// Calls a function that runs a simulation. If it panics, the panic hook calls the given callback
 /// on the panicking thread, which never continues. The callback can start a replacement thread.
-pub(super) fn survived<T>(
+pub(super) fn run_or_recover<T>(
     failure: &Failure,
-    heir: impl FnOnce(Panic) + 'static,
-    play: impl FnOnce() -> T,
+    on_panic: impl FnOnce(Panic) + 'static,
+    simulate: impl FnOnce() -> T,
 ) -> T {
-    playing(Played { failure: failure.clone(), heir: Some(Box::new(heir)) }, play)
+    run_tracked(
+        ActiveRun { failure: failure.clone(), on_panic: Some(Box::new(on_panic)) },
+        simulate,
+    )
 }
 
-fn playing<T>(what: Played, play: impl FnOnce() -> T) -> T {
-    PLAYED.with(|played| played.replace(Some(what)));
-    let done = play();
-    PLAYED.with(|played| played.replace(None));
+fn run_tracked<T>(what: ActiveRun, simulate: impl FnOnce() -> T) -> T {
+    ACTIVE_RUN.with(|active| active.replace(Some(what)));
+    let done = simulate();
+    ACTIVE_RUN.with(|active| active.replace(None));
     done
 }
 
@@ -118,18 +121,18 @@ mod tests {
     use std::sync::mpsc;
 
     fn failure() -> Failure {
-        Failure { seed: 7, revision: "r", words: "--seed 7".into(), verb: "run" }
+        Failure { seed: 7, revision: "r", args: "--seed 7".into(), subcommand: "run" }
     }
 
     #[test]
     fn somebody_goes_on_where_a_panic_ends_what_is_played() {
-        watch(false);
-        let (heir, heard) = mpsc::channel();
+        install_hook(false);
+        let (sender, receiver) = mpsc::channel();
         thread::spawn(move || {
-            let goes_on = move |panic| heir.send(panic).expect("the test is receiving");
-            survived(&failure(), goes_on, || panic!("two\n lines"));
+            let on_panic = move |panic| sender.send(panic).expect("the test is receiving");
+            run_or_recover(&failure(), on_panic, || panic!("two\n lines"));
         });
-        let panic: Panic = heard.recv().expect("the panic callback is called");
+        let panic: Panic = receiver.recv().expect("the panic callback is called");
         assert_eq!(panic.message, "two lines");
         assert!(panic.location.starts_with("tests/src/command/crash.rs:"), "{panic:?}");
     }

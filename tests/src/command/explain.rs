@@ -1,9 +1,9 @@
 //! The `explain` command.
 
-use super::choose::Chosen;
+use super::choose::CaseSource;
 use super::print::Failure;
-use super::progress::shown;
-use super::{Context, Refusal, Verdict, crash};
+use super::progress::with_progress;
+use super::{CommandError, Context, Verdict, crash};
 use crate::explain::{Explanation, Unexplained};
 use crate::kernel::Trace;
 use crate::run::Run;
@@ -14,28 +14,31 @@ use serde_json::json;
 #[derive(Args)]
 pub(super) struct Explain {
     #[command(flatten)]
-    chosen: Chosen,
+    source: CaseSource,
     /// The ID of the request to trace
     #[arg(long, value_name = "NUMBER")]
     request: Option<u64>,
 }
 
 impl Explain {
-    pub(super) fn carry_out(self, context: &Context) -> Result<Verdict, Refusal> {
-        crash::watch(context.json);
-        let (case, words) = self.chosen.case()?;
-        let failure = Failure { seed: case.seed, revision: context.revision, words, verb: "run" };
+    pub(super) fn execute(self, context: &Context) -> Result<Verdict, CommandError> {
+        crash::install_hook(context.json);
+        let (case, args) = self.source.case()?;
+        let failure =
+            Failure { seed: case.seed, revision: context.revision, args, subcommand: "run" };
         let play = || Run::play(case, Trace::recorded());
-        let run = shown(|| crash::within(&failure, play));
+        let run = with_progress(|| crash::run_or_exit(&failure, play));
         let told = match Explanation::of(&run, self.request) {
             Ok(told) => told,
             Err(why @ Unexplained::Held) => {
-                context.say(|| why.to_string(), || json!({ "held": true }))?;
+                context.print(|| why.to_string(), || json!({ "held": true }))?;
                 return Ok(Verdict::Held);
             }
-            Err(why @ Unexplained::NoRequest(_)) => return Err(Refusal::Usage(why.to_string())),
+            Err(why @ Unexplained::NoRequest(_)) => {
+                return Err(CommandError::Usage(why.to_string()));
+            }
         };
-        context.say(|| told.text(), || told.json())?;
+        context.print(|| told.text(), || told.json())?;
         Ok(if run.broken().is_some() { Verdict::Broken } else { Verdict::Held })
     }
 }

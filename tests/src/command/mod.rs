@@ -73,7 +73,7 @@ enum Verdict {
 
 /// An error that prevents a command from running.
 #[derive(Debug, thiserror::Error)]
-enum Refusal {
+enum CommandError {
     #[error("{0}")]
     Case(#[from] CaseError),
     #[error("{0}")]
@@ -92,7 +92,7 @@ pub fn main(revision: &'static str) -> ExitCode {
             let text = error.to_string();
             let lines = text.lines().map(str::trim).take_while(|line| !line.is_empty());
             let line = lines.collect::<Vec<_>>().join(" ");
-            return refuse(line.strip_prefix("error: ").unwrap_or(&line));
+            return print_error(line.strip_prefix("error: ").unwrap_or(&line));
         }
         Err(help) => {
             // Ignore write errors, such as a closed pipe, when printing help.
@@ -102,33 +102,33 @@ pub fn main(revision: &'static str) -> ExitCode {
     };
     let context = Context { revision, json: cli.json };
     let done = match cli.command {
-        Command::Run(run) => run.carry_out(&context),
-        Command::Swarm(swarm) => swarm.carry_out(&context),
-        Command::Replay(replay) => replay.carry_out(&context),
-        Command::Shrink(shrink) => shrink.carry_out(&context),
-        Command::Explain(explain) => explain.carry_out(&context),
-        Command::Report(report) => report.carry_out(&context),
-        Command::Bench(bench) => bench.carry_out(&context),
-        Command::Try(attempt) => attempt.carry_out(&context),
+        Command::Run(run) => run.execute(&context),
+        Command::Swarm(swarm) => swarm.execute(&context),
+        Command::Replay(replay) => replay.execute(&context),
+        Command::Shrink(shrink) => shrink.execute(&context),
+        Command::Explain(explain) => explain.execute(&context),
+        Command::Report(report) => report.execute(&context),
+        Command::Bench(bench) => bench.execute(&context),
+        Command::Try(attempt) => attempt.execute(&context),
         Command::Scenarios => run::scenarios(&context),
     };
     match done {
         Ok(Verdict::Held) => ExitCode::SUCCESS,
         Ok(Verdict::Broken) => ExitCode::FAILURE,
         // The reader closed the pipe, so exit without an error message.
-        Err(Refusal::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {
-            ExitCode::from(REFUSED)
+        Err(CommandError::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {
+            ExitCode::from(EXIT_ERROR)
         }
-        Err(refusal) => refuse(&refusal.to_string()),
+        Err(error) => print_error(&error.to_string()),
     }
 }
 
 /// Prints an error message as one line on stderr and returns exit code 2.
-fn refuse(why: &str) -> ExitCode {
+fn print_error(why: &str) -> ExitCode {
     let line: Vec<&str> = why.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let _ = writeln!(io::stderr(), "pico-sim: {}", line.join("; "));
-    ExitCode::from(REFUSED)
+    ExitCode::from(EXIT_ERROR)
 }
 
 /// The exit code of a command that could not be executed.
-const REFUSED: u8 = 2;
+const EXIT_ERROR: u8 = 2;

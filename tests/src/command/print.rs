@@ -1,6 +1,6 @@
 //! Formats command output as text or JSON.
 
-use super::{Context, Refusal};
+use super::{CommandError, Context};
 use crate::check::Broken;
 use serde_json::{Value, json};
 use std::io::{self, Write as _};
@@ -11,35 +11,35 @@ pub(super) struct Failure {
     pub(super) seed: u64,
     pub(super) revision: &'static str,
     /// The arguments without the program and the subcommand, such as `--seed 7 --faults off`.
-    pub(super) words: String,
+    pub(super) args: String,
     /// The subcommand that reproduces the failure: `run`, or `replay` for a file.
-    pub(super) verb: &'static str,
+    pub(super) subcommand: &'static str,
 }
 
 impl Failure {
     /// Returns the command that reproduces the failure.
-    pub(super) fn again(&self) -> String {
-        format!("pico-sim {} {}", self.verb, self.words)
+    pub(super) fn replay_command(&self) -> String {
+        format!("pico-sim {} {}", self.subcommand, self.args)
     }
 
     /// Returns the `explain` command for the failure.
-    pub(super) fn closer(&self) -> String {
-        format!("pico-sim explain {}", self.words)
+    pub(super) fn explain_command(&self) -> String {
+        format!("pico-sim explain {}", self.args)
     }
 
     /// Formats an invariant violation as text, with the commands to replay and explain it.
     pub(super) fn text(&self, broken: &Broken) -> String {
         let Self { seed, revision, .. } = self;
-        let (again, closer) = (self.again(), self.closer());
+        let (replay, explain) = (self.replay_command(), self.explain_command());
         format!(
-            "seed {seed}, revision {revision}: {broken}\n  replay:  {again}\n  explain: {closer}"
+            "seed {seed}, revision {revision}: {broken}\n  replay:  {replay}\n  explain: {explain}"
         )
     }
 
     /// Formats a panic as text, with the command to replay it.
     pub(super) fn panicked(&self, why: &str) -> String {
         let Self { seed, revision, .. } = self;
-        format!("seed {seed}, revision {revision}: {why}\n  replay:  {}", self.again())
+        format!("seed {seed}, revision {revision}: {why}\n  replay:  {}", self.replay_command())
     }
 
     /// Formats an invariant violation as a JSON object.
@@ -55,19 +55,19 @@ impl Failure {
             "at_s": seconds(broken.at),
             "request": broken.request,
             "detail": broken.detail,
-            "replay": self.again(),
-            "explain": self.closer(),
+            "replay": self.replay_command(),
+            "explain": self.explain_command(),
         })
     }
 }
 
 impl Context {
     /// Prints `value` if `--json` was given, and `text` otherwise.
-    pub(super) fn say(
+    pub(super) fn print(
         &self,
         text: impl FnOnce() -> String,
         value: impl FnOnce() -> Value,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CommandError> {
         let mut out = io::stdout().lock();
         if self.json {
             writeln!(out, "{}", value())?;

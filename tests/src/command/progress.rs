@@ -9,7 +9,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 
 /// Calls the given function and, if stderr is a terminal, shows the simulated time while it runs.
-pub(super) fn shown<T>(play: impl FnOnce() -> T) -> T {
+pub(super) fn with_progress<T>(play: impl FnOnce() -> T) -> T {
     if !io::stderr().is_terminal() {
         return play();
     }

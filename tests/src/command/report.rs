@@ -1,9 +1,9 @@
 //! The `report` command, which renders a run as an HTML page.
 
-use super::choose::Chosen;
+use super::choose::CaseSource;
 use super::print::Failure;
-use super::progress::shown;
-use super::{Context, Refusal, Verdict, crash};
+use super::progress::with_progress;
+use super::{CommandError, Context, Verdict, crash};
 use crate::case::CaseError;
 use crate::kernel::Trace;
 use crate::report;
@@ -17,20 +17,20 @@ use std::path::PathBuf;
 #[derive(Args)]
 pub(super) struct Report {
     #[command(flatten)]
-    chosen: Chosen,
+    source: CaseSource,
     /// The HTML file to write
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
 }
 
 impl Report {
-    pub(super) fn carry_out(self, context: &Context) -> Result<Verdict, Refusal> {
-        crash::watch(context.json);
-        let (case, words) = self.chosen.case()?;
+    pub(super) fn execute(self, context: &Context) -> Result<Verdict, CommandError> {
+        crash::install_hook(context.json);
+        let (case, args) = self.source.case()?;
         let seed = case.seed;
-        let failure = Failure { seed, revision: context.revision, words, verb: "run" };
+        let failure = Failure { seed, revision: context.revision, args, subcommand: "run" };
         let play = || Run::play(case, Trace::recorded());
-        let run = shown(|| crash::within(&failure, play));
+        let run = with_progress(|| crash::run_or_exit(&failure, play));
         let page = report::page(&run, context.revision);
         let path = self.output.display().to_string();
         let wrong = |error| CaseError::File { path: path.clone(), error };
@@ -44,7 +44,7 @@ impl Report {
             let broken = broken.map(|broken| failure.json(broken));
             json!({ "seed": seed, "output": path, "bytes": page.len(), "broken": broken })
         };
-        context.say(text, value)?;
+        context.print(text, value)?;
         Ok(if broken.is_some() { Verdict::Broken } else { Verdict::Held })
     }
 }

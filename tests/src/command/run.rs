@@ -2,9 +2,9 @@
 
 use super::choose::Choice;
 use super::print::Failure;
-use super::progress::shown;
+use super::progress::with_progress;
 use super::summary::Summary;
-use super::{Context, Refusal, Verdict, crash};
+use super::{CommandError, Context, Verdict, crash};
 use crate::case::Case;
 use crate::kernel::Trace;
 use crate::scenario;
@@ -40,10 +40,12 @@ pub(super) struct Replay {
 }
 
 impl Run {
-    pub(super) fn carry_out(self, context: &Context) -> Result<Verdict, Refusal> {
+    pub(super) fn execute(self, context: &Context) -> Result<Verdict, CommandError> {
         let choice = self.choice;
-        if choice.seed.is_none() && choice.life.scenario.is_none() {
-            return Err(Refusal::Usage("no case selected: expected --seed or --scenario".into()));
+        if choice.seed.is_none() && choice.options.scenario.is_none() {
+            return Err(CommandError::Usage(
+                "no case selected: expected --seed or --scenario".into(),
+            ));
         }
         let case = choice.case()?;
         if let Some(output) = &self.output {
@@ -52,30 +54,35 @@ impl Run {
         if self.show {
             let value =
                 || serde_json::to_value(&case).expect("every case is representable in JSON");
-            context.say(|| case.text().trim_end().to_owned(), value)?;
+            context.print(|| case.text().trim_end().to_owned(), value)?;
             return Ok(Verdict::Held);
         }
         let (seed, revision) = (case.seed, context.revision);
-        let failure = Failure { seed, revision, words: choice.words(), verb: "run" };
-        play(case, self.trace, &failure, context)
+        let failure = Failure { seed, revision, args: choice.args(), subcommand: "run" };
+        simulate(case, self.trace, &failure, context)
     }
 }
 
 impl Replay {
-    pub(super) fn carry_out(self, context: &Context) -> Result<Verdict, Refusal> {
+    pub(super) fn execute(self, context: &Context) -> Result<Verdict, CommandError> {
         let case = Case::load(&self.file)?;
-        let words = super::choose::quoted(&self.file.to_string_lossy());
+        let args = super::choose::quoted(&self.file.to_string_lossy());
         let failure =
-            Failure { seed: case.seed, revision: context.revision, words, verb: "replay" };
-        play(case, self.trace, &failure, context)
+            Failure { seed: case.seed, revision: context.revision, args, subcommand: "replay" };
+        simulate(case, self.trace, &failure, context)
     }
 }
 
-fn play(case: Case, trace: bool, failure: &Failure, context: &Context) -> Result<Verdict, Refusal> {
-    crash::watch(context.json);
+fn simulate(
+    case: Case,
+    trace: bool,
+    failure: &Failure,
+    context: &Context,
+) -> Result<Verdict, CommandError> {
+    crash::install_hook(context.json);
     let recorder = if trace { Trace::recorded() } else { Trace::default() };
     let play = || crate::run::Run::play(case, recorder);
-    let run = shown(|| crash::within(failure, play));
+    let run = with_progress(|| crash::run_or_exit(failure, play));
     let mut out = io::stdout().lock();
     for line in run.world.trace().lines() {
         if context.json {
@@ -104,16 +111,16 @@ fn play(case: Case, trace: bool, failure: &Failure, context: &Context) -> Result
         value["broken"] = run.broken().map(|broken| failure.json(broken)).into();
         value
     };
-    context.say(text, value)?;
+    context.print(text, value)?;
     Ok(if run.broken().is_some() { Verdict::Broken } else { Verdict::Held })
 }
 
 /// Prints the name and description of each built-in scenario.
-pub(super) fn scenarios(context: &Context) -> Result<Verdict, Refusal> {
+pub(super) fn scenarios(context: &Context) -> Result<Verdict, CommandError> {
     for scenario in scenario::ALL {
         let text = || format!("{:16} {}", scenario.name, scenario.sentence);
         let value = || json!({ "name": scenario.name, "sentence": scenario.sentence });
-        context.say(text, value)?;
+        context.print(text, value)?;
     }
     Ok(Verdict::Held)
 }

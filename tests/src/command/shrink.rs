@@ -1,10 +1,10 @@
 //! The `shrink` command, which finds the smallest case with the same failure.
 
-use super::attempt::Fails;
-use super::choose::Chosen;
+use super::attempt::FailureSignature;
+use super::choose::CaseSource;
 use super::print::Failure;
-use super::summary::many;
-use super::{Context, Refusal, Verdict};
+use super::summary::pluralize;
+use super::{CommandError, Context, Verdict};
 use crate::case::{Case, CaseError};
 use crate::check::Broken;
 use crate::kernel::Trace;
@@ -20,7 +20,7 @@ use std::path::PathBuf;
 #[derive(Args)]
 pub(super) struct Shrink {
     #[command(flatten)]
-    chosen: Chosen,
+    source: CaseSource,
     /// The file to write the minimized case to
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
@@ -30,8 +30,8 @@ pub(super) struct Shrink {
 }
 
 impl Shrink {
-    pub(super) fn carry_out(self, context: &Context) -> Result<Verdict, Refusal> {
-        let (case, words) = self.chosen.case()?;
+    pub(super) fn execute(self, context: &Context) -> Result<Verdict, CommandError> {
+        let (case, args) = self.source.case()?;
         let (seed, revision) = (case.seed, context.revision);
         let folder = self.output.parent().filter(|folder| !folder.as_os_str().is_empty());
         if let Some(Err(error)) = folder.map(std::fs::metadata) {
@@ -39,47 +39,47 @@ impl Shrink {
             return Err(CaseError::File { path, error }.into());
         }
         let scratch = Scratch(self.output.with_extension("try"));
-        let found = Fails::of(&case, &scratch.0)?;
-        if found == Fails::Not {
+        let found = FailureSignature::of(&case, &scratch.0)?;
+        if found == FailureSignature::Not {
             let why = format!("seed {seed}: all invariants held, so there is nothing to shrink");
-            context.say(|| why.clone(), || json!({ "held": true, "seed": seed }))?;
+            context.print(|| why.clone(), || json!({ "held": true, "seed": seed }))?;
             return Ok(Verdict::Held);
         }
-        let size = parts(&case);
+        let size = describe_size(&case);
         let mut refused = None;
         let mut tried = 0;
         let mut fails = |case: &Case| {
             tried += 1;
             if io::stderr().is_terminal() {
                 // Ignore errors when writing progress.
-                let _ = write!(io::stderr(), "\r{tried} cases tried, {:40}", parts(case));
+                let _ = write!(io::stderr(), "\r{tried} cases tried, {:40}", describe_size(case));
             }
-            match Fails::of(case, &scratch.0) {
-                Ok(fails) => fails.is_like(&found),
-                Err(refusal) => {
-                    refused.get_or_insert(refusal);
+            match FailureSignature::of(case, &scratch.0) {
+                Ok(fails) => fails.matches(&found),
+                Err(error) => {
+                    refused.get_or_insert(error);
                     false
                 }
             }
         };
-        let case = cut_short(case, &found, &mut fails);
+        let case = heal_early(case, &found, &mut fails);
         let shrunk = shrink(case, self.budget, fails);
         if tried > 0 && io::stderr().is_terminal() {
             let _ = writeln!(io::stderr());
         }
-        if let Some(refusal) = refused {
-            return Err(refusal);
+        if let Some(error) = refused {
+            return Err(error);
         }
         shrunk.case.save(&self.output)?;
         let again = super::choose::quoted(&self.output.to_string_lossy());
-        let failure = Failure { seed, revision, words: again, verb: "replay" };
+        let failure = Failure { seed, revision, args: again, subcommand: "replay" };
         let failed = match &found {
-            Fails::Panics { why, place } => Failed::Panic(format!("{why} ({place})")),
-            Fails::Not | Fails::Breaks { .. } => {
+            FailureSignature::Panics { why, place } => Failed::Panic(format!("{why} ({place})")),
+            FailureSignature::Not | FailureSignature::Breaks { .. } => {
                 let run = Run::play(shrunk.case.clone(), Trace::default());
                 let gone = || {
-                    Refusal::Usage(format!(
-                        "cannot shrink {words}: the failure is not deterministic"
+                    CommandError::Usage(format!(
+                        "cannot shrink {args}: the failure is not deterministic"
                     ))
                 };
                 Failed::Broken(run.broken().cloned().ok_or_else(gone)?)
@@ -87,7 +87,7 @@ impl Shrink {
         };
         let text = || {
             let end = if shrunk.minimal { "no smaller case found" } else { "--budget exhausted" };
-            let (small, tried) = (parts(&shrunk.case), shrunk.tried);
+            let (small, tried) = (describe_size(&shrunk.case), shrunk.tried);
             let failed = match &failed {
                 Failed::Broken(broken) => failure.text(broken),
                 Failed::Panic(why) => failure.panicked(why),
@@ -111,7 +111,7 @@ impl Shrink {
                 },
             })
         };
-        context.say(text, value)?;
+        context.print(text, value)?;
         Ok(Verdict::Broken)
     }
 }
@@ -133,8 +133,8 @@ impl Drop for Scratch {
 }
 
 /// Moves `heal` to just after the violation and drops later faults, if the case still fails then.
-fn cut_short(case: Case, found: &Fails, fails: &mut impl FnMut(&Case) -> bool) -> Case {
-    let Fails::Breaks { at, .. } = found else { return case };
+fn heal_early(case: Case, found: &FailureSignature, fails: &mut impl FnMut(&Case) -> bool) -> Case {
+    let FailureSignature::Breaks { at, .. } = found else { return case };
     let end = Instant::from_nanos(*at).since(Instant::ZERO).as_secs() + 1;
     let mut short = case.clone();
     let faults = short.faults.len();
@@ -145,9 +145,9 @@ fn cut_short(case: Case, found: &Fails, fails: &mut impl FnMut(&Case) -> bool) -
 }
 
 /// Describes the size of a case: its numbers of faults, requests and hosts.
-fn parts(case: &Case) -> String {
+fn describe_size(case: &Case) -> String {
     let requests = case.load.ids(false).count() + case.load.ids(true).count();
     let hosts = case.shape.hosts().len();
-    let faults = many(case.faults.len(), "fault");
-    format!("{faults}, {}, {}", many(requests, "request"), many(hosts, "host"))
+    let faults = pluralize(case.faults.len(), "fault");
+    format!("{faults}, {}, {}", pluralize(requests, "request"), pluralize(hosts, "host"))
 }

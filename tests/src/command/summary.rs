@@ -27,7 +27,7 @@ pub(super) struct Summary {
     deaths: usize,
     hits: u64,
     /// The number of faults that took effect, and the total number of faults.
-    befell: (usize, usize),
+    effective: (usize, usize),
     /// The request statistics before, during and after the faults.
     phases: Phases,
     /// The state of the cluster at the end of the load.
@@ -84,7 +84,7 @@ impl Summary {
             tunnels: (came, went),
             deaths: all.saturating_sub(alive + told + clients),
             hits: run.world.net().counts().hits,
-            befell: (run.befell().len(), run.case.faults.len()),
+            effective: (run.befell().len(), run.case.faults.len()),
             phases: Phases::of(run, &records),
             census: run.census(),
             returns: run.returns(),
@@ -100,22 +100,22 @@ impl Summary {
     pub(super) fn text(&self) -> String {
         let secs = super::print::seconds(self.until);
         let total: u64 = self.ends.values().sum();
-        let mut text = format!("{} in {secs:.0} simulated seconds\n", many(total, "request"));
+        let mut text = format!("{} in {secs:.0} simulated seconds\n", pluralize(total, "request"));
         for (how, count) in &self.ends {
             put(&mut text, format_args!("  {count:6}  {}\n", how.text));
         }
         text += &self.phases.text();
         let ((came, went), deaths, hits) = (self.tunnels, self.deaths, self.hits);
         if came + went > 0 {
-            let came = many(came, "tunnel");
+            let came = pluralize(came, "tunnel");
             put(&mut text, format_args!("{came} opened and {went} closed; "));
         }
-        let [died, hits] = [many(deaths, "process"), many(hits, "connection")];
+        let [died, hits] = [pluralize(deaths, "process"), pluralize(hits, "connection")];
         put(&mut text, format_args!("{died} died; faults affected {hits}\n"));
-        let (befell, faults) = self.befell;
-        if befell < faults {
-            let all = many(faults, "fault");
-            put(&mut text, format_args!("{befell} of {all} took effect\n"));
+        let (effective, faults) = self.effective;
+        if effective < faults {
+            let all = pluralize(faults, "fault");
+            put(&mut text, format_args!("{effective} of {all} took effect\n"));
         }
         self.put_returns(&mut text);
         self.put_cluster(&mut text);
@@ -129,7 +129,7 @@ impl Summary {
         for of in self.returns.iter().take(SHOWN) {
             let Return { node, at, told, agents, back, last } = of;
             let how = if *told { "began shutting down" } else { "died" };
-            let (secs, agents) = (super::print::seconds(*at), many(*agents, "agent"));
+            let (secs, agents) = (super::print::seconds(*at), pluralize(*agents, "agent"));
             put(text, format_args!("{node} {how} at {secs:.1} s with {agents}: "));
             match last {
                 Some(last) if *back == of.agents => {
@@ -150,7 +150,7 @@ impl Summary {
                 text,
                 format_args!(
                     "{} not shown; the slowest reconnection took {:.1} s\n",
-                    many(more, "node exit"),
+                    pluralize(more, "node exit"),
                     slowest.as_secs_f64()
                 ),
             );
@@ -170,21 +170,24 @@ impl Summary {
                 let [least, most] = [counts().min(), counts().max()].map(Option::unwrap_or_default);
                 format!("{least} to {most} on each of {} nodes", nodes.len())
             };
-            put(text, format_args!("{} at the end of the load: {spread}\n", many(held, "tunnel")));
+            put(
+                text,
+                format_args!("{} at the end of the load: {spread}\n", pluralize(held, "tunnel")),
+            );
         }
         let Some(Gossip { lives, suspicions, refuted, deaths, strange, bytes_s }) = gossip else {
             return;
         };
-        let up = many(nodes.len(), "node");
+        let up = pluralize(nodes.len(), "node");
         put(
             text,
             format_args!(
                 "{up} at the end of the load, {lives} started in total; summed over all nodes: \
                  {} raised, {refuted} refuted, {} declared\n\
                  {}; {bytes_s} bytes/s of gossip per node\n",
-                many(*suspicions, "suspicion"),
-                many(*deaths, "death"),
-                many(*strange, "foreign or malformed packet"),
+                pluralize(*suspicions, "suspicion"),
+                pluralize(*deaths, "death"),
+                pluralize(*strange, "foreign or malformed packet"),
             ),
         );
     }
@@ -197,7 +200,7 @@ impl Summary {
             return;
         };
         let [first, last] = [first, last].map(|at| super::print::seconds(*at));
-        let failed = many(self.failed.len(), "request");
+        let failed = pluralize(self.failed.len(), "request");
         put(
             text,
             format_args!("{failed} failed unexpectedly, from {first:.1} s to {last:.1} s:\n"),
@@ -267,7 +270,7 @@ impl Summary {
             "tunnels": { "came": self.tunnels.0, "went": self.tunnels.1 },
             "deaths": self.deaths,
             "hits": self.hits,
-            "faults": { "drawn": self.befell.1, "befell": self.befell.0 },
+            "faults": { "drawn": self.effective.1, "befell": self.effective.0 },
             "phases": self.phases.json(),
             "ended": {
                 "at_s": super::print::seconds(self.census.at),
@@ -309,7 +312,7 @@ pub(super) fn end(outcome: &Outcome) -> String {
 }
 
 /// Formats a count followed by the singular or plural of the noun `of`.
-pub(super) fn many(count: impl Into<Count>, of: &str) -> String {
+pub(super) fn pluralize(count: impl Into<Count>, of: &str) -> String {
     let Count(count) = count.into();
     match (count, of.ends_with('s')) {
         (1, _) => format!("1 {of}"),
@@ -370,8 +373,8 @@ mod tests {
 
     #[test]
     fn one_is_said_as_one() {
-        assert_eq!(many(1_u64, "process"), "1 process");
-        assert_eq!(many(2_u64, "process"), "2 processes");
-        assert_eq!(many(0_usize, "seed"), "0 seeds");
+        assert_eq!(pluralize(1_u64, "process"), "1 process");
+        assert_eq!(pluralize(2_u64, "process"), "2 processes");
+        assert_eq!(pluralize(0_usize, "seed"), "0 seeds");
     }
 }

@@ -1,10 +1,10 @@
 //! The `swarm` command, which simulates many seeds on several threads.
 
-use super::choose::Life;
+use super::choose::CaseOptions;
 use super::crash::{self, Panic};
 use super::print::Failure;
-use super::summary::many;
-use super::{Context, Refusal, Verdict};
+use super::summary::pluralize;
+use super::{CommandError, Context, Verdict};
 use crate::case::Span;
 use crate::check::Broken;
 use crate::kernel::Trace;
@@ -44,84 +44,84 @@ pub(super) struct Swarm {
     #[arg(long)]
     cover: bool,
     #[command(flatten)]
-    life: Life,
+    options: CaseOptions,
 }
 
 /// The result of simulating one seed.
-struct Played {
+struct SeedResult {
     seed: u64,
-    fails: Option<Fails>,
+    fails: Option<SeedFailure>,
     reached: Reached,
     /// The trace hash, or `None` if the run panicked.
     trace: Option<u64>,
     events: u64,
     /// The number of generated faults. The next field counts those that took effect.
     faults: usize,
-    befell: usize,
+    effective: usize,
 }
 
 /// The failure of a seed: an invariant violation or a panic.
-enum Fails {
+enum SeedFailure {
     Broken(Box<Broken>),
     Panics(Panic),
 }
 
 /// A message from a simulation thread to the main thread.
-enum Said {
+enum Message {
     /// The result for a seed.
-    Played(u64, Result<Box<Played>, Refusal>),
+    SeedResult(u64, Result<Box<SeedResult>, CommandError>),
     /// The thread has finished and will simulate no more seeds.
     Idle,
 }
 
 /// The state of a thread that simulates seeds.
 #[derive(Clone)]
-struct Player {
+struct Runner {
     swarm: Arc<Swarm>,
     next: Arc<AtomicU64>,
     clock: Clock,
     revision: &'static str,
-    sender: mpsc::Sender<Said>,
+    sender: mpsc::Sender<Message>,
 }
 
 /// The totals of the results so far, accumulated in seed order.
 #[derive(Default)]
-struct Tally {
+struct Totals {
     played: u64,
     broken: u64,
     panicked: u64,
     events: u64,
     faults: usize,
-    befell: usize,
+    effective: usize,
     reached: BTreeMap<Point, u64>,
 }
 
 impl Swarm {
-    pub(super) fn carry_out(self, context: &Context) -> Result<Verdict, Refusal> {
-        crash::watch(context.json);
+    pub(super) fn execute(self, context: &Context) -> Result<Verdict, CommandError> {
+        crash::install_hook(context.json);
         // Report invalid options once, before any thread starts.
-        self.life.case(Some(self.seeds.start))?;
+        self.options.case(Some(self.seeds.start))?;
         let cores = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let jobs = self.jobs.unwrap_or(cores).get();
         let clock = Clock::start();
         let next = Arc::new(AtomicU64::new(self.seeds.start));
-        let (sender, said) = mpsc::channel();
+        let (sender, messages) = mpsc::channel();
         let (swarm, revision) = (Arc::new(self.clone()), context.revision);
-        let player = Player { swarm, next, clock, revision, sender };
-        (0..jobs).for_each(|_| player.clone().spawn());
+        let runner = Runner { swarm, next, clock, revision, sender };
+        (0..jobs).for_each(|_| runner.clone().spawn());
         // Threads that are still running after the first failure end when the process exits.
-        let tally = self.gather(&said, jobs, clock, context)?;
-        if tally.played == 0 {
-            return Err(Refusal::Usage(
+        let totals = self.collect_results(&messages, jobs, clock, context)?;
+        if totals.played == 0 {
+            return Err(CommandError::Usage(
                 "no seed was simulated before the time limit; increase --time-box".into(),
             ));
         }
         // After a failure, omit the coverage table so that the failure stays visible.
-        let whole = self.cover || tally.broken + tally.panicked == 0;
-        let text = || tally.text(whole);
-        context.say(text, || tally.json())?;
-        let missed = self.cover && Point::ALL.iter().any(|point| tally.missed(*point));
-        Ok(if tally.broken + tally.panicked > 0 || missed {
+        let whole = self.cover || totals.broken + totals.panicked == 0;
+        let text = || totals.text(whole);
+        context.print(text, || totals.json())?;
+        let missed = self.cover && Point::ALL.iter().any(|point| totals.missed(*point));
+        Ok(if totals.broken + totals.panicked > 0 || missed {
             Verdict::Broken
         } else {
             Verdict::Held
@@ -129,75 +129,75 @@ impl Swarm {
     }
 
     /// Collects the results in seed order, so that the output does not depend on thread timing.
-    fn gather(
+    fn collect_results(
         &self,
-        said: &mpsc::Receiver<Said>,
+        messages: &mpsc::Receiver<Message>,
         jobs: usize,
         clock: Clock,
         context: &Context,
-    ) -> Result<Tally, Refusal> {
-        let mut tally = Tally::default();
+    ) -> Result<Totals, CommandError> {
+        let mut totals = Totals::default();
         let mut progress = Progress::new(self.seeds.clone(), clock);
         let mut early = BTreeMap::new();
         let (mut wanted, mut idle) = (self.seeds.start, 0);
         while idle < jobs {
-            match said.recv().expect("a thread is running until all have reported idle") {
-                Said::Idle => idle += 1,
-                Said::Played(seed, played) => {
+            match messages.recv().expect("a thread is running until all have reported idle") {
+                Message::Idle => idle += 1,
+                Message::SeedResult(seed, played) => {
                     early.insert(seed, played);
                 }
             }
             while let Some(played) = early.remove(&wanted) {
-                let seed = |why: Refusal| Refusal::Usage(format!("seed {wanted}: {why}"));
+                let seed = |why: CommandError| CommandError::Usage(format!("seed {wanted}: {why}"));
                 let played = played.map_err(seed)?;
                 wanted += 1;
-                tally.add(&played);
+                totals.add(&played);
                 if let Some(trace) = played.trace.filter(|_| self.traces) {
                     let (seed, trace) = (played.seed, format!("{trace:016x}"));
                     progress.clear();
                     let text = || format!("seed {seed}: trace {trace}");
-                    context.say(text, || json!({ "seed": seed, "trace": trace }))?;
+                    context.print(text, || json!({ "seed": seed, "trace": trace }))?;
                 }
                 if let Some(fails) = &played.fails {
                     progress.clear();
                     let failure = self.failure(played.seed, context.revision);
                     let text = || match fails {
-                        Fails::Broken(broken) => format!("{}\n", failure.text(broken)),
-                        Fails::Panics(panic) => format!("{}\n", panic.text(&failure)),
+                        SeedFailure::Broken(broken) => format!("{}\n", failure.text(broken)),
+                        SeedFailure::Panics(panic) => format!("{}\n", panic.text(&failure)),
                     };
                     let value = || match fails {
-                        Fails::Broken(broken) => failure.json(broken),
-                        Fails::Panics(panic) => panic.json(&failure),
+                        SeedFailure::Broken(broken) => failure.json(broken),
+                        SeedFailure::Panics(panic) => panic.json(&failure),
                     };
-                    context.say(text, value)?;
-                    if !self.all || tally.panicked >= PANICS_MAX {
-                        return Ok(tally);
+                    context.print(text, value)?;
+                    if !self.all || totals.panicked >= PANICS_MAX {
+                        return Ok(totals);
                     }
                 }
-                progress.show(&tally);
+                progress.show(&totals);
             }
         }
         progress.clear();
-        Ok(tally)
+        Ok(totals)
     }
 
     fn failure(&self, seed: u64, revision: &'static str) -> Failure {
-        let words = format!("--seed {seed}{}", self.life.words());
-        Failure { seed, revision, words, verb: "run" }
+        let args = format!("--seed {seed}{}", self.options.args());
+        Failure { seed, revision, args, subcommand: "run" }
     }
 }
 
-impl Player {
+impl Runner {
     fn spawn(self) {
         thread::spawn(move || {
-            while self.one() {}
+            while self.run_next() {}
             // The receiver may be gone after the first failure.
-            let _ = self.sender.send(Said::Idle);
+            let _ = self.sender.send(Message::Idle);
         });
     }
 
     /// Simulates the next seed, if there is one. Returns whether the thread should continue.
-    fn one(&self) -> bool {
+    fn run_next(&self) -> bool {
         let end = self.swarm.time_box.map(|span| Instant::ZERO + span.0);
         if end.is_some_and(|end| self.clock.now() >= end) {
             return false;
@@ -206,43 +206,44 @@ impl Player {
         if seed >= self.swarm.seeds.end {
             return false;
         }
-        let case = match self.swarm.life.case(Some(seed)) {
+        let case = match self.swarm.options.case(Some(seed)) {
             Ok(case) => case,
-            Err(refusal) => {
+            Err(error) => {
                 // The options may be valid for other seeds, but skipping this seed would leave it
                 // untested, so report an error.
-                let _ = self.sender.send(Said::Played(seed, Err(refusal)));
+                let _ = self.sender.send(Message::SeedResult(seed, Err(error)));
                 return false;
             }
         };
         let failure = self.swarm.failure(seed, self.revision);
-        let (heir, faults) = (self.clone(), case.faults.len());
-        let goes_on = move |panic| {
-            let fails = Some(Fails::Panics(panic));
+        let (successor, faults) = (self.clone(), case.faults.len());
+        let on_panic = move |panic| {
+            let fails = Some(SeedFailure::Panics(panic));
             let reached = Reached::default();
-            let played = Played { seed, fails, reached, trace: None, events: 0, faults, befell: 0 };
-            let _ = heir.sender.send(Said::Played(seed, Ok(Box::new(played))));
-            heir.spawn();
+            let played =
+                SeedResult { seed, fails, reached, trace: None, events: 0, faults, effective: 0 };
+            let _ = successor.sender.send(Message::SeedResult(seed, Ok(Box::new(played))));
+            successor.spawn();
         };
         let play = || sometimes::play(case, Trace::default());
-        let (run, reached) = crash::survived(&failure, goes_on, play);
-        let fails = run.broken().map(|broken| Fails::Broken(Box::new(broken.clone())));
-        let (events, befell) = (run.world.events(), run.befell().len());
+        let (run, reached) = crash::run_or_recover(&failure, on_panic, play);
+        let fails = run.broken().map(|broken| SeedFailure::Broken(Box::new(broken.clone())));
+        let (events, effective) = (run.world.events(), run.befell().len());
         let trace = Some(run.world.trace().sum());
-        let played = Played { seed, fails, reached, trace, events, faults, befell };
-        self.sender.send(Said::Played(seed, Ok(Box::new(played)))).is_ok()
+        let played = SeedResult { seed, fails, reached, trace, events, faults, effective };
+        self.sender.send(Message::SeedResult(seed, Ok(Box::new(played)))).is_ok()
     }
 }
 
-impl Tally {
-    fn add(&mut self, played: &Played) {
+impl Totals {
+    fn add(&mut self, played: &SeedResult) {
         self.played += 1;
         self.events += played.events;
         self.faults += played.faults;
-        self.befell += played.befell;
+        self.effective += played.effective;
         match &played.fails {
-            Some(Fails::Broken(_)) => self.broken += 1,
-            Some(Fails::Panics(_)) => self.panicked += 1,
+            Some(SeedFailure::Broken(_)) => self.broken += 1,
+            Some(SeedFailure::Panics(_)) => self.panicked += 1,
             None => {}
         }
         for point in played.reached.points() {
@@ -264,15 +265,15 @@ impl Tally {
             let mark = if count == 0 { "  <- never" } else { "" };
             lines.push(format!("{count:7}  {}{mark}", point.name()));
         }
-        let Self { played, broken, panicked, faults, befell, .. } = self;
-        lines.push(format!("{befell} of {} took effect", many(*faults, "generated fault")));
+        let Self { played, broken, panicked, faults, effective, .. } = self;
+        lines.push(format!("{effective} of {} took effect", pluralize(*faults, "generated fault")));
         let panicked = match panicked {
             0 => String::new(),
             count => format!(", {count} panicked"),
         };
         lines.push(format!(
             "{} simulated{panicked}, {broken} with violations",
-            many(*played, "seed")
+            pluralize(*played, "seed")
         ));
         lines.join("\n")
     }
@@ -290,7 +291,7 @@ impl Tally {
             "broken": self.broken,
             "panicked": self.panicked,
             "events": self.events,
-            "faults": { "drawn": self.faults, "befell": self.befell },
+            "faults": { "drawn": self.faults, "befell": self.effective },
             "coverage": coverage,
         })
     }
@@ -310,16 +311,16 @@ impl Progress {
         Self { seeds, clock, terminal, shown: clock.now() }
     }
 
-    fn show(&mut self, tally: &Tally) {
+    fn show(&mut self, totals: &Totals) {
         let now = self.clock.now();
-        let pause = if self.terminal { EVERY } else { SELDOM };
+        let pause = if self.terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL };
         if now < self.shown + pause {
             return;
         }
         self.shown = now;
         let secs = now.since(Instant::ZERO).as_secs_f64();
         let all = self.seeds.end - self.seeds.start;
-        let Tally { played, broken, .. } = tally;
+        let Totals { played, broken, .. } = totals;
         // The rate is only displayed, so rounding does not matter.
         #[expect(clippy::cast_precision_loss, reason = "seed counts are far below 2^53")]
         let rate = *played as f64 / secs;
@@ -352,8 +353,8 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
     some.ok_or_else(|| "expected a seed or a non-empty range such as 0..1000".into())
 }
 
-const EVERY: Duration = Duration::from_millis(200);
-const SELDOM: Duration = Duration::from_secs(10);
+const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of panics after which `--all` stops. Each panic leaks a thread and the memory of its
 /// run.
 const PANICS_MAX: u64 = 64;

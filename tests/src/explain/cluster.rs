@@ -40,8 +40,8 @@ pub(super) fn of(run: &Run, broken: &Broken) -> (Vec<String>, Vec<Line>, usize) 
     }
     let seat = broken.seat.unwrap_or_default();
     if let Some(life) = run.cast.whose(seat) {
-        told(run, life, &names, &mut lines);
-        heard(run, life, broken.at, &names, &mut lines);
+        add_log_events(run, life, &names, &mut lines);
+        add_gossip_messages(run, life, broken.at, &names, &mut lines);
     }
     lines.retain(|line| before(line.at));
     lines.sort_by_key(|line| line.at);
@@ -69,7 +69,7 @@ fn names(run: &Run) -> BTreeMap<Boot, String> {
 }
 
 /// Adds the events that a node logged, including its membership changes.
-fn told(run: &Run, life: &Life, names: &BTreeMap<Boot, String>, lines: &mut Vec<Line>) {
+fn add_log_events(run: &Run, life: &Life, names: &BTreeMap<Boot, String>, lines: &mut Vec<Line>) {
     let seat = life.seats[0];
     for (at, _, note) in run.world.notes().iter().filter(|(_, other, _)| *other == seat) {
         if let Some(what) = words::note(note) {
@@ -82,13 +82,18 @@ fn told(run: &Run, life: &Life, names: &BTreeMap<Boot, String>, lines: &mut Vec<
         for (at, told) in &run.world.host::<Peer>(seat).told {
             let ago = local.since(*at);
             let at = Instant::ZERO + now.since(Instant::ZERO).saturating_sub(ago);
-            put(lines, at, &life.name, format!("observes: {}", named(&format!("{told:?}"), names)));
+            put(
+                lines,
+                at,
+                &life.name,
+                format!("observes: {}", with_node_names(&format!("{told:?}"), names)),
+            );
         }
     }
 }
 
 /// Adds the last gossip messages that a node received and sent.
-fn heard(
+fn add_gossip_messages(
     run: &Run,
     life: &Life,
     until: Instant,
@@ -101,9 +106,11 @@ fn heard(
     let mut said: Vec<(Instant, String)> = Vec::new();
     for step in steps {
         for entry in step.inputs.iter().chain(&step.actions) {
-            said.extend(words_of(&entry.text).map(|what| (step.at, named(&what, names))));
+            said.extend(
+                describe_gossip(&entry.text).map(|what| (step.at, with_node_names(&what, names))),
+            );
         }
-        if said.len() >= SAID {
+        if said.len() >= MESSAGES_SHOWN {
             break;
         }
     }
@@ -113,14 +120,14 @@ fn heard(
 }
 
 /// Replaces the instance IDs in `text` with node names.
-fn named(text: &str, names: &BTreeMap<Boot, String>) -> String {
+fn with_node_names(text: &str, names: &BTreeMap<Boot, String>) -> String {
     names
         .iter()
         .fold(text.to_owned(), |text, (boot, name)| text.replace(&format!("{boot:?}"), name))
 }
 
 /// Describes the gossip message in a trace entry, or returns `None` if the entry has none.
-fn words_of(text: &str) -> Option<String> {
+fn describe_gossip(text: &str) -> Option<String> {
     let (peer, said) = text.strip_suffix(" }")?.split_once(", gossip: ")?;
     let (kind, peer) = peer.split_once(" { ")?;
     match (kind, peer.split_once(": ")?) {
@@ -132,23 +139,23 @@ fn words_of(text: &str) -> Option<String> {
 }
 
 /// The approximate number of gossip messages that an explanation shows.
-const SAID: usize = 30;
+const MESSAGES_SHOWN: usize = 30;
 
 #[cfg(test)]
 mod tests {
-    use super::words_of;
+    use super::describe_gossip;
 
     #[test]
     fn only_what_nodes_say_to_each_other_is_told() {
-        let told = |text| words_of(text).unwrap_or_default();
+        let describe = |text| describe_gossip(text).unwrap_or_default();
         let heard = "Datagram { from: 10.1.0.2:8004, gossip: Boot(7) says ping, ack }";
-        assert_eq!(told(heard), "receives: Boot(7) says ping, ack");
+        assert_eq!(describe(heard), "receives: Boot(7) says ping, ack");
         let sent = "Datagram { to: 10.1.0.2:8004, gossip: Boot(7) says ping }";
-        assert_eq!(told(sent), "sends to 10.1.0.2:8004: Boot(7) says ping");
+        assert_eq!(describe(sent), "sends to 10.1.0.2:8004: Boot(7) says ping");
         let stream = "Received { conn: ConnId(3), gossip: Boot(7) says I join }";
-        assert_eq!(told(stream), "receives on a stream: Boot(7) says I join");
+        assert_eq!(describe(stream), "receives on a stream: Boot(7) says I join");
         let numbers =
             "Letter { to: Node, letter: Numbers { gossip: Some(GossipNumbers { a: 1 }) } }";
-        assert_eq!(words_of(numbers), None);
+        assert_eq!(describe_gossip(numbers), None);
     }
 }

@@ -24,7 +24,7 @@ use crate::check::Broken;
 use crate::run::Run;
 use core::time::Duration;
 use pico_core::Instant;
-use road::Road;
+use road::RequestPath;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
@@ -89,7 +89,7 @@ impl Explanation {
         // A request that an invariant checker reports as missing may never have been sent because
         // an earlier request was stuck. Explain the latest earlier request in that case.
         let before = id.map(|id| request.unwrap_or(0)..=id).into_iter().flatten();
-        let road = before.rev().find_map(|id| Some((id, Road::of(run, id)?)));
+        let road = before.rev().find_map(|id| Some((id, RequestPath::of(run, id)?)));
         if let (Some(id), None) = (request, &road) {
             return Err(Unexplained::NoRequest(id));
         }
@@ -105,7 +105,7 @@ impl Explanation {
                     ),
                     (None, _) => format!("what happened to request {id}"),
                 };
-                let (lines, left_out) = story::tell(run, &road);
+                let (lines, left_out) = story::path_events(run, &road);
                 let request = road::request(run, id, &road);
                 Ok(Self { title, request, faults: road.faults(run), lines, left_out })
             }

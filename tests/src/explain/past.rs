@@ -1,7 +1,7 @@
 //! Explains a violation that involves no known request, by tracing the inputs of one state machine
 //! backward.
 
-use super::road::Road;
+use super::road::RequestPath;
 use super::{Line, story};
 use crate::check::Broken;
 use crate::kernel::{SeatId, Step};
@@ -12,27 +12,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the state machines involved in the violation, the events that led to it, and the number
 /// of omitted events.
-pub(super) fn of(run: &Run, broken: &Broken) -> (Road, Vec<Line>, usize) {
+pub(super) fn of(run: &Run, broken: &Broken) -> (RequestPath, Vec<Line>, usize) {
     let steps = run.world.trace().steps();
     let seat = broken.seat.or_else(|| steps.last().map(|step| step.seat)).unwrap_or_default();
     let turns = match run.moment {
         // Leaked resources belong to connections that were never closed.
-        Moment::Rest | Moment::Stopping | Moment::Over => held(run, seat),
+        Moment::Rest | Moment::Stopping | Moment::Over => open_connection_steps(run, seat),
         Moment::Chaos | Moment::Healed => BTreeSet::new(),
     };
     let turns = if turns.is_empty() { causes(steps, seat, broken.at) } else { turns };
     let told = steps.iter().filter(|step| turns.contains(&step.serial));
     let from = told.clone().map(|step| step.at).min().unwrap_or(Instant::ZERO);
-    let mut road = Road::at(from, broken.at);
+    let mut road = RequestPath::at(from, broken.at);
     road.seats.insert(seat);
     road.seats.extend(told.map(|step| step.seat));
-    let (lines, left_out) = story::tell_turns(run, &road, &turns);
+    let (lines, left_out) = story::step_events(run, &road, &turns);
     (road, lines, left_out)
 }
 
 /// Returns the first step and the last few steps of each connection that a state machine still has
 /// open.
-fn held(run: &Run, seat: SeatId) -> BTreeSet<u64> {
+fn open_connection_steps(run: &Run, seat: SeatId) -> BTreeSet<u64> {
     let mut open: BTreeMap<ConnId, Vec<u64>> = BTreeMap::new();
     for step in run.world.trace().steps().iter().filter(|step| step.seat == seat) {
         let entries = step.inputs.iter().chain(&step.actions);

@@ -1,6 +1,6 @@
 //! Finds the path of a request: the connections that carried it and the hosts along them.
 
-use super::way::Handed;
+use super::way::Hop;
 use super::words;
 use crate::actors::{Arrival, Balancer, Client, Outcome, Record, Service};
 use crate::case::{Fault, Member, Role};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The connections, state machines and time range that an explanation covers.
 #[derive(Clone, Debug)]
-pub(super) struct Road {
+pub(super) struct RequestPath {
     /// The start of the time range.
     pub(super) from: Instant,
     /// The end of the time range.
@@ -31,7 +31,7 @@ pub(super) struct Road {
     /// For each reused connection, the time range in which it carried this request.
     pub(super) times: BTreeMap<(SeatId, ConnId), (Instant, Instant)>,
     /// The hops on which nodes forwarded the request.
-    pub(super) handed: Vec<Handed>,
+    pub(super) hops: Vec<Hop>,
     /// The remote ends of the links that carried the request to other nodes.
     pub(super) links: BTreeSet<(SeatId, ConnId)>,
     /// The call IDs that workers used for the request, each with the first state machine of its
@@ -39,7 +39,7 @@ pub(super) struct Road {
     pub(super) calls: BTreeSet<(SeatId, String)>,
 }
 
-impl Road {
+impl RequestPath {
     /// Creates an empty path that covers the given time range.
     pub(super) fn at(from: Instant, to: Instant) -> Self {
         Self {
@@ -50,7 +50,7 @@ impl Road {
             seats: BTreeSet::new(),
             names: BTreeSet::new(),
             times: BTreeMap::new(),
-            handed: Vec::new(),
+            hops: Vec::new(),
             links: BTreeSet::new(),
             calls: BTreeSet::new(),
         }
@@ -71,15 +71,15 @@ impl Road {
         let to = if open || records.is_empty() { run.world.now() } else { ends.max()? };
         let mut road = Self::at(from, to + AFTER);
         for (seat, record) in &records {
-            road.forwards(run, *seat, record.conn);
-            record.tried.iter().for_each(|conn| road.forwards(run, *seat, *conn));
+            road.add_client_side(run, *seat, record.conn);
+            record.tried.iter().for_each(|conn| road.add_client_side(run, *seat, *conn));
         }
         for (_, seat, conn) in &seen {
-            road.forwards(run, *seat, *conn);
+            road.add_client_side(run, *seat, *conn);
         }
         for (seat, arrival) in &arrivals {
-            road.backwards(run, *seat, arrival.conn);
-            road.share(run, *seat, arrival);
+            road.add_service_side(run, *seat, arrival.conn);
+            road.limit_shared_connection(run, *seat, arrival);
             road.names.extend(arrival.request_id.clone());
         }
         let path = format!("/r/{id}");
@@ -91,7 +91,7 @@ impl Road {
             }
         }
         road.follow(run, id);
-        if arrivals.is_empty() && road.handed.is_empty() {
+        if arrivals.is_empty() && road.hops.is_empty() {
             // The request may have been lost on the way to any agent of its endpoint.
             let endpoint = run.work.plan(id).endpoint;
             for life in run.cast.of(Role::Agent) {
@@ -106,14 +106,14 @@ impl Road {
 
     /// Adds the path from a client's connection to the worker that accepted it, including any load
     /// balancer.
-    fn forwards(&mut self, run: &Run, seat: SeatId, conn: ConnId) {
+    fn add_client_side(&mut self, run: &Run, seat: SeatId, conn: ConnId) {
         self.conns.insert((seat, conn), "its connection");
         self.seats.insert(seat);
         let Some((peer, other)) = run.world.net().other_end(seat, conn) else { return };
         self.conns.insert((peer, other), "the client's connection");
         self.seats.insert(peer);
         if run.cast.whose(peer).is_some_and(|life| life.member.role == Role::Balancer) {
-            for (back, node, front) in through(run, peer, other) {
+            for (back, node, front) in backend_connections(run, peer, other) {
                 self.conns.insert((peer, back), "the node's connection");
                 self.conns.insert((node, front), "the client's connection");
                 self.seats.insert(node);
@@ -123,7 +123,7 @@ impl Road {
 
     /// Determines when a reused service connection carried this request rather than an earlier or
     /// later one.
-    fn share(&mut self, run: &Run, seat: SeatId, arrival: &Arrival) {
+    fn limit_shared_connection(&mut self, run: &Run, seat: SeatId, arrival: &Arrival) {
         let all = run.world.host::<Service>(seat).arrivals().iter();
         let others = all.filter(|other| other.conn == arrival.conn);
         let (mut from, mut to) = (Instant::ZERO, self.to.max(run.world.now()));
@@ -159,7 +159,7 @@ impl Road {
 
     /// Adds the path from a service's connection back to the agent that dialed it, and that agent's
     /// tunnels.
-    fn backwards(&mut self, run: &Run, seat: SeatId, conn: ConnId) {
+    fn add_service_side(&mut self, run: &Run, seat: SeatId, conn: ConnId) {
         self.conns.insert((seat, conn), "the agent's connection");
         self.seats.insert(seat);
         let Some((agent, dialled)) = run.world.net().other_end(seat, conn) else { return };
@@ -189,7 +189,7 @@ impl Road {
             Role::Balancer => {
                 self.tunnels.extend([(near, "its tunnel"), (far, "the agent's tunnel")]);
                 self.seats.insert(far.0);
-                for (back, node, front) in through(run, far.0, far.1) {
+                for (back, node, front) in backend_connections(run, far.0, far.1) {
                     self.tunnels.insert((far.0, back), "the node's end of the tunnel");
                     self.tunnels.insert((node, front), "the agent's tunnel");
                     self.seats.insert(node);
@@ -246,7 +246,7 @@ impl Road {
 }
 
 /// Describes a request's planned behavior, its hops and its outcome.
-pub(super) fn request(run: &Run, id: u64, road: &Road) -> Vec<String> {
+pub(super) fn request(run: &Run, id: u64, road: &RequestPath) -> Vec<String> {
     let plan = run.work.plan(id);
     let mut lines = words::plan(&plan, &run.work.endpoints[plan.endpoint]);
     let records = records(run, id);
@@ -264,14 +264,14 @@ pub(super) fn request(run: &Run, id: u64, road: &Road) -> Vec<String> {
     if records.is_empty() {
         lines.push("the request never finished at the client".into());
     }
-    for Handed { at, by, to, turn, .. } in &road.handed {
+    for Hop { at, by, to, turn, .. } in &road.hops {
         let when = match turn {
             Some(_) => format!("at {} ", words::time(*at)),
             None => "finally ".into(),
         };
         lines.push(format!("{when}{by} forwarded it to {to}"));
     }
-    lines.extend(road.handed.iter().filter_map(|handed| given_up(run, handed)));
+    lines.extend(road.hops.iter().filter_map(|hop| describe_tunnel_close(run, hop)));
     let arrivals = arrivals(run, id);
     for (seat, arrival) in &arrivals {
         let served = run.world.host::<Service>(*seat).served().to_string();
@@ -280,16 +280,16 @@ pub(super) fn request(run: &Run, id: u64, road: &Road) -> Vec<String> {
     if arrivals.is_empty() {
         lines.push("the request never reached a service".into());
     }
-    lines.extend(records.iter().filter_map(|(_, record)| held(run, record, &arrivals)));
+    lines.extend(records.iter().filter_map(|(_, record)| describe_stall(run, record, &arrivals)));
     lines
 }
 
 /// Describes when and why a node closed a tunnel that it had forwarded the request on. Ignores the
 /// shutdown at the end of the run.
-fn given_up(run: &Run, handed: &Handed) -> Option<String> {
-    let (seat, conn) = handed.on;
+fn describe_tunnel_close(run: &Run, hop: &Hop) -> Option<String> {
+    let (seat, conn) = hop.on;
     let steps = run.world.trace().steps().iter();
-    let close = steps.filter(|step| step.seat == seat && step.at >= handed.at).find(|step| {
+    let close = steps.filter(|step| step.seat == seat && step.at >= hop.at).find(|step| {
         let closes = |entry: &Entry| entry.conn == Some(conn) && entry.text.starts_with("Close");
         step.actions.iter().any(closes)
     })?;
@@ -302,13 +302,13 @@ fn given_up(run: &Run, handed: &Handed) -> Option<String> {
     if close.at >= run.census().at {
         return None;
     }
-    let (at, to) = (words::time(close.at), &handed.to);
+    let (at, to) = (words::time(close.at), &hop.to);
     Some(format!("at {at} {} closed the tunnel to {to}: {reason}", close.name))
 }
 
 /// Describes where a stalled request is stuck, judging by the bytes that the client and the service
 /// received.
-fn held(run: &Run, record: &Record, arrivals: &[(SeatId, &Arrival)]) -> Option<String> {
+fn describe_stall(run: &Run, record: &Record, arrivals: &[(SeatId, &Arrival)]) -> Option<String> {
     let plan = run.work.plan(record.id);
     let window = run.case.shape.window_bytes;
     if record.outcome != Outcome::Silence {
@@ -378,7 +378,11 @@ fn seen_by_client(run: &Run, id: u64) -> Vec<(Instant, SeatId, ConnId)> {
 
 /// Returns the backend connections that a load balancer opened for the connection `front`, each as
 /// the load balancer's end and the node's end.
-pub(super) fn through(run: &Run, seat: SeatId, front: ConnId) -> Vec<(ConnId, SeatId, ConnId)> {
+pub(super) fn backend_connections(
+    run: &Run,
+    seat: SeatId,
+    front: ConnId,
+) -> Vec<(ConnId, SeatId, ConnId)> {
     let passages = run.world.host::<Balancer>(seat).passages().iter();
     let dials = passages.filter(|passage| passage.front == front).flat_map(|it| &it.dials);
     let ends = dials.filter_map(|(_, back)| {

@@ -1,6 +1,6 @@
 //! Turns the trace steps along a request's path into the lines of an explanation.
 
-use super::road::Road;
+use super::road::RequestPath;
 use super::way::name;
 use super::{LINES_MAX, Line, words};
 use crate::actors::Balancer;
@@ -24,7 +24,7 @@ struct Draft {
     cause: Option<u64>,
     /// The bytes received on a connection. Later reads may be merged into this line.
     data: Option<Data>,
-    weight: Weight,
+    importance: Importance,
 }
 
 struct Data {
@@ -39,60 +39,74 @@ struct Data {
 /// The importance of a line. If an explanation is too long, the least important lines are omitted
 /// first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Weight {
+enum Importance {
     Detail,
     Step,
-    Turn,
+    Key,
 }
 
 /// Returns the events on a request's path and the number of omitted events.
-pub(super) fn tell(run: &Run, road: &Road) -> (Vec<Line>, usize) {
-    let mut teller =
-        Teller { run, road, drafts: Vec::new(), told: BTreeMap::new(), last: BTreeMap::new() };
+pub(super) fn path_events(run: &Run, road: &RequestPath) -> (Vec<Line>, usize) {
+    let mut builder = LineBuilder {
+        run,
+        road,
+        drafts: Vec::new(),
+        step_lines: BTreeMap::new(),
+        last: BTreeMap::new(),
+    };
     let steps = run.world.trace().steps().iter();
     for step in steps.filter(|step| (road.from..=road.to).contains(&step.at)) {
         if road.seats.contains(&step.seat) {
-            teller.step(step);
+            builder.step(step);
         }
     }
-    teller.lives();
-    teller.notes();
-    finish(teller.drafts)
+    builder.lives();
+    builder.notes();
+    finish(builder.drafts)
 }
 
 /// Returns all events of the given trace steps and the number of omitted events.
-pub(super) fn tell_turns(run: &Run, road: &Road, turns: &BTreeSet<u64>) -> (Vec<Line>, usize) {
-    let mut teller =
-        Teller { run, road, drafts: Vec::new(), told: BTreeMap::new(), last: BTreeMap::new() };
+pub(super) fn step_events(
+    run: &Run,
+    road: &RequestPath,
+    turns: &BTreeSet<u64>,
+) -> (Vec<Line>, usize) {
+    let mut builder = LineBuilder {
+        run,
+        road,
+        drafts: Vec::new(),
+        step_lines: BTreeMap::new(),
+        last: BTreeMap::new(),
+    };
     for step in run.world.trace().steps().iter().filter(|step| turns.contains(&step.serial)) {
-        teller.whole(step);
+        builder.add_step(step);
     }
-    teller.lives();
-    teller.notes();
-    finish(teller.drafts)
+    builder.lives();
+    builder.notes();
+    finish(builder.drafts)
 }
 
-struct Teller<'a> {
+struct LineBuilder<'a> {
     run: &'a Run,
-    road: &'a Road,
+    road: &'a RequestPath,
     drafts: Vec<Draft>,
     /// Maps each trace step to the index of the line that covers it.
-    told: BTreeMap<u64, usize>,
+    step_lines: BTreeMap<u64, usize>,
     /// For each state machine, the time and line index of its last reported step.
     last: BTreeMap<SeatId, (Instant, usize)>,
 }
 
-impl Teller<'_> {
+impl LineBuilder<'_> {
     /// Adds the inputs and actions of a step that concern the request.
     fn step(&mut self, step: &Step) {
-        let names = self.own(step);
+        let names = self.request_identifiers(step);
         let mine = |entry: &&Entry| {
             entry.conn.is_none_or(|conn| self.road.is_mine((step.seat, conn), step.at))
         };
         let [inputs, actions]: [Vec<&Entry>; 2] =
             [&step.inputs, &step.actions].map(|all| all.iter().filter(mine).collect());
         for entry in inputs {
-            let follows = entry.cause.is_some_and(|cause| self.told.contains_key(&cause));
+            let follows = entry.cause.is_some_and(|cause| self.step_lines.contains_key(&cause));
             let about = match entry.conn {
                 Some(conn) if self.road.conns.contains_key(&(step.seat, conn)) => true,
                 // A tunnel is shared, so report only the data that this request caused.
@@ -103,7 +117,7 @@ impl Teller<'_> {
                 None => names.iter().any(|name| entry.text.contains(name)),
             };
             if about {
-                self.came(step, entry);
+                self.add_input(step, entry);
             }
         }
         for entry in actions {
@@ -112,32 +126,32 @@ impl Teller<'_> {
                 None => names.iter().any(|name| entry.text.contains(name)),
             };
             if about {
-                self.went(step, entry);
+                self.add_action(step, entry);
             }
         }
-        self.hand(step);
-        self.go_on(step);
+        self.add_hops(step);
+        self.attribute_writes(step);
     }
 
     /// Adds a line for each hop on which a node forwards the request in this step.
-    fn hand(&mut self, step: &Step) {
+    fn add_hops(&mut self, step: &Step) {
         let road = self.road;
-        for handed in road.handed.iter().filter(|handed| handed.turn == Some(step.serial)) {
-            let (to, what) = (&handed.to, road.tunnels.get(&handed.on));
+        for hop in road.hops.iter().filter(|hop| hop.turn == Some(step.serial)) {
+            let (to, what) = (&hop.to, road.tunnels.get(&hop.on));
             let on = what.copied().unwrap_or("a connection");
-            let held = match name(self.run, handed.on.0) {
+            let held = match name(self.run, hop.on.0) {
                 name if name == step.name => String::new(),
                 name => format!(", owned by {name}"),
             };
             let what = format!("forwards the request to {to} on {on}{held}");
-            self.put(step, None, what, Weight::Turn);
+            self.put(step, None, what, Importance::Key);
         }
     }
 
     /// Attributes a step that only writes to the line of the preceding read, because a state
     /// machine may write data several steps after reading it.
-    fn go_on(&mut self, step: &Step) {
-        if let Some(at) = self.told.get(&step.serial) {
+    fn attribute_writes(&mut self, step: &Step) {
+        if let Some(at) = self.step_lines.get(&step.serial) {
             self.last.insert(step.seat, (step.at, *at));
             return;
         }
@@ -157,13 +171,13 @@ impl Teller<'_> {
             && let Some(draft) = self.drafts.get_mut(at)
         {
             draft.turns.insert(step.serial);
-            self.told.insert(step.serial, at);
+            self.step_lines.insert(step.serial, at);
         }
     }
 
     /// Returns the identifiers that this node's internal messages use for the request: the client
     /// connection and the call ID.
-    fn own(&self, step: &Step) -> Vec<String> {
+    fn request_identifiers(&self, step: &Step) -> Vec<String> {
         let workers = self.run.cast.whose(step.seat).map(Life::workers).unwrap_or_default();
         let name = |(seat, conn): &(SeatId, ConnId)| {
             let worker = workers.iter().position(|worker| worker == seat)?;
@@ -177,43 +191,56 @@ impl Teller<'_> {
     }
 
     /// Adds all inputs and actions of a step.
-    fn whole(&mut self, step: &Step) {
-        step.inputs.iter().for_each(|entry| self.came(step, entry));
-        step.actions.iter().for_each(|entry| self.went(step, entry));
+    fn add_step(&mut self, step: &Step) {
+        step.inputs.iter().for_each(|entry| self.add_input(step, entry));
+        step.actions.iter().for_each(|entry| self.add_action(step, entry));
     }
 
-    fn came(&mut self, step: &Step, entry: &Entry) {
+    fn add_input(&mut self, step: &Step, entry: &Entry) {
         let named = self.named(step.seat, entry);
         let (kind, detail) = kind(entry);
-        let (what, weight) = match kind {
+        let (what, importance) = match kind {
             "Received" => return self.data(step, entry, named),
             "Sent" | "Unlistened" | "Datagram" => return,
-            "Accepted" => (format!("accepts {named}{}", self.far(step, entry)), Weight::Step),
-            "Connected" => (format!("establishes {named}{}", self.far(step, entry)), Weight::Step),
-            "Unreachable" => (format!("cannot connect: {detail}"), Weight::Turn),
-            "Eof" => (format!("receives FIN on {named}"), Weight::Turn),
-            "Lost" => (format!("loses {named}: {detail}"), Weight::Turn),
-            "Resolved" => (format!("receives a DNS result: {detail}"), Weight::Detail),
-            "Letter" => (format!("receives an internal message: {}", letter(detail)), Weight::Step),
-            other => (format!("{other} {detail}"), Weight::Step),
+            "Accepted" => {
+                (format!("accepts {named}{}", self.peer_name(step, entry)), Importance::Step)
+            }
+            "Connected" => {
+                (format!("establishes {named}{}", self.peer_name(step, entry)), Importance::Step)
+            }
+            "Unreachable" => (format!("cannot connect: {detail}"), Importance::Key),
+            "Eof" => (format!("receives FIN on {named}"), Importance::Key),
+            "Lost" => (format!("loses {named}: {detail}"), Importance::Key),
+            "Resolved" => (format!("receives a DNS result: {detail}"), Importance::Detail),
+            "Letter" => (
+                format!("receives an internal message: {}", describe_message(detail)),
+                Importance::Step,
+            ),
+            other => (format!("{other} {detail}"), Importance::Step),
         };
-        self.put(step, entry.cause, what, weight);
+        self.put(step, entry.cause, what, importance);
     }
 
-    fn went(&mut self, step: &Step, entry: &Entry) {
+    fn add_action(&mut self, step: &Step, entry: &Entry) {
         let named = self.named(step.seat, entry);
         let (kind, detail) = kind(entry);
-        let (what, weight) = match kind {
+        let (what, importance) = match kind {
             "Write" | "Read" | "Note" | "Unlisten" | "Datagram" => return,
-            "Dial" => (format!("dials {}", self.to(step, entry, detail)), Weight::Step),
-            "Resolve" => ("starts a DNS lookup".into(), Weight::Detail),
-            "Finish" => (format!("sends FIN on {named}"), Weight::Turn),
-            "Close" => (format!("closes {named}{}", self.why(step, entry, named)), Weight::Turn),
-            "Letter" => (format!("sends an internal message: {}", letter(detail)), Weight::Step),
-            "Done" => ("finishes".into(), Weight::Turn),
-            other => (format!("{other} {detail}"), Weight::Step),
+            "Dial" => (format!("dials {}", self.to(step, entry, detail)), Importance::Step),
+            "Resolve" => ("starts a DNS lookup".into(), Importance::Detail),
+            "Finish" => (format!("sends FIN on {named}"), Importance::Key),
+            "Close" => (
+                format!("closes {named}{}", self.close_reason(step, entry, named)),
+                Importance::Key,
+            ),
+            "Letter" => (
+                format!("sends an internal message: {}", describe_message(detail)),
+                Importance::Step,
+            ),
+            "Done" => ("finishes".into(), Importance::Key),
+            other => (format!("{other} {detail}"), Importance::Step),
         };
-        self.put(step, None, what, weight);
+        self.put(step, None, what, importance);
     }
 
     /// Adds a line for received bytes, or merges them into the previous line for the same
@@ -223,20 +250,20 @@ impl Teller<'_> {
         let on = (step.seat, conn);
         // Credit, end-of-stream and ping frames get no line of their own, but they can cause later
         // events.
-        let cause = entry.cause.and_then(|cause| self.told.get(&cause).copied());
+        let cause = entry.cause.and_then(|cause| self.step_lines.get(&cause).copied());
         if let Some(at) = cause.filter(|_| self.road.tunnels.contains_key(&on))
             && entry.bytes < SMALL
             && let Some(draft) = self.drafts.get_mut(at)
         {
             draft.turns.insert(step.serial);
-            self.told.entry(step.serial).or_insert(at);
+            self.step_lines.entry(step.serial).or_insert(at);
             return;
         }
         let closes = Some(&entry.text).filter(|_| named.contains("tunnel"));
         let head = head(&entry.text).or_else(|| closes.and_then(|text| close_frame(text)));
         let last = self.drafts.iter().rposition(|draft| {
             draft.data.as_ref().is_some_and(|data| data.on == on)
-                || (draft.who == step.name && draft.weight == Weight::Turn)
+                || (draft.who == step.name && draft.importance == Importance::Key)
         });
         let more = last.and_then(|at| self.drafts.get_mut(at).map(|draft| (at, draft)));
         if head.is_none()
@@ -247,30 +274,30 @@ impl Teller<'_> {
             data.reads += 1;
             data.until = step.at;
             turns.insert(step.serial);
-            self.told.insert(step.serial, at);
+            self.step_lines.insert(step.serial, at);
             return;
         }
         let (bytes, until) = (entry.bytes, step.at);
-        let weight = if head.is_some() { Weight::Turn } else { Weight::Detail };
-        self.put(step, entry.cause, String::new(), weight);
+        let importance = if head.is_some() { Importance::Key } else { Importance::Detail };
+        self.put(step, entry.cause, String::new(), importance);
         if let Some(draft) = self.drafts.last_mut() {
             draft.data = Some(Data { on, named, head, bytes, reads: 1, until });
         }
     }
 
-    fn put(&mut self, step: &Step, cause: Option<u64>, what: String, weight: Weight) {
+    fn put(&mut self, step: &Step, cause: Option<u64>, what: String, importance: Importance) {
         // A step's actions are caused by its inputs.
-        let within = self.told.contains_key(&step.serial).then_some(step.serial);
+        let within = self.step_lines.contains_key(&step.serial).then_some(step.serial);
         let cause = cause.filter(|cause| *cause != step.serial).or(within);
-        self.told.entry(step.serial).or_insert(self.drafts.len());
+        self.step_lines.entry(step.serial).or_insert(self.drafts.len());
         let (at, serial, who) = (step.at, step.serial, step.name.clone());
         let turns = BTreeSet::from([serial]);
-        self.drafts.push(Draft { at, serial, who, what, turns, cause, data: None, weight });
+        self.drafts.push(Draft { at, serial, who, what, turns, cause, data: None, importance });
     }
 
     /// Returns the reason for closing a connection, if a log event or the load balancer recorded
     /// one.
-    fn why(&self, step: &Step, entry: &Entry, named: &str) -> String {
+    fn close_reason(&self, step: &Step, entry: &Entry, named: &str) -> String {
         let life = self.run.cast.whose(step.seat);
         if life.is_some_and(|life| life.member.role == Role::Balancer) {
             let passages = self.run.world.host::<Balancer>(step.seat).passages().iter();
@@ -302,7 +329,7 @@ impl Teller<'_> {
     }
 
     /// Names the host at the remote end of the entry's connection.
-    fn far(&self, step: &Step, entry: &Entry) -> String {
+    fn peer_name(&self, step: &Step, entry: &Entry) -> String {
         let far = entry.conn.and_then(|conn| self.run.world.net().other_end(step.seat, conn));
         let life = far.and_then(|(seat, _)| self.run.cast.whose(seat));
         life.map(|life| format!(" with {}", life.name)).unwrap_or_default()
@@ -332,7 +359,7 @@ impl Teller<'_> {
             let client = life.member.role == Role::Client;
             for (at, what) in [told, ended, born].into_iter().flatten() {
                 if !client && (early..=to).contains(&at) {
-                    self.aside(at, life.name.clone(), what.to_owned());
+                    self.add_unlinked(at, life.name.clone(), what.to_owned());
                 }
             }
         }
@@ -345,24 +372,24 @@ impl Teller<'_> {
             if !(from..=to).contains(at) || !self.road.seats.contains(seat) {
                 continue;
             }
-            let Some(what) = said(note, &self.road.names) else { continue };
+            let Some(what) = describe_event(note, &self.road.names) else { continue };
             let who = self.run.cast.whose(*seat).map(|life| life.name.clone());
             // Link the log event to the step that emitted it.
             let steps = self.run.world.trace().steps();
             let first = steps.partition_point(|step| step.at < *at);
             let mut now = steps[first..].iter().take_while(|step| step.at == *at);
             let turn = now.find(|step| step.seat == *seat).map(|step| step.serial);
-            self.aside(*at, who.unwrap_or_default(), what);
+            self.add_unlinked(*at, who.unwrap_or_default(), what);
             if let Some(draft) = self.drafts.last_mut() {
-                draft.cause = turn.filter(|turn| self.told.contains_key(turn));
+                draft.cause = turn.filter(|turn| self.step_lines.contains_key(turn));
             }
         }
     }
 
-    fn aside(&mut self, at: Instant, who: String, what: String) {
-        let (turns, cause, weight) = (BTreeSet::new(), None, Weight::Turn);
+    fn add_unlinked(&mut self, at: Instant, who: String, what: String) {
+        let (turns, cause, importance) = (BTreeSet::new(), None, Importance::Key);
         let serial = u64::MAX;
-        self.drafts.push(Draft { at, serial, who, what, turns, cause, data: None, weight });
+        self.drafts.push(Draft { at, serial, who, what, turns, cause, data: None, importance });
     }
 }
 
@@ -370,7 +397,7 @@ impl Teller<'_> {
 fn finish(mut drafts: Vec<Draft>) -> (Vec<Line>, usize) {
     drafts.sort_by_key(|draft| (draft.at, draft.serial));
     let all = drafts.len();
-    for weight in [Weight::Detail, Weight::Step, Weight::Turn] {
+    for importance in [Importance::Detail, Importance::Step, Importance::Key] {
         let mut extra = drafts.len().saturating_sub(LINES_MAX);
         // Omit lines only from the middle, because the start and the end matter most.
         let (begin, end) = (LINES_MAX / 3, drafts.len().saturating_sub(LINES_MAX / 3));
@@ -378,7 +405,7 @@ fn finish(mut drafts: Vec<Draft>) -> (Vec<Line>, usize) {
         drafts.retain(|draft| {
             at += 1;
             let between = (begin..end).contains(&(at - 1));
-            let goes = extra > 0 && draft.weight == weight && between;
+            let goes = extra > 0 && draft.importance == importance && between;
             extra -= usize::from(goes);
             !goes
         });
@@ -429,7 +456,7 @@ fn kind(entry: &Entry) -> (&str, &str) {
 }
 
 /// Summarizes a message between workers.
-fn letter(text: &str) -> String {
+fn describe_message(text: &str) -> String {
     let word = ["Request", "Response", "Data", "Trailers", "Reset", "Credit"];
     let found = word.iter().find(|word| text.contains(&format!("word: {word}")));
     match found {
@@ -469,7 +496,7 @@ fn head(text: &str) -> Option<String> {
 }
 
 /// Describes a log event. An access log entry is described only if its request ID is in `names`.
-fn said(note: &Note, names: &BTreeSet<String>) -> Option<String> {
+fn describe_event(note: &Note, names: &BTreeSet<String>) -> Option<String> {
     let Note::Request(request) = note else { return words::note(note) };
     let why = request.reason.map(|why| format!(", because of {}", why.told().code));
     let (status, took, why) = (request.status, request.took, why.unwrap_or_default());

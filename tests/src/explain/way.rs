@@ -1,7 +1,7 @@
 //! Reconstructs where nodes forwarded a request: over an agent's tunnel, or over a link to another
 //! node.
 
-use super::road::{Road, through};
+use super::road::{RequestPath, backend_connections};
 use crate::case::Role;
 use crate::kernel::{Entry, SeatId, Step};
 use crate::run::{Life, Run};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One hop on which a node forwarded a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Handed {
+pub(super) struct Hop {
     /// The time at which the request was forwarded.
     pub(super) at: Instant,
     /// The name of the worker that forwarded the request.
@@ -34,7 +34,7 @@ pub(crate) fn call(text: &str) -> Option<&str> {
     rest.split_once(", word:").map(|(call, _)| call)
 }
 
-impl Road {
+impl RequestPath {
     /// Follows request `id` from the nodes that read it, and records each hop.
     pub(super) fn follow(&mut self, run: &Run, id: u64) {
         let target = format!(" /r/{id}?");
@@ -49,23 +49,23 @@ impl Road {
             if life.member.role != Role::Node {
                 continue;
             }
-            self.asked(run, step, life, &target, &mut turns);
-            let idle = !step.inputs.iter().any(|entry| is_read(entry) || is_letter(entry));
+            self.follow_worker_message(run, step, life, &target, &mut turns);
+            let idle = !step.inputs.iter().any(|entry| is_read(entry) || is_message(entry));
             let soon = read.get(&step.seat).is_some_and(|at| step.at.since(*at) <= SOON);
-            if self.wrote(run, step, &mut turns) {
+            if self.follow_read(run, step, &mut turns) {
                 read.insert(step.seat, step.at);
             } else if idle && soon {
-                self.write(run, step, &mut turns);
+                self.record_writes(run, step, &mut turns);
             } else {
                 read.remove(&step.seat);
             }
         }
-        self.logged(run, id);
+        self.follow_access_log(run, id);
     }
 
     /// Records a hop in which a worker passes the request to the worker that owns the tunnel or
     /// link.
-    fn asked(
+    fn follow_worker_message(
         &mut self,
         run: &Run,
         step: &Step,
@@ -90,7 +90,7 @@ impl Road {
             let Some(on) = on else { continue };
             self.calls.insert((life.seats[0], call.to_owned()));
             turns.insert(step.serial);
-            self.hand(run, step.at, step.seat, Some(step.serial), on);
+            self.record_hop(run, step.at, step.seat, Some(step.serial), on);
         }
         // The worker that receives the message writes the request in this step or the next.
         let about = |entry: &Entry| {
@@ -99,7 +99,7 @@ impl Road {
             };
             self.calls.iter().any(is)
         };
-        let mut letters = step.inputs.iter().filter(|entry| is_letter(entry));
+        let mut letters = step.inputs.iter().filter(|entry| is_message(entry));
         let own = letters.clone().any(about);
         let all = letters.all(about) && !step.inputs.iter().any(is_read);
         if own {
@@ -107,13 +107,13 @@ impl Road {
         }
         // The call failed on another worker, and this worker retries it.
         if own && all {
-            self.write(run, step, turns);
+            self.record_writes(run, step, turns);
         }
     }
 
     /// Records a hop if a worker read only this request in `step` and wrote to its own tunnel or
     /// link. Returns whether all reads in the step belong to the request.
-    fn wrote(&mut self, run: &Run, step: &Step, turns: &mut BTreeSet<u64>) -> bool {
+    fn follow_read(&mut self, run: &Run, step: &Step, turns: &mut BTreeSet<u64>) -> bool {
         let mut reads = step.inputs.iter().filter(|entry| is_read(entry)).peekable();
         if reads.peek().is_none() {
             return false;
@@ -126,24 +126,24 @@ impl Road {
         };
         let own = reads.all(own);
         if own {
-            self.write(run, step, turns);
+            self.record_writes(run, step, turns);
         }
         own
     }
 
     /// Records each tunnel or link that the worker writes to in `step` as a hop of the request.
-    fn write(&mut self, run: &Run, step: &Step, turns: &mut BTreeSet<u64>) {
+    fn record_writes(&mut self, run: &Run, step: &Step, turns: &mut BTreeSet<u64>) {
         turns.insert(step.serial);
         for entry in step.actions.iter().filter(|entry| entry.text.starts_with("Write")) {
             let Some(conn) = entry.conn else { continue };
             if !self.conns.contains_key(&(step.seat, conn)) {
-                self.hand(run, step.at, step.seat, Some(step.serial), (step.seat, conn));
+                self.record_hop(run, step.at, step.seat, Some(step.serial), (step.seat, conn));
             }
         }
     }
 
     /// Records the request's last upstream as a hop, using the node's access log.
-    fn logged(&mut self, run: &Run, id: u64) {
+    fn follow_access_log(&mut self, run: &Run, id: u64) {
         let path = format!("/r/{id}");
         for (at, seat, note) in run.world.notes() {
             let Note::Request(request) = note else { continue };
@@ -152,12 +152,12 @@ impl Road {
             let life = run.cast.whose(*seat).filter(|_| within && request.path == path);
             let worker = life.and_then(|life| life.workers().get(usize::from(worker.0)));
             if let Some(worker) = worker {
-                self.hand(run, self.from, *seat, None, (*worker, conn));
+                self.record_hop(run, self.from, *seat, None, (*worker, conn));
             }
         }
     }
 
-    fn hand(
+    fn record_hop(
         &mut self,
         run: &Run,
         at: Instant,
@@ -165,10 +165,10 @@ impl Road {
         turn: Option<u64>,
         on: (SeatId, ConnId),
     ) {
-        if self.handed.iter().any(|handed| handed.on == on) {
+        if self.hops.iter().any(|hop| hop.on == on) {
             return;
         }
-        let Some(far) = onward(run, on) else { return };
+        let Some(far) = remote_end(run, on) else { return };
         let Some(to) = run.cast.whose(far.0) else { return };
         match to.member.role {
             Role::Agent => {
@@ -182,7 +182,7 @@ impl Road {
         }
         self.seats.extend([by, on.0, far.0]);
         let by = name(run, by);
-        self.handed.push(Handed { at, by, to: to.name.clone(), turn, on });
+        self.hops.push(Hop { at, by, to: to.name.clone(), turn, on });
     }
 }
 
@@ -190,7 +190,7 @@ fn is_read(entry: &Entry) -> bool {
     entry.text.starts_with("Received")
 }
 
-fn is_letter(entry: &Entry) -> bool {
+fn is_message(entry: &Entry) -> bool {
     entry.text.starts_with("Letter")
 }
 
@@ -204,14 +204,14 @@ pub(super) fn name(run: &Run, seat: SeatId) -> String {
 }
 
 /// Returns the remote end of a node's connection, looking through a load balancer if there is one.
-fn onward(run: &Run, on: (SeatId, ConnId)) -> Option<(SeatId, ConnId)> {
+fn remote_end(run: &Run, on: (SeatId, ConnId)) -> Option<(SeatId, ConnId)> {
     let (seat, conn) = run.world.net().other_end(on.0, on.1)?;
     if run.cast.whose(seat)?.member.role != Role::Balancer {
         return Some((seat, conn));
     }
     let passages = run.world.host::<crate::actors::Balancer>(seat).passages();
     let mut mine = passages.iter().filter(|passage| {
-        let mut ends = through(run, seat, passage.front).into_iter();
+        let mut ends = backend_connections(run, seat, passage.front).into_iter();
         ends.any(|(_, node, front)| (node, front) == on)
     });
     run.world.net().other_end(seat, mine.next()?.front)

@@ -28,14 +28,14 @@ pub(super) fn observe(run: &Run, reached: &mut Reached) {
         let back = |fault: &Fault| matches!(fault, Fault::ClockBack { .. });
         add(reached, Point::Adopted, before && run.case.faults.iter().any(back));
         if run.case.shape.gossip_only {
-            add(reached, Point::CameBack, told_back(run.world.host::<Peer>(life.seats[0])));
+            add(reached, Point::CameBack, saw_revival(run.world.host::<Peer>(life.seats[0])));
         }
     }
     let replays = |fault: &Fault| matches!(fault, Fault::Intruder { how: Intrusion::Replay, .. });
     let replayed = run.case.faults.iter().any(replays) && run.intrusions() > 0;
     add(reached, Point::Replayed, replayed);
     notes(run, &lives, reached);
-    add(reached, Point::Deaf, run.case.faults.iter().any(|fault| deaf(run, fault)));
+    add(reached, Point::Deaf, run.case.faults.iter().any(|fault| survived_udp_block(run, fault)));
 }
 
 fn add(reached: &mut Reached, point: Point, yes: bool) {
@@ -45,7 +45,7 @@ fn add(reached: &mut Reached, point: Point, yes: bool) {
 }
 
 /// Returns whether a node saw the same instance of a member as dead and later as alive.
-fn told_back(peer: &Peer) -> bool {
+fn saw_revival(peer: &Peer) -> bool {
     let mut dead: BTreeSet<Boot> = BTreeSet::new();
     peer.told.iter().any(|(_, told)| match told {
         Told::Member(boot, State::Dead) => {
@@ -88,7 +88,7 @@ fn notes(run: &Run, lives: &[&Life], reached: &mut Reached) {
 
 /// Returns whether a fault blocked UDP between nodes for a long time without any node being
 /// declared dead.
-fn deaf(run: &Run, fault: &Fault) -> bool {
+fn survived_udp_block(run: &Run, fault: &Fault) -> bool {
     let Fault::Cut { from, to, both: true, only: Traffic::Datagrams, at, lasts, flaps: None } =
         fault
     else {

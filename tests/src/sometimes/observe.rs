@@ -44,7 +44,7 @@ pub(super) fn observe(run: &Run, reached: &mut Reached) {
             let came = arrivals.get(&record.id).map(Vec::as_slice).unwrap_or_default();
             let plan = run.work.plan(record.id);
             let tunnels = &tunnels;
-            let mut see = Seer { run, record, plan: &plan, tunnels, came, reached };
+            let mut see = RequestObserver { run, record, plan: &plan, tunnels, came, reached };
             see.answers();
             see.failures();
             see.times();
@@ -84,7 +84,7 @@ fn operators(run: &Run, reached: &mut Reached) {
 }
 
 /// Detects the coverage points that one request reached.
-struct Seer<'a> {
+struct RequestObserver<'a> {
     run: &'a Run,
     record: &'a Record,
     plan: &'a Plan,
@@ -93,7 +93,7 @@ struct Seer<'a> {
     reached: &'a mut Reached,
 }
 
-impl Seer<'_> {
+impl RequestObserver<'_> {
     fn add(&mut self, point: Point, yes: bool) {
         if yes {
             self.reached.add(point);

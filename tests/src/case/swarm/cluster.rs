@@ -33,8 +33,8 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape) {
 
 /// The categories of cluster faults. Each category is enabled or disabled for a whole run.
 #[derive(Clone, Copy)]
-enum Sort {
-    Reborn,
+enum Category {
+    QuickRestart,
     ClockBack,
     Namesake,
     Recycled,
@@ -50,31 +50,31 @@ enum Sort {
     Names,
 }
 
-const SORTS: [Sort; 14] = [
-    Sort::Reborn,
-    Sort::ClockBack,
-    Sort::Namesake,
-    Sort::Recycled,
-    Sort::Intruder,
-    Sort::Churn,
-    Sort::Halves,
-    Sort::Pair,
-    Sort::OneWay,
-    Sort::NoDatagrams,
-    Sort::NoStreams,
-    Sort::Flaps,
-    Sort::Sleep,
-    Sort::Names,
+const CATEGORIES: [Category; 14] = [
+    Category::QuickRestart,
+    Category::ClockBack,
+    Category::Namesake,
+    Category::Recycled,
+    Category::Intruder,
+    Category::Churn,
+    Category::Halves,
+    Category::Pair,
+    Category::OneWay,
+    Category::NoDatagrams,
+    Category::NoStreams,
+    Category::Flaps,
+    Category::Sleep,
+    Category::Names,
 ];
 
 /// Generates the faults between nodes.
 pub(super) fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     // Add no faults to a case that tests that graceful shutdown alone loses no requests.
-    if super::is_orderly(root) {
+    if super::is_shutdown_only(root) {
         return Vec::new();
     }
     let mut dice = root.fork("cluster-kinds").roll();
-    let on: Vec<Sort> = SORTS.into_iter().filter(|_| dice.chance(1, 4)).collect();
+    let on: Vec<Category> = CATEGORIES.into_iter().filter(|_| dice.chance(1, 4)).collect();
     if on.is_empty() || case.shape.nodes < 2 {
         return Vec::new();
     }
@@ -87,7 +87,7 @@ pub(super) fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     (0..count).flat_map(draw).collect()
 }
 
-fn fault(case: &Case, on: &[Sort], when: &When, dice: &mut Dice) -> Vec<Fault> {
+fn fault(case: &Case, on: &[Category], when: &When, dice: &mut Dice) -> Vec<Fault> {
     let When { at, lasts } = *when;
     let [who, other] = two(case.shape.nodes, dice);
     let cut = |from: String, to: String, both, only, flaps| {
@@ -95,55 +95,55 @@ fn fault(case: &Case, on: &[Sort], when: &When, dice: &mut Dice) -> Vec<Fault> {
     };
     let (all, nodes) = (Traffic::All, || "nodes".to_owned());
     match *dice.pick(on) {
-        Sort::Reborn => {
+        Category::QuickRestart => {
             // Restart the node before the other nodes declare it dead.
             let back = Some(Span::millis(dice.between(50, 4_000)));
             let who = if dice.chance(1, 8) { nodes() } else { who };
             vec![Fault::Crash { who, at, back, renamed: false }]
         }
-        Sort::ClockBack => {
+        Category::ClockBack => {
             let by = *dice.pick(&[Span::millis(5), Span::secs(30), Span::secs(86_400 * 365)]);
             let back = Some(Span(lasts.0.min(Span::secs(5).0)));
             let crash = Fault::Crash { who: who.clone(), at, back, renamed: false };
             vec![Fault::ClockBack { who, at, by }, crash]
         }
-        Sort::Namesake => vec![Fault::Namesake { who, of: other, at, lasts }],
-        Sort::Recycled => vec![Fault::Recycled { who, at, lasts }],
-        Sort::Intruder => {
+        Category::Namesake => vec![Fault::Namesake { who, of: other, at, lasts }],
+        Category::Recycled => vec![Fault::Recycled { who, at, lasts }],
+        Category::Intruder => {
             let who = if dice.chance(1, 2) { nodes() } else { who };
             vec![Fault::Intruder { who, how: *dice.pick(&Intrusion::ALL), at, lasts }]
         }
-        Sort::Churn if case.shape.gossip_only => {
+        Category::Churn if case.shape.gossip_only => {
             vec![Fault::Churn { who, at, endpoints: *dice.pick(&[10, 1_000, 20_000]) }]
         }
-        Sort::Churn => Vec::new(),
-        Sort::Halves => {
+        Category::Churn => Vec::new(),
+        Category::Halves => {
             let (one, rest) = parts(case.shape.nodes, dice);
             cut(one, rest, true, all, None)
         }
         // All other nodes can still reach both nodes of the pair.
-        Sort::Pair => cut(who, other, true, all, None),
-        Sort::OneWay => {
+        Category::Pair => cut(who, other, true, all, None),
+        Category::OneWay => {
             let to = if dice.chance(1, 2) { nodes() } else { other };
             cut(who, to, false, all, None)
         }
-        Sort::NoDatagrams => {
+        Category::NoDatagrams => {
             let (from, to) = if dice.chance(1, 2) { (nodes(), nodes()) } else { (who, other) };
             cut(from, to, true, Traffic::Datagrams, None)
         }
-        Sort::NoStreams => {
+        Category::NoStreams => {
             let (from, to) = if dice.chance(1, 2) { (nodes(), nodes()) } else { (who, other) };
             cut(from, to, true, Traffic::Streams, None)
         }
-        Sort::Flaps => {
+        Category::Flaps => {
             let flaps = Some(Span::millis(dice.between(50, 8_000)));
             cut(who, other, dice.chance(1, 2), all, flaps)
         }
-        Sort::Sleep => {
+        Category::Sleep => {
             let lasts = Span(lasts.0.min(Span::secs(20).0));
             vec![Fault::Pause { who, at, lasts }]
         }
-        Sort::Names => {
+        Category::Names => {
             let answers =
                 [Answer::Fails, Answer::Never, Answer::Partial, Answer::Stale, Answer::Own];
             let who = if dice.chance(1, 2) { nodes() } else { who };

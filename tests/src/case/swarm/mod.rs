@@ -69,8 +69,8 @@ impl Case {
         shape.operator = root.fork("operator").roll().chance(1, 3);
         let mut load = load(&mut root.fork("load").roll(), &swarm.load);
         tokens::shape(&root, &mut shape, &mut load);
-        let stormy = swarm.faults > 0;
-        let link = link(&mut root.fork("link").roll(), stormy);
+        let lossy = swarm.faults > 0;
+        let link = link(&mut root.fork("link").roll(), lossy);
         let warm = match (shape.nodes, shape.balancer) {
             // The nodes must form a cluster before the load balancer, and then the agents, can
             // reach them. Some cases leave barely enough time for that.
@@ -139,12 +139,12 @@ fn load(dice: &mut Dice, most: &Load) -> Load {
     Load { every, kinds, ..most.clone() }
 }
 
-fn link(dice: &mut Dice, stormy: bool) -> Link {
+fn link(dice: &mut Dice, lossy: bool) -> Link {
     let latency = *dice.pick(&[Span::micros(20), Span::micros(500), Span::millis(20)]);
     let jitter = Span(latency.0 / *dice.pick(&[1, 4, 100]));
     let loss = match dice.below(4) {
-        0 if stormy => Chance::percent(1),
-        1 if stormy => Chance::percent(5),
+        0 if lossy => Chance::percent(1),
+        1 if lossy => Chance::percent(5),
         _ => Chance::NEVER,
     };
     let rate = *dice.pick(&[0, 0, 0, 1_000_000, 100_000_000]);
@@ -153,7 +153,7 @@ fn link(dice: &mut Dice, stormy: bool) -> Link {
 
 /// The categories of host and link faults. Each category is enabled or disabled for a whole run.
 #[derive(Clone, Copy)]
-enum Sort {
+enum Category {
     Crash,
     PowerLoss,
     Stop,
@@ -170,34 +170,34 @@ enum Sort {
     Names,
 }
 
-const SORTS: [Sort; 14] = [
-    Sort::Crash,
-    Sort::PowerLoss,
-    Sort::Stop,
-    Sort::Pause,
-    Sort::Slow,
-    Sort::Drift,
-    Sort::Cut,
-    Sort::Weather,
-    Sort::Reset,
-    Sort::Stall,
-    Sort::Silence,
-    Sort::Refuse,
-    Sort::Blackhole,
-    Sort::Names,
+const CATEGORIES: [Category; 14] = [
+    Category::Crash,
+    Category::PowerLoss,
+    Category::Stop,
+    Category::Pause,
+    Category::Slow,
+    Category::Drift,
+    Category::Cut,
+    Category::Weather,
+    Category::Reset,
+    Category::Stall,
+    Category::Silence,
+    Category::Refuse,
+    Category::Blackhole,
+    Category::Names,
 ];
 
 /// Returns whether graceful shutdowns are the only faults in this seed's case.
-fn is_orderly(root: &Seed) -> bool {
+fn is_shutdown_only(root: &Seed) -> bool {
     root.fork("order").roll().chance(1, 8)
 }
 
 fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     let mut dice = root.fork("kinds").roll();
-    let mut on: Vec<Sort> = SORTS.into_iter().filter(|_| dice.chance(1, 3)).collect();
+    let mut on: Vec<Category> = CATEGORIES.into_iter().filter(|_| dice.chance(1, 3)).collect();
     // These cases test that graceful shutdown alone loses no requests.
-    if is_orderly(root) {
-        on = vec![Sort::Stop];
+    if is_shutdown_only(root) {
+        on = vec![Category::Stop];
     }
     let count = if on.is_empty() { 0 } else { dice.between(0, most) };
     let draw = |at| {
@@ -232,7 +232,7 @@ impl When {
     }
 }
 
-fn fault(case: &Case, on: &[Sort], when: &When, dice: &mut Dice) -> Fault {
+fn fault(case: &Case, on: &[Category], when: &When, dice: &mut Dice) -> Fault {
     let When { at, lasts } = *when;
     let back = dice.chance(3, 4).then_some(lasts);
     let server = |dice: &mut Dice| host(case, &["node", "agent"], dice);
@@ -250,33 +250,33 @@ fn fault(case: &Case, on: &[Sort], when: &When, dice: &mut Dice) -> Fault {
     let bytes = *dice.pick(&[200, 5_000, 400_000]);
     let byte = dice.below(bytes);
     match *dice.pick(on) {
-        Sort::Crash => Fault::Crash { who: server(dice), at, back, renamed: dice.chance(1, 2) },
-        Sort::PowerLoss => Fault::PowerLoss { who: server(dice), at, back },
-        Sort::Stop => Fault::Stop { who: server(dice), at, back, apart: None },
-        Sort::Pause => Fault::Pause { who: server(dice), at, lasts },
-        Sort::Slow => {
+        Category::Crash => Fault::Crash { who: server(dice), at, back, renamed: dice.chance(1, 2) },
+        Category::PowerLoss => Fault::PowerLoss { who: server(dice), at, back },
+        Category::Stop => Fault::Stop { who: server(dice), at, back, apart: None },
+        Category::Pause => Fault::Pause { who: server(dice), at, lasts },
+        Category::Slow => {
             Fault::Slow { who: server(dice), at, lasts, times: *dice.pick(&[3, 30, 300]) }
         }
-        Sort::Drift => {
+        Category::Drift => {
             Fault::Drift { who: server(dice), ppm: *dice.pick(&[-5_000, -100, 100, 5_000]) }
         }
-        Sort::Cut => {
+        Category::Cut => {
             let (from, to) = (anyone(dice), anyone(dice));
             let flaps = dice.chance(1, 3).then(|| Span::millis(dice.between(10, 3_000)));
             let both = dice.chance(1, 2);
             Fault::Cut { from, to, both, only: super::Traffic::All, at, lasts, flaps }
         }
-        Sort::Weather => {
+        Category::Weather => {
             let (from, to) = (anyone(dice), anyone(dice));
-            let link = storm(&case.link, dice);
+            let link = degraded_link(&case.link, dice);
             Fault::Weather { from, to, both: dice.chance(1, 2), at, lasts, link }
         }
-        Sort::Reset => Fault::Reset { who: dialler(dice), dial, way, byte },
-        Sort::Stall => Fault::Stall { who: dialler(dice), dial, way, byte, lasts: Some(lasts) },
-        Sort::Silence => Fault::Stall { who: dialler(dice), dial, way, byte, lasts: None },
-        Sort::Refuse => Fault::Refuse { who: dialler(dice), dial },
-        Sort::Blackhole => Fault::Blackhole { who: dialler(dice), dial },
-        Sort::Names => {
+        Category::Reset => Fault::Reset { who: dialler(dice), dial, way, byte },
+        Category::Stall => Fault::Stall { who: dialler(dice), dial, way, byte, lasts: Some(lasts) },
+        Category::Silence => Fault::Stall { who: dialler(dice), dial, way, byte, lasts: None },
+        Category::Refuse => Fault::Refuse { who: dialler(dice), dial },
+        Category::Blackhole => Fault::Blackhole { who: dialler(dice), dial },
+        Category::Names => {
             let answers = [Answer::Fails, Answer::Never, Answer::Partial, Answer::Stale];
             Fault::Names { who: dialler(dice), at, lasts, answer: *dice.pick(&answers) }
         }
@@ -302,7 +302,7 @@ fn host(case: &Case, roles: &[&'static str], dice: &mut Dice) -> String {
     dice.pick(&hosts).name()
 }
 
-fn storm(usual: &Link, dice: &mut Dice) -> Link {
+fn degraded_link(usual: &Link, dice: &mut Dice) -> Link {
     let mut link = usual.clone();
     match dice.below(4) {
         0 => link.loss = Chance::percent(20),

@@ -1,7 +1,7 @@
 //! Generates token settings and faults from separate RNG streams: token lifetimes, requests without
 //! a valid token, and revocations.
 
-use super::{When, host, is_orderly};
+use super::{When, host, is_shutdown_only};
 use crate::case::{Case, Fault, Kind, Load, Shape, Span};
 use crate::draw::Draw as _;
 use pico_core::Seed;
@@ -19,7 +19,7 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
 pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
     let mut dice = root.fork("token-faults").roll();
     let mut begins = root.fork("token-begins").roll();
-    let count = if is_orderly(root) { 0 } else { dice.below(3) };
+    let count = if is_shutdown_only(root) { 0 } else { dice.below(3) };
     let mut draw = || {
         let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
         Fault::Revoke { who: host(case, &["agent"], &mut dice), at, back: Some(lasts) }

@@ -1,7 +1,7 @@
 //! Benchmarks of the gossip protocol, compared with its performance targets.
 
-use super::super::progress::shown;
-use super::super::{Context, Refusal, Verdict};
+use super::super::progress::with_progress;
+use super::super::{CommandError, Context, Verdict};
 use crate::case::{Chance, Span};
 use crate::gossip::measure::{
     Names, Sample, Setting, Subject, false_deaths, idle, measure, slow_nodes,
@@ -102,20 +102,22 @@ impl Scenario {
     }
 }
 
-pub(super) fn carry_out(
+pub(super) fn execute(
     context: &Context,
     scenario: Scenario,
     nodes: &[usize],
     loss: &[Chance],
     latency: Span,
     seeds: &[u64],
-) -> Result<Verdict, Refusal> {
+) -> Result<Verdict, CommandError> {
     if nodes.iter().any(|nodes| *nodes < 2) {
-        return Err(Refusal::Usage("--nodes must be at least 2 for a gossip benchmark".into()));
+        return Err(CommandError::Usage(
+            "--nodes must be at least 2 for a gossip benchmark".into(),
+        ));
     }
     if let Scenario::Memory(endpoints, names) = scenario {
         return nodes.iter().try_fold(Verdict::Held, |held, nodes| {
-            tell_memory(context, *nodes, endpoints, names).map(|()| held)
+            report_memory(context, *nodes, endpoints, names).map(|()| held)
         });
     }
     for nodes in nodes {
@@ -126,18 +128,18 @@ pub(super) fn carry_out(
                 Scenario::Spans(subject) => {
                     let target = scenario.target(*nodes, *loss);
                     let theory = scenario.theory(*nodes);
-                    tell_spans(context, subject, &settings, target, theory)?;
+                    report_durations(context, subject, &settings, target, theory)?;
                 }
                 Scenario::Idle(lasts) => {
                     let most = idle_target(*nodes);
                     let of = |setting: &Setting| idle(setting, lasts);
                     let label = "bytes/s per node";
-                    tell_number(context, "bytes/s of each", label, &settings, of, most)?;
+                    report_maximum(context, "bytes/s of each", label, &settings, of, most)?;
                 }
                 Scenario::SlowNodes(lasts) => {
                     let of = |setting: &Setting| slow_nodes(setting, *nodes / 8, lasts) as u64;
                     let label = "healthy nodes declared dead";
-                    tell_number(context, "healthy held dead", label, &settings, of, Some(0))?;
+                    report_maximum(context, "healthy held dead", label, &settings, of, Some(0))?;
                 }
                 Scenario::FalseDeaths(lasts) => {
                     let of = |setting: &Setting| false_deaths(setting, lasts) as u64;
@@ -145,7 +147,7 @@ pub(super) fn carry_out(
                     let hours = lasts.as_secs() * *nodes as u64 * runs / 3_600;
                     let what = format!("held dead in {hours} node-hours");
                     let label = format!("false deaths in {hours} node-hours");
-                    tell_number(context, &what, &label, &settings, of, Some(0))?;
+                    report_maximum(context, &what, &label, &settings, of, Some(0))?;
                 }
                 Scenario::Memory(..) => {}
             }
@@ -154,16 +156,16 @@ pub(super) fn carry_out(
     Ok(Verdict::Held)
 }
 
-fn tell_spans(
+fn report_durations(
     context: &Context,
     subject: Subject,
     settings: &[Setting],
     target: Option<u64>,
     theory: Option<u64>,
-) -> Result<(), Refusal> {
+) -> Result<(), CommandError> {
     let Some(Setting { nodes, loss, .. }) = settings.first().copied() else { return Ok(()) };
     let all = || settings.iter().filter_map(|setting| measure(subject, setting)).collect();
-    let samples: Vec<_> = shown(all);
+    let samples: Vec<_> = with_progress(all);
     let unfinished = settings.len() - samples.len();
     let mut spans: Vec<Duration> = samples.iter().flat_map(|sample| sample.spans.clone()).collect();
     spans.sort();
@@ -171,15 +173,15 @@ fn tell_spans(
     let rank = |part: usize| (spans.len() * part).div_ceil(100).saturating_sub(1);
     let at = |part: usize| spans.get(rank(part)).copied().unwrap_or_default();
     let [median, late] = [at(50), at(99)].map(|span| u64::try_from(span.as_millis()).unwrap_or(0));
-    let amounts = Amount::all(subject, nodes, &samples);
+    let amounts = Cost::all(subject, nodes, &samples);
     let met = target.map(|target| unfinished == 0 && late <= target);
     let text = || {
-        let told = told(target.map(|target| format!("{target} ms")), met);
-        let amounts: String = amounts.iter().map(Amount::text).collect();
+        let verdict = format_target(target.map(|target| format!("{target} ms")), met);
+        let amounts: String = amounts.iter().map(Cost::text).collect();
         let theory = theory.map_or(String::new(), |span| format!("  theoretical {span} ms"));
         format!(
             "{nodes} nodes, loss {}: {median} ms (median), {late} ms (p99), {} samples, \
-             {unfinished} unfinished{theory}{told}{amounts}",
+             {unfinished} unfinished{theory}{verdict}{amounts}",
             percent(loss),
             spans.len()
         )
@@ -197,14 +199,14 @@ fn tell_spans(
             "theory_ms": theory,
             "target_ms": target,
             "met": met,
-            "amounts": amounts.iter().map(Amount::value).collect::<Vec<_>>(),
+            "amounts": amounts.iter().map(Cost::value).collect::<Vec<_>>(),
         })
     };
-    context.say(text, value)
+    context.print(text, value)
 }
 
 /// A cost other than time, such as bytes sent. The value is the maximum over all runs.
-struct Amount {
+struct Cost {
     /// The cost's identifier in `--json` output.
     what: &'static str,
     /// The cost's name in text output.
@@ -213,7 +215,7 @@ struct Amount {
     target: Option<u64>,
 }
 
-impl Amount {
+impl Cost {
     /// Returns the costs to report for a benchmark.
     fn all(subject: Subject, nodes: usize, samples: &[Sample]) -> Vec<Self> {
         let most = |of: fn(&Sample) -> u64| samples.iter().map(of).max().unwrap_or_default();
@@ -254,8 +256,8 @@ impl Amount {
     }
 
     fn text(&self) -> String {
-        let told = told(self.target.map(|target| target.to_string()), self.met());
-        format!("  {} {}{told}", self.number, self.label)
+        let verdict = format_target(self.target.map(|target| target.to_string()), self.met());
+        format!("  {} {}{verdict}", self.number, self.label)
     }
 
     fn value(&self) -> serde_json::Value {
@@ -264,21 +266,21 @@ impl Amount {
     }
 }
 
-fn tell_memory(
+fn report_memory(
     context: &Context,
     nodes: usize,
     endpoints: usize,
     names: Names,
-) -> Result<(), Refusal> {
+) -> Result<(), CommandError> {
     let Some(memory) = memory(nodes, endpoints, names) else {
-        return Err(Refusal::Usage(
+        return Err(CommandError::Usage(
             "cannot measure memory: --endpoints must be at least 1, and the operating system must \
              report memory usage"
                 .into(),
         ));
     };
     let (what, number, target) = ("bytes for an endpoint", memory.directory, Some(ENDPOINT_BYTES));
-    let amount = Amount { what, label: "bytes per endpoint", number, target };
+    let amount = Cost { what, label: "bytes per endpoint", number, target };
     let text = || {
         let routes = memory.routes;
         let total = nodes * endpoints;
@@ -292,7 +294,7 @@ fn tell_memory(
             "routes_bytes": memory.routes,
         })
     };
-    context.say(text, value)
+    context.print(text, value)
 }
 
 /// Returns the target for the bytes per second that each node of an idle cluster sends.
@@ -303,20 +305,20 @@ fn idle_target(nodes: usize) -> Option<u64> {
 
 /// Prints the maximum of a measurement over all runs. The measurement is named `what` in JSON
 /// output and `label` in text output.
-fn tell_number(
+fn report_maximum(
     context: &Context,
     what: &str,
     label: &str,
     settings: &[Setting],
     of: impl Fn(&Setting) -> u64,
     target: Option<u64>,
-) -> Result<(), Refusal> {
+) -> Result<(), CommandError> {
     let Some(Setting { nodes, loss, .. }) = settings.first().copied() else { return Ok(()) };
     let number = settings.iter().map(of).max().unwrap_or_default();
     let met = target.map(|target| number <= target);
     let text = || {
-        let told = told(target.map(|target| target.to_string()), met);
-        format!("{nodes} nodes, loss {}: {number} {label}{told}", percent(loss))
+        let verdict = format_target(target.map(|target| target.to_string()), met);
+        format!("{nodes} nodes, loss {}: {number} {label}{verdict}", percent(loss))
     };
     let value = || {
         json!({
@@ -329,11 +331,11 @@ fn tell_number(
             "met": met,
         })
     };
-    context.say(text, value)
+    context.print(text, value)
 }
 
 /// Formats a target and whether it was met.
-fn told(target: Option<String>, met: Option<bool>) -> String {
+fn format_target(target: Option<String>, met: Option<bool>) -> String {
     match (target, met) {
         (Some(target), Some(true)) => format!("  target {target}: met"),
         (Some(target), _) => format!("  target {target}: MISSED"),
