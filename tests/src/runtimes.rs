@@ -1,49 +1,43 @@
-//! The runtimes that Pico is built on, in one table, and the macros that run a test on each.
+//! Macros that turn scenarios over real sockets into tests, and the table of runtimes.
 //!
-//! A test is a function; which runtime it runs on is its parameter. The macros make it a
-//! `#[test]` for each runtime, or for each pair of them, in modules of the runtimes' names. So
-//! the name of a test that fails says where it failed, and one that is in no list is a function
-//! that nobody calls, of which the compiler warns.
+//! A scenario is a function whose parameter selects the runtime. Each macro generates `#[test]`
+//! functions in modules named after the runtimes, so the name of a failed test shows where it
+//! failed. The compiler reports a scenario that no macro lists as dead code. Every generated test
+//! is [`isolated`](crate::e2e::isolated).
 
-/// Hands each runtime to the macro `$then`, with what else it is to know: the module for its
-/// tests, its static in [`e2e`](crate::e2e), its platform, and then its name, its package, its
-/// binary and the environment variable that names another binary to test.
+/// Invokes the macro `$then` once per runtime, with `$known`, the name of the runtime's test
+/// module, its static in [`e2e`](crate::e2e), and its `Platform` type.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! each_runtime {
     ($then:ident $known:tt) => {
-        $crate::$then! { $known tokio TOKIO (::pico_runtime_tokio::Tokio)
-        ("tokio", "pico-runtime-tokio", "pico", "PICO_BIN") }
-        $crate::$then! { $known async_std ASYNC_STD (::pico_runtime_async_std::AsyncStd)
-        ("async-std", "pico-runtime-async-std", "pico-async-std", "PICO_ASYNC_STD_BIN") }
+        $crate::$then! { $known tokio TOKIO (::pico_runtime_tokio::Tokio) }
+        $crate::$then! { $known async_std ASYNC_STD (::pico_runtime_async_std::AsyncStd) }
     };
 }
 
-/// Makes tests of functions `fn name<P: Platform>()`, one for each runtime.
+/// Runs each scenario once, on tokio. Use this unless the runtime or the version matters.
+///
+/// A scenario is `fn name(on: &'static Runtime)` or `fn name(on: Pair)`.
 #[macro_export]
-macro_rules! on_each_platform {
-    ($($test:ident),* $(,)?) => { $crate::each_runtime! { platform_tests [$($test)*] } };
+macro_rules! once {
+    ($($test:ident),* $(,)?) => { $crate::runtime_tests! { [$($test)*] tokio TOKIO () } };
 }
 
-/// Makes tests of functions `fn name<S: Platform, A: Platform>()`, one for each pair of a
-/// server's and an agent's runtime.
-#[macro_export]
-macro_rules! on_each_pair_of_platforms {
-    ($($test:ident),* $(,)?) => {
-        mod server_on {
-            $crate::each_runtime! { pairs_of_platforms [$($test)*] }
-        }
-    };
-}
-
-/// Makes tests of functions `fn name(on: &'static Runtime)`, one for the binary of each runtime.
+/// Runs each scenario once per runtime, for behavior that a runtime implements: signals, DNS
+/// lookups, timers and socket readiness.
+///
+/// A scenario is `fn name(on: &'static Runtime)`, or `fn name(on: Pair)` with the same runtime on
+/// both sides.
 #[macro_export]
 macro_rules! on_each_runtime {
     ($($test:ident),* $(,)?) => { $crate::each_runtime! { runtime_tests [$($test)*] } };
 }
 
-/// Makes tests of functions `fn name(on: Pair)`, one for each pair of a server's and an agent's
-/// binary.
+/// Runs each scenario `fn name(on: Pair)` once per combination of server and agent runtime.
+///
+/// `.ci/released` runs the mixed pairs again with a released binary on one side, so use this for
+/// behavior that must work between versions.
 #[macro_export]
 macro_rules! on_each_pair {
     ($($test:ident),* $(,)?) => {
@@ -53,14 +47,31 @@ macro_rules! on_each_pair {
     };
 }
 
+/// Runs each in-process scenario `fn name<P: Platform>()` once per runtime.
+#[macro_export]
+macro_rules! on_each_platform {
+    ($($test:ident),* $(,)?) => { $crate::each_runtime! { platform_tests [$($test)*] } };
+}
+
+/// Runs each in-process scenario `fn name<S: Platform, A: Platform>()` once per combination of
+/// server and agent runtime.
+#[macro_export]
+macro_rules! on_each_pair_of_platforms {
+    ($($test:ident),* $(,)?) => {
+        mod server_on {
+            $crate::each_runtime! { pairs_of_platforms [$($test)*] }
+        }
+    };
+}
+
 #[doc(hidden)]
 #[macro_export]
 macro_rules! platform_tests {
-    ([$($test:ident)*] $module:ident $binary:ident ($platform:path) $build:tt) => {
+    ([$($test:ident)*] $module:ident $binary:ident ($platform:path)) => {
         mod $module {
             $(#[test]
             fn $test() {
-                super::$test::<$platform>();
+                $crate::e2e::isolated(super::$test::<$platform>);
             })*
         }
     };
@@ -69,11 +80,11 @@ macro_rules! platform_tests {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! runtime_tests {
-    ([$($test:ident)*] $module:ident $binary:ident $platform:tt $build:tt) => {
+    ([$($test:ident)*] $module:ident $binary:ident $platform:tt) => {
         mod $module {
             $(#[test]
             fn $test() {
-                super::$test(&$crate::e2e::$binary);
+                $crate::e2e::isolated(|| super::$test((&$crate::e2e::$binary).into()));
             })*
         }
     };
@@ -82,7 +93,7 @@ macro_rules! runtime_tests {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! pairs {
-    ($tests:tt $module:ident $binary:ident $platform:tt $build:tt) => {
+    ($tests:tt $module:ident $binary:ident $platform:tt) => {
         mod $module {
             mod agent_on {
                 $crate::each_runtime! { pair_tests ($binary $tests) }
@@ -94,12 +105,13 @@ macro_rules! pairs {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! pair_tests {
-    (($server:ident [$($test:ident)*]) $module:ident $agent:ident $platform:tt $build:tt) => {
+    (($server:ident [$($test:ident)*]) $module:ident $agent:ident $platform:tt) => {
         mod $module {
             $(#[test]
             fn $test() {
                 let (server, agent) = (&$crate::e2e::$server, &$crate::e2e::$agent);
-                super::super::super::super::$test($crate::e2e::Pair { server, agent });
+                let pair = $crate::e2e::Pair { server, agent };
+                $crate::e2e::isolated(|| super::super::super::super::$test(pair));
             })*
         }
     };
@@ -108,7 +120,7 @@ macro_rules! pair_tests {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! pairs_of_platforms {
-    ($tests:tt $module:ident $binary:ident $platform:tt $build:tt) => {
+    ($tests:tt $module:ident $binary:ident $platform:tt) => {
         mod $module {
             mod agent_on {
                 $crate::each_runtime! { platform_pair_tests ($platform $tests) }
@@ -120,22 +132,12 @@ macro_rules! pairs_of_platforms {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! platform_pair_tests {
-    ((($server:path) [$($test:ident)*]) $module:ident $binary:ident ($agent:path) $build:tt) => {
+    ((($server:path) [$($test:ident)*]) $module:ident $binary:ident ($agent:path)) => {
         mod $module {
             $(#[test]
             fn $test() {
-                super::super::super::super::$test::<$server, $agent>();
+                $crate::e2e::isolated(super::super::super::super::$test::<$server, $agent>);
             })*
         }
-    };
-}
-
-/// Makes the static of each runtime's build.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! builds {
-    ([] $module:ident $binary:ident $platform:tt ($($build:literal),*)) => {
-        #[doc = concat!("The build on ", stringify!($module), ".")]
-        pub static $binary: Runtime = Runtime::new($($build),*);
     };
 }

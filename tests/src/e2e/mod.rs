@@ -4,6 +4,7 @@
 //! byte, the end of a process) and bounded by [`PATIENCE`], and every process dies with the value
 //! that stands for it. So the tests hold on a busy machine and leave nothing behind.
 
+mod isolation;
 mod load;
 mod local;
 mod pattern;
@@ -14,6 +15,7 @@ mod relay;
 mod service;
 mod wire;
 
+pub use isolation::isolated;
 pub use load::{Load, Pace, Tally};
 pub use local::{Local, Row};
 pub use pattern::{Check, Pattern};
@@ -25,55 +27,58 @@ pub use service::{Scripted, Service, Upgrades};
 pub use wire::{Client, Head, Response, closing_answer};
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 /// How long a single wait may take before the test fails. Far more than is ever needed: what is
 /// slow is a test for a benchmark.
 pub const PATIENCE: Duration = Duration::from_mins(1);
 
-/// A build of Pico on some runtime.
+/// The `pico` binary of one runtime.
 #[derive(Debug)]
 pub struct Runtime {
-    /// The runtime, as `--version` names it.
+    /// The runtime's name, as `--version` prints it.
     pub name: &'static str,
-    /// The package that builds it.
-    pub package: &'static str,
-    /// Its binary.
-    pub binary: &'static str,
-    /// The environment variable that names a binary to test instead.
-    pub instead: &'static str,
+    /// The binary target in `tests/tests/Cargo.toml`.
+    binary: &'static str,
+    /// The environment variable that selects another binary to test.
+    variable: &'static str,
 }
 
-crate::each_runtime! { builds [] }
+/// The binary that runs on tokio.
+pub static TOKIO: Runtime = Runtime { name: "tokio", binary: "test-pico", variable: "PICO_BIN" };
 
-/// A server's build and an agent's.
+/// The binary that runs on async-std.
+pub static ASYNC_STD: Runtime =
+    Runtime { name: "async-std", binary: "test-pico-async-std", variable: "PICO_ASYNC_STD_BIN" };
+
+/// The binaries for the two ends of a tunnel.
 #[derive(Clone, Copy, Debug)]
 pub struct Pair {
-    /// What runs the server.
+    /// The server's binary.
     pub server: &'static Runtime,
-    /// What runs the agent.
+    /// The agent's binary.
     pub agent: &'static Runtime,
 }
 
-impl Runtime {
-    const fn new(
-        name: &'static str,
-        package: &'static str,
-        binary: &'static str,
-        instead: &'static str,
-    ) -> Self {
-        Self { name, package, binary, instead }
+impl From<&'static Runtime> for Pair {
+    fn from(runtime: &'static Runtime) -> Self {
+        Self { server: runtime, agent: runtime }
     }
+}
 
-    /// The path of this build, which is up to date; if the environment has `instead`, that path.
+impl Runtime {
+    /// Returns the path of the binary: the one that Cargo built with the tests, unless `PICO_BIN`
+    /// or `PICO_ASYNC_STD_BIN` names another.
     pub fn path(&self) -> PathBuf {
-        match std::env::var_os(self.instead) {
-            Some(path) => PathBuf::from(path),
-            None => built().join(self.binary).with_extension(std::env::consts::EXE_EXTENSION),
+        if let Some(path) = std::env::var_os(self.variable) {
+            return path.into();
         }
+        // A test program's path is `<target>/<profile>/deps/<name>-<hash>`.
+        let test = std::env::current_exe().expect("the test program has a path");
+        let folder = test.ancestors().nth(2).expect("the test program is in a target directory");
+        folder.join(self.binary).with_extension(std::env::consts::EXE_EXTENSION)
     }
 
     /// A command that runs this build.
@@ -89,37 +94,6 @@ impl Runtime {
         command.args(args);
         Process::start(&args.join(" "), &mut command)
     }
-}
-
-/// Builds all binaries, once in the life of this process, and returns their folder.
-fn built() -> &'static Path {
-    static BUILT: OnceLock<PathBuf> = OnceLock::new();
-    BUILT.get_or_init(|| {
-        // A test's own path is `<target>/<profile>/deps/<name>-<hash>`.
-        let test = std::env::current_exe().expect("a process knows its own path");
-        let folder = test.ancestors().nth(2).expect("a test lies in a target folder");
-        let name = test.file_stem().and_then(|stem| stem.to_str()).expect("its name is plain");
-        let name = name.rsplit_once('-').map_or(name, |(name, _)| name);
-        let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        // With this test, so that features come out as they did for it, and nothing is built
-        // twice.
-        cargo.args(["build", "--quiet", "--workspace", "--bins", "--test", name]);
-        cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-        if folder.ends_with("release") {
-            cargo.arg("--release");
-        }
-        // Of the package whose test this is. Build scripts that look at them would run again, and all
-        // that depends on theirs be compiled anew.
-        for (name, _) in std::env::vars_os() {
-            let name = name.to_string_lossy();
-            if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
-                cargo.env_remove(&*name);
-            }
-        }
-        let status = cargo.status().expect("cargo runs");
-        assert!(status.success(), "the binaries do not build");
-        folder.to_owned()
-    })
 }
 
 /// A node.
@@ -261,7 +235,8 @@ pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
             return found;
         }
         assert!(clock.now() < end, "no {what} in time");
-        std::thread::yield_now();
+        // Polling without a pause would take CPU time from the processes that the test waits for.
+        std::thread::park_timeout(Duration::from_millis(2));
     }
 }
 

@@ -40,14 +40,14 @@ pub(super) enum Ended {
 pub(super) fn build_tests(tree: &Tree, tests: &Tests) -> io::Result<Built> {
     let (program, _) = tests.parts();
     let mut cargo = cargo(tree, &QUICK);
-    cargo.args(["test", "--no-run", "--test", program]);
+    cargo.args(["test", "--no-run", "--package", "pico-tests", "--test", program]);
     build(cargo, program)
 }
 
 /// Builds the simulator.
 pub(super) fn build_simulator(tree: &Tree) -> io::Result<Built> {
     let mut cargo = cargo(tree, &[]);
-    cargo.args(["build", "--bin", SIMULATOR]);
+    cargo.args(["build", "--package", SIMULATOR, "--bin", SIMULATOR]);
     build(cargo, SIMULATOR)
 }
 
@@ -62,7 +62,7 @@ pub(super) fn run_tests(
     let mut command = bounded(built);
     command
         .arg(tests.parts().1)
-        .current_dir(tree.sources().join("tests"))
+        .current_dir(tree.sources().join("tests/tests"))
         .env("PROPTEST_RNG_SEED", "1")
         .env("PROPTEST_MAX_SHRINK_ITERS", "0")
         .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "true");
@@ -92,7 +92,7 @@ fn cargo(tree: &Tree, options: &[&str]) -> Command {
 }
 
 fn build(mut cargo: Command, name: &str) -> io::Result<Built> {
-    cargo.args(["-p", "pico-sim", "--message-format=json-render-diagnostics"]);
+    cargo.arg("--message-format=json-render-diagnostics");
     let output = cargo.stdin(Stdio::null()).output()?;
     if !output.status.success() {
         let errors = String::from_utf8_lossy(&output.stderr);

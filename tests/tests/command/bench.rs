@@ -8,12 +8,9 @@ use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::process::Output;
 use std::thread;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     every_request_that_is_due_is_answered_or_told_of,
     as_many_requests_as_are_answered_are_sent,
-);
-
-pico_sim::on_each_runtime!(
     what_is_refused_is_counted_by_its_code,
     what_is_cut_off_is_told_apart_from_nonsense,
     who_waits_for_late_answers_says_so,

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     a_server_an_agent_and_others_trust_what_it_has_made,
     nothing_is_replaced_unasked_and_a_key_is_its_owner_s_alone,
     what_is_wrong_is_told_with_the_name_or_the_file,

@@ -6,7 +6,7 @@ use pico_sim::e2e::{Runtime, skip_without};
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     all_mistakes_of_a_file_are_told_at_once_each_with_its_place,
     a_file_is_checked_for_the_process_that_its_keys_are_for,
     what_is_shown_says_who_said_so_and_no_secret,

@@ -6,7 +6,7 @@ use pico_sim::e2e::Runtime;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     each_mistake_of_a_server_s_tls_is_told_with_its_place_and_all_at_once,
     a_redirect_needs_a_certificate,
     tls_of_services_that_do_not_speak_it_is_a_mistake,

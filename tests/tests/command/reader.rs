@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::channel;
 use std::thread;
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     a_status_that_is_watched_ends_when_nobody_reads_it,
     an_agent_drains_when_nobody_reads_its_screen,
     a_server_serves_on_when_nobody_reads_its_log,

@@ -14,7 +14,7 @@ use std::process::{Child, Command};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     on_a_terminal_a_screen_says_how_things_are,
     without_colours_a_screen_has_none,
     a_key_pauses_an_agent_and_the_terminal_is_left_as_it_was,

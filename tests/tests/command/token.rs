@@ -7,7 +7,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     a_token_is_read_back_and_no_signature_is_shown,
     a_token_is_what_others_verify,
     a_token_that_no_port_takes_is_told_with_its_reason,

@@ -24,9 +24,6 @@ pico_sim::on_each_runtime!(
     an_agent_of_more_endpoints_than_descriptors_ends_and_names_the_limit,
     spare_tunnels_leave_half_of_the_descriptors_to_requests,
     an_agent_drains_though_its_first_worker_has_ended,
-);
-
-pico_sim::on_each_pair!(
     a_request_passes_from_a_client_to_a_service_and_both_processes_drain,
     a_node_that_drains_closes_its_ports_before_it_ends,
 );

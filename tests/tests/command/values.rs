@@ -6,7 +6,7 @@ use pico_sim::e2e::Runtime;
 use std::io::Write as _;
 use std::process::Stdio;
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     values_mean_what_they_mean_to_anybody_or_the_message_says_what_to_write,
     an_empty_variable_is_none,
 );

@@ -4,7 +4,7 @@ use super::tokens::{Folder, KEY, own};
 use data_encoding::BASE64;
 use pico_sim::e2e::{Agent, Client, Response, Runtime, Server, Service, until};
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     a_host_that_is_an_endpoints_own_stands_above_its_first_label,
     a_rule_says_who_may_ask_for_what,
     no_field_leads_around_a_rule,

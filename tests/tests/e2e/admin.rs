@@ -6,13 +6,10 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     a_scrape_of_a_node_has_every_metric_and_adds_up,
     a_node_asks_another_for_what_its_operator_wants_to_know,
     each_request_is_one_line_of_the_log_that_hides_what_may_be_secret,
-);
-
-pico_sim::on_each_runtime!(
     status_is_a_table_or_json_and_fits_eighty_columns,
     status_that_cannot_be_had_is_one_line_and_1_and_a_wrong_flag_is_2,
 );

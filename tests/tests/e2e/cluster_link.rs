@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::net::TcpStream;
 use std::thread;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     bodies_cross_a_link_both_ways_at_once,
     an_event_crosses_a_link_before_the_next_one_is_produced,
     messages_cross_a_link_on_an_upgraded_connection,

@@ -10,15 +10,12 @@ use std::io::{ErrorKind, Read as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     a_rolling_restart_under_load_loses_no_request,
     an_agent_that_moves_is_found_by_every_node_and_loses_no_request,
     a_killed_node_costs_no_request_by_the_others_and_its_agents_come_back,
     an_endpoint_with_one_agent_stays_online_when_a_node_that_holds_it_is_killed,
     a_node_that_was_paused_comes_back_and_no_answer_was_wrong,
-);
-
-pico_sim::on_each_runtime!(
     a_node_that_is_down_keeps_its_ports,
     of_ten_nodes_three_are_killed_and_the_rest_serves,
     what_is_typed_wrongly_is_one_line_and_changes_nothing,

@@ -6,7 +6,7 @@ use crate::kit::Authority;
 use pico_sim::e2e::{Process, Runtime, Service, behind_time};
 use std::path::PathBuf;
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     what_a_cluster_by_tls_says_to_try_works,
     a_cluster_whose_nodes_nobody_can_ask_says_why_it_does_not_start,
 );

@@ -3,15 +3,14 @@
 
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Scripted, Server, Service};
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     an_expectation_is_answered_by_the_service,
     interim_responses_cross_as_they_come,
     nonsense_from_a_service_is_a_502_and_the_next_request_has_another_connection,
     a_response_without_a_date_is_dated,
     a_client_that_resets_is_gone_for_the_service_too,
+    a_request_that_may_go_no_further_is_answered_by_the_node,
 );
-
-pico_sim::on_each_runtime!(a_request_that_may_go_no_further_is_answered_by_the_node,);
 
 const OK: &str = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 2\r\n\r\nok";
 

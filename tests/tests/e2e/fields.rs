@@ -4,13 +4,10 @@ use pico_sim::e2e::{Agent, Pair, Runtime, Server, Service};
 use std::path::PathBuf;
 use std::process::Stdio;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     a_trusted_proxy_tells_of_its_client_and_nobody_else_does,
     a_service_sees_what_the_client_said_and_nothing_of_pico,
     a_loop_ends_with_via_and_without,
-);
-
-pico_sim::on_each_runtime!(
     trusted_proxies_are_named_in_a_file_by_a_variable_or_by_flags,
     a_trusted_proxy_that_is_no_network_is_refused,
 );

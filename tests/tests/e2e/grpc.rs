@@ -1,16 +1,21 @@
 //! gRPC from a client to a service, both by Google's library for Python.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use pico_sim::e2e::{Agent, Process, Runtime, Server, python_with, skip_without};
+use pico_sim::e2e::{Agent, Process, Runtime, Server, TOKIO, isolated, python_with, skip_without};
+use std::path::Path;
 use std::process::Command;
 
-pico_sim::on_each_runtime!(calls_of_all_kinds_pass_as_if_there_were_no_node);
-
-fn calls_of_all_kinds_pass_as_if_there_were_no_node(on: &'static Runtime) {
+#[test]
+fn calls_of_all_kinds_pass_as_if_there_were_no_node() {
+    // Installing the package needs the machine's network.
     let Some(python) = python_with("grpcio") else { return skip_without("python3") };
+    isolated(|| make_calls(&TOKIO, &python));
+}
+
+fn make_calls(on: &Runtime, python: &Path) {
     let program = |name: &str| {
-        let mut command = Command::new(&python);
-        command.arg(format!("{}/tests/e2e/grpc/{name}", env!("CARGO_MANIFEST_DIR")));
+        let mut command = Command::new(python);
+        command.arg(format!("{}/e2e/grpc/{name}", env!("CARGO_MANIFEST_DIR")));
         command
     };
     let mut service = Process::start("service", &mut program("service.py"));

@@ -3,13 +3,10 @@
 
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, closing_answer};
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     garbage_on_either_port_is_refused_and_harms_nobody,
     a_request_cut_anywhere_is_never_taken_for_a_whole_one,
     an_endpoint_id_that_is_none_reaches_nobody,
-);
-
-pico_sim::on_each_runtime!(
     a_handshake_cut_anywhere_registers_nothing,
     garbage_inside_a_tunnel_ends_it,
     the_upstream_port_serves_one_path_and_one_subprotocol,

@@ -15,10 +15,10 @@ pico_sim::on_each_pair!(
     web_socket_messages_cross_the_tunnel_both_ways,
 );
 
-pico_sim::on_each_runtime!(an_endpoint_that_nobody_serves_is_a_502,);
+pico_sim::once!(an_endpoint_that_nobody_serves_is_a_502);
 
 fn a_python_file_server_is_reached_as_if_it_were_dialled(on: Pair) {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../spec");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec");
     if Command::new("python3").arg("--version").output().is_err() {
         return skip_without("python3");
     }

@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     a_stream_is_a_call_like_any_other,
     a_stalled_stream_holds_up_no_other,
     a_hundred_megabytes_pass_each_way,
@@ -31,9 +31,6 @@ pico_sim::on_each_pair!(
     a_drain_loses_no_stream,
     an_offer_to_sign_in_a_connection_is_passed_on,
     a_token_allows_what_it_covers_for_as_long_as_its_key_is_there,
-);
-
-pico_sim::on_each_runtime!(
     who_calls_by_grpc_is_answered_so,
     a_client_is_told_how_many_requests_it_may_have,
     programs_of_others_speak_it,

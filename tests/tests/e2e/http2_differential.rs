@@ -1,14 +1,21 @@
 //! Drawn exchanges between the versions of HTTP, read at both ends by h2 and h11 for Python.
 
-use pico_sim::e2e::{Pair, Process, Server, behind_time, python_with, skip_without};
+use pico_sim::e2e::{
+    Pair, Process, Server, TOKIO, behind_time, isolated, python_with, skip_without,
+};
+use std::path::Path;
 use std::process::Command;
 
-pico_sim::on_each_pair!(what_passes_between_versions_reads_the_same_to_others);
-
-fn what_passes_between_versions_reads_the_same_to_others(on: Pair) {
+#[test]
+fn what_passes_between_versions_reads_the_same_to_others() {
+    // Installing the packages needs the machine's network.
     let Some(python) = python_with("h2") else { return skip_without("python3") };
+    isolated(|| play_exchanges(Pair::from(&TOKIO), &python));
+}
+
+fn play_exchanges(on: Pair, python: &Path) {
     let mut command = Command::new(python);
-    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/http2/differential.py"));
+    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/http2/differential.py"));
     let mut script = Process::start_with_input("differential.py", &mut command);
     let near = Server::start(on.server, &["--cluster.node-id", "near"]);
     let url = format!("http://{}", near.upstream);

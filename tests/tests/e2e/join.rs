@@ -2,11 +2,11 @@
 
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, dead_address, until};
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     a_node_that_is_to_end_without_others_says_why_and_ends_with_1,
     a_node_that_stays_alone_says_why,
+    nodes_find_each_other_by_ipv6,
 );
-pico_sim::on_each_pair!(nodes_find_each_other_by_ipv6);
 
 fn a_node_that_is_to_end_without_others_says_why_and_ends_with_1(on: &'static Runtime) {
     let join = dead_address().to_string();

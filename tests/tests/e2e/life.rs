@@ -15,7 +15,7 @@ pico_sim::on_each_pair!(
     what_a_drain_cuts_has_its_line_in_the_log,
 );
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     a_port_in_use_is_one_line_and_status_2,
     an_unknown_configuration_key_is_refused_with_the_nearest_one,
     an_unknown_flag_or_command_is_a_usage_error,

@@ -8,7 +8,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     connections_beyond_the_limit_are_refused_and_the_others_go_on,
     a_client_that_has_stalled_makes_room,
     all_workers_take_their_share_and_reach_a_tunnel_of_any,

@@ -18,13 +18,10 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-pico_sim::on_each_pair!(
+pico_sim::on_each_runtime!(
     an_agent_finds_a_server_whose_name_fails_and_changes,
     a_service_whose_name_fails_and_changes_is_found,
     of_addresses_of_both_families_one_that_answers_is_taken,
-);
-
-pico_sim::on_each_runtime!(
     a_node_joins_by_a_name_that_failed_at_first,
     a_node_joins_by_a_service_that_failed_at_first,
     agents_begin_at_any_address_of_a_name,

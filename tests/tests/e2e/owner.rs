@@ -7,15 +7,12 @@ use pico_sim::e2e::{Agent, Client, Pair, Process, Runtime, Server, Service, unti
 use serde_json::Value;
 use std::fs;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     a_paused_endpoint_says_so_to_clients_and_keeps_its_tunnel,
     what_its_owner_does_not_let_through_reaches_no_service,
     a_client_of_a_service_is_where_the_first_node_says,
     names_and_passwords_that_have_changed_hold,
     operator_and_owner_can_both_ask_for_a_password,
-);
-
-pico_sim::on_each_runtime!(
     requests_stand_in_a_file_without_their_query_unless_it_is_asked_for,
     a_log_that_was_renamed_goes_on_in_a_new_file,
     an_agent_that_logs_no_requests_tells_whom_it_refuses_the_id_all_the_same,

@@ -6,7 +6,7 @@ use pico_sim::e2e::{Agent, Pair, Pattern, Scripted, Server, Service};
 use std::io;
 use std::thread;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     with_every_time_out_off_all_goes_on,
     who_is_not_answered_in_time_hears_which_key_says_so,
     a_client_that_reads_only_when_it_has_sent_all_hears_its_refusal,

@@ -10,15 +10,14 @@ use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::process::Command;
 use std::thread;
 
-pico_sim::on_each_pair!(
+pico_sim::on_each_runtime!(
     a_client_that_stops_reading_holds_up_nobody_and_fills_no_memory,
     a_service_that_stops_reading_holds_up_nobody_and_fills_no_memory,
     an_agent_that_grants_much_and_reads_nothing_fills_no_memory,
     a_node_that_lacks_descriptors_goes_on_with_those_it_has_and_recovers,
     all_goes_over_ipv6_as_well,
+    memory_that_a_burst_took_goes_back,
 );
-
-pico_sim::on_each_runtime!(memory_that_a_burst_took_goes_back);
 
 /// Far more than all windows and sockets on the way hold together.
 const HUGE: u64 = 1_000_000_000;

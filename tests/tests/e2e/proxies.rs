@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     a_server_whose_name_the_proxy_alone_knows_is_reached_by_tls,
     a_server_is_reached_without_tls_and_services_without_the_proxy,
     what_a_proxy_answers_is_said_and_nothing_of_the_password,

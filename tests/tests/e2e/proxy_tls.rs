@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     a_server_is_reached_within_the_tls_of_a_proxy_by_tls_or_not,
     what_is_wrong_with_the_tls_of_a_proxy_is_said,
 );

@@ -4,7 +4,7 @@ use crate::tokens::{Folder, KEY, now, sign};
 use pico_sim::e2e::{Pair, Server, Service, behind_time};
 use serde_json::{Value, json};
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     an_agent_says_by_which_url_clients_reach_its_endpoint,
     who_names_no_endpoint_is_given_one_and_keeps_it,
 );

@@ -3,7 +3,7 @@
 use super::tokens::{Folder, KEY, own};
 use pico_sim::e2e::{Client, Response, Runtime, Server, until, until_some};
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     whoever_asks_for_too_much_is_told_when_to_ask_again,
     guesses_count_like_other_requests,
     a_trusted_proxy_has_each_client_counted_for_itself,

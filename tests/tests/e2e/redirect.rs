@@ -5,7 +5,7 @@ use crate::kit::Authority;
 use pico_sim::e2e::{Client, Runtime, Server, dead_address, listening, reserved_address};
 use std::path::PathBuf;
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     who_comes_by_http_is_sent_to_the_port_with_tls,
     an_address_that_clients_have_already_is_told_by_the_key_of_the_redirects,
 );

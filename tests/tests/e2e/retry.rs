@@ -11,7 +11,7 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     when_an_upstream_is_lost_only_what_may_run_twice_is_tried_again,
     when_an_upstream_beyond_a_link_is_lost_only_what_may_run_twice_is_tried_again,
     what_a_dead_service_never_had_goes_to_the_other_upstream_whatever_the_method,

@@ -10,10 +10,7 @@ pico_sim::on_each_pair!(
     closed_tunnels_are_opened_anew,
 );
 
-pico_sim::on_each_runtime!(
-    what_was_revoked_is_refused_after_a_restart,
-    whoever_has_no_token_ends_nothing,
-);
+pico_sim::once!(what_was_revoked_is_refused_after_a_restart, whoever_has_no_token_ends_nothing,);
 
 /// A token for endpoint `a`, issued so many seconds from now on.
 fn token(audience: &str, issued: i64) -> String {

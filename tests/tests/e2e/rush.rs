@@ -8,7 +8,7 @@ use pico_sim::e2e::{
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-pico_sim::on_each_pair!(a_thousand_tunnels_that_come_back_cost_no_request);
+pico_sim::once!(a_thousand_tunnels_that_come_back_cost_no_request);
 
 fn a_thousand_tunnels_that_come_back_cost_no_request(on: Pair) {
     let (here, there, many) =

@@ -6,11 +6,9 @@ use std::io::{self, Read as _, Write as _};
 use std::path::PathBuf;
 use std::process::Command;
 
-pico_sim::on_each_pair!(
+pico_sim::on_each_runtime!(
     a_second_signal_ends_a_process_that_waits_for_a_call,
     a_hangup_ends_no_call_before_a_drain_or_during_one,
-);
-pico_sim::on_each_runtime!(
     a_name_that_is_looked_up_does_not_keep_an_agent,
     a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that,
 );

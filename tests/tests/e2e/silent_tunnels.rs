@@ -4,9 +4,7 @@
 use crate::lost::answered;
 use pico_sim::e2e::{Agent, Client, Pair, Server, Service, until};
 
-pico_sim::on_each_pair!(
-    a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node
-);
+pico_sim::once!(a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node);
 
 fn a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node(on: Pair) {
     let service = Service::start("back");

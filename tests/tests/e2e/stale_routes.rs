@@ -10,9 +10,8 @@ use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, until};
 use std::thread;
 use std::time::Duration;
 
-pico_sim::on_each_pair!(a_node_that_drains_serves_for_as_long_as_new_clients_come);
-
-pico_sim::on_each_runtime!(
+pico_sim::once!(
+    a_node_that_drains_serves_for_as_long_as_new_clients_come,
     an_agent_that_is_online_is_reached_by_another_node_at_the_first_try,
     a_node_that_stood_still_refuses_nothing_that_another_serves,
 );

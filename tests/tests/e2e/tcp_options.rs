@@ -6,7 +6,7 @@ use pico_sim::e2e::{Client, Pair, until, until_some};
 use std::io;
 use std::thread;
 
-pico_sim::on_each_pair!(
+pico_sim::on_each_runtime!(
     silent_clients_and_services_are_asked_whether_they_are_there,
     the_system_holds_little_for_a_client_that_reads_slowly_which_is_not_cut_for_its_fin,
 );

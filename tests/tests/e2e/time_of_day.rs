@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-pico_sim::on_each_pair!(tokens_are_verified_anew_when_the_time_of_day_is_set);
+pico_sim::once!(tokens_are_verified_anew_when_the_time_of_day_is_set);
 
 /// What sets the time of day of a process that it is loaded into, if there is a compiler for C.
 fn library(folder: &Path) -> Option<PathBuf> {

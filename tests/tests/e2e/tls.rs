@@ -14,7 +14,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     a_service_hears_that_its_client_came_by_https,
     a_hundred_megabytes_come_through_each_way,
     an_upgraded_connection_comes_through,

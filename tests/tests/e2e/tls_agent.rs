@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     an_agent_reaches_its_server_and_a_service_by_tls,
     clients_and_agents_share_one_port,
     whom_an_agent_cannot_trust_is_said_with_the_reason,

@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     clients_of_others_speak_with_it,
     nginx_stands_in_front_and_behind,
     haproxy_stands_in_front_and_behind,

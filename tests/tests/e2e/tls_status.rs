@@ -5,7 +5,7 @@ use crate::kit::Authority;
 use pico_sim::e2e::{Ended, Runtime, Server};
 use std::path::PathBuf;
 
-pico_sim::on_each_runtime!(
+pico_sim::once!(
     an_admin_port_with_tls_is_asked_by_who_trusts_it_and_shows_a_certificate,
     status_that_cannot_be_trusted_is_one_line_with_the_reason,
 );

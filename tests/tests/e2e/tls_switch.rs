@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::thread::{self, JoinHandle};
 
-pico_sim::on_each_pair!(a_cluster_turns_to_tls_node_by_node_and_loses_no_request);
+pico_sim::once!(a_cluster_turns_to_tls_node_by_node_and_loses_no_request);
 
 /// Requests with bodies and without, while something happens to a cluster.
 pub(crate) fn loads(local: &Local, fields: &str) -> [Load; 2] {

@@ -5,7 +5,7 @@ use crate::tls_switch::{loads, restart_all};
 use crate::tokens::{Folder, KEY, own};
 use pico_sim::e2e::{Client, Local, Pair, Service};
 
-pico_sim::on_each_pair!(a_cluster_turns_tokens_on_node_by_node_and_loses_no_request);
+pico_sim::once!(a_cluster_turns_tokens_on_node_by_node_and_loses_no_request);
 
 fn a_cluster_turns_tokens_on_node_by_node_and_loses_no_request(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("service"));

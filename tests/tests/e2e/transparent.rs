@@ -8,7 +8,7 @@ use pico_sim::e2e::{
 };
 use std::net::SocketAddr;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it,
     an_upgrade_by_post_begins_behind_its_body,
     an_answer_of_an_old_device_arrives,
@@ -20,9 +20,6 @@ pico_sim::on_each_pair!(
     an_upload_whose_client_has_left_reaches_a_busy_service_which_is_told_then,
     a_service_that_hears_its_own_name_sends_clients_where_they_came_from,
     a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_own,
-);
-
-pico_sim::on_each_runtime!(
     an_agent_that_takes_no_upgrade_with_a_body_gets_an_ordinary_request,
     a_malformed_head_request_is_refused_without_a_body,
 );

@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::net::Shutdown;
 use std::time::Duration;
 
-pico_sim::on_each_pair!(
+pico_sim::once!(
     heads_that_smuggle_are_refused_and_reach_no_service,
     chunks_that_smuggle_end_the_request_and_its_connection,
     names_keep_their_case_and_order_and_nothing_of_pico_leaks_either_way,

@@ -367,7 +367,7 @@ fn heads_with_the_highest_numbers_fit_into_datagrams() {
 
 #[test]
 fn the_bounds_are_those_of_the_specification() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../spec/gossip.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec/gossip.md");
     let text = std::fs::read_to_string(path).unwrap();
     let (_, bounds) = text.split_once("## Bounds").unwrap();
     let rows = bounds.lines().filter_map(|line| {

@@ -21,7 +21,7 @@ use std::path::Path;
 
 #[test]
 fn every_vector_opens_as_it_says() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../spec/vectors/gossip/sealed.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../spec/vectors/gossip/sealed.txt");
     let text = std::fs::read_to_string(path).unwrap();
     let count = text.split("\n\n").filter(|case| case.starts_with("case: ")).map(holds).count();
     assert!(count >= 30, "only {count} cases");

@@ -16,7 +16,7 @@ const FILES: [(&str, usize); 3] = [("messages", 40), ("malformed", 100), ("stran
 #[test]
 fn every_vector_is_read_and_written_as_it_says() {
     for (name, least) in FILES {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../spec/vectors/gossip");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../spec/vectors/gossip");
         let text = std::fs::read_to_string(folder.join(name).with_extension("txt")).unwrap();
         let cases = text.split("\n\n").filter(|case| case.starts_with("case: "));
         let count = cases.map(holds).count();

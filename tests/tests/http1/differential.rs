@@ -24,7 +24,7 @@
 //! Besides, h11 keeps no connection of HTTP/1.0, which `Connection: keep-alive` may ask for
 //! (RFC 9112, section 9.3).
 //!
-//! `PICO_EXCHANGES=100000 cargo test -p pico-sim --test http1 differential -- --nocapture` plays so
+//! `PICO_EXCHANGES=100000 cargo test --workspace --test http1 differential -- --nocapture` plays so
 //! many instead of a few, and says what became of them; `PICO_EXCHANGES=17..18` plays the one with
 //! that number.
 

@@ -20,7 +20,7 @@ proptest! {
 
 #[test]
 fn what_other_targets_keep_means_the_same_too() {
-    let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
+    let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
     let limits = Limits::default();
     let mut texts = 0;
     for name in ["http1_relay", "http1_server", "http1_client", "chain"] {

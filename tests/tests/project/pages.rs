@@ -62,7 +62,7 @@ fn what_readers_are_told_to_type_works() {
     if !able.is_ok_and(|status| status.success()) {
         return skip_without("namespaces");
     }
-    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
     let docs = fs::read_dir(root.join("docs")).expect("there are pages");
     let docs = docs.map(|entry| entry.expect("it can be read").path());
     thread::scope(|scope| {

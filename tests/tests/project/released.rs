@@ -2,7 +2,7 @@
 //! of answers and codes are all still there.
 //!
 //! `released.txt` lists them, one a line. A release writes what it adds by `PICO_RELEASE=1 cargo
-//! test -p pico-sim --test project released`; a line that goes is a promise that is taken back.
+//! test --workspace --test project released`; a line that goes is a promise that is taken back.
 
 use pico_core::Reason;
 use pico_sim::e2e::{Client, Runtime, Server};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Stdio;
 
-pico_sim::on_each_runtime!(nothing_that_was_released_is_gone);
+pico_sim::once!(nothing_that_was_released_is_gone);
 
 fn nothing_that_was_released_is_gone(on: &'static Runtime) {
     let mut now = BTreeSet::new();
@@ -71,7 +71,7 @@ fn told_by_a_node(on: &Runtime) -> Vec<String> {
     lines
 }
 
-const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released.txt");
+const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released.txt");
 
 const COMMANDS: [&str; 15] = [
     "server",

@@ -11,7 +11,7 @@ const RUNTIMES: [&str; 2] = ["runtime-tokio", "runtime-async-std"];
 const LINES: usize = 600;
 
 fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 /// The names and texts of a runtime's sources.

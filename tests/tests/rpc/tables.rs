@@ -16,7 +16,7 @@ type Table = Vec<Vec<String>>;
 
 /// The table whose heading begins with `first` and has `column`.
 fn table(first: &str, column: &str) -> Table {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../spec/rpc.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec/rpc.md");
     let text = std::fs::read_to_string(path).unwrap();
     let cells = |line: &str| -> Vec<String> {
         line.trim_matches('|').split('|').map(|cell| cell.trim().replace('`', "")).collect()

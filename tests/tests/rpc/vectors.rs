@@ -34,7 +34,7 @@ fn every_vector_holds_when_bytes_arrive_in_threes() {
 }
 
 fn run_all(cut: usize) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../spec/vectors/rpc");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../spec/vectors/rpc");
     let mut count = 0;
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();

@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 
 /// Calls the real binary.
 fn sim(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_pico-sim"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_test-pico-sim"));
     let output = command.args(arguments).stdin(Stdio::null()).output();
     output.expect("the binary was built for this test")
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 #[test]
 fn every_case_in_which_something_was_found_holds() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("found");
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../found");
     let files: Vec<_> = fs::read_dir(folder).expect("there are cases").collect();
     assert!(files.len() >= 2, "{files:?}");
     effort::on_all_cores(files.into_iter(), |file| {

@@ -19,7 +19,7 @@ fn every_invariant_holds_in_every_scenario() {
 
 #[test]
 fn every_file_of_a_scenario_is_in_the_table() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("scenarios");
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
     let files = fs::read_dir(folder).expect("there are scenarios");
     let mut names: Vec<_> = files
         .map(|file| file.expect("it can be listed").path())

@@ -89,7 +89,7 @@ impl Case {
 }
 
 fn cases() -> Vec<Case> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../spec/vectors/noise.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../spec/vectors/noise.txt");
     let text = fs::read_to_string(path).unwrap();
     let line = |line: &str| {
         let names = ["case:", "cluster", "dialler key", "acceptor key", "dialler secret"];

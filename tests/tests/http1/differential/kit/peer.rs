@@ -70,7 +70,7 @@ impl Peer {
     /// says so if it cannot.
     pub(crate) fn start() -> Option<Self> {
         let python = python_with("h11")?;
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/http1/differential/kit/reader.py");
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/http1/differential/kit/reader.py");
         let mut command = Command::new(python);
         command.arg(script).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("python starts");

@@ -1,0 +1,55 @@
+//! Runs a test in a network namespace of its own.
+//!
+//! Agents and nodes keep dialing a peer that has exited. On a shared network the system can give
+//! that peer's port to another test, which then receives connections that it does not expect. In a
+//! namespace, no other test or program can take a port or connect to one.
+
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+use std::{env, thread};
+
+/// Set in the child process, which runs the test itself. Set it by hand to run tests in the test
+/// program's own process and network, for example under a debugger.
+const IN_PROCESS: &str = "PICO_TEST_IN_PROCESS";
+
+/// Runs `test` in a new process whose network has only a loopback interface.
+///
+/// The process is the current test program, started again with the name of the calling test. Code
+/// before this call therefore runs twice, the first time with the machine's network. Where
+/// namespaces are unavailable, `test` runs directly and relies on
+/// [`reserved_address`](super::reserved_address).
+pub fn isolated(test: impl FnOnce()) {
+    if env::var_os(IN_PROCESS).is_some() || !*HAS_NAMESPACES {
+        return test();
+    }
+    let thread = thread::current();
+    let name = thread.name().expect("the test harness names each thread after its test");
+    let output = in_namespace()
+        .arg(env::current_exe().expect("the test program has a path"))
+        .args(["--exact", name, "--nocapture"])
+        .env(IN_PROCESS, "1")
+        .output()
+        .expect("unshare starts");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    print!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "the isolated test failed ({}), see above", output.status);
+    assert!(stdout.contains("test result: ok. 1 passed"), "no test is named {name}");
+}
+
+static HAS_NAMESPACES: LazyLock<bool> =
+    LazyLock::new(|| in_namespace().arg("true").output().is_ok_and(|it| it.status.success()));
+
+/// Returns a command that runs its arguments in a new network namespace.
+fn in_namespace() -> Command {
+    let mut command = Command::new("unshare");
+    command.args([
+        "--map-root-user",
+        "--net",
+        "sh",
+        "-c",
+        r#"ip link set lo up && exec "$@""#,
+        "sh",
+    ]);
+    command.stdin(Stdio::null());
+    command
+}
