@@ -1,6 +1,6 @@
-# Deliberate faults in the core, one at a time, and what finds each.
-# `cargo run -p pico-sim --bin mutants` tries them; tests/tests/project/mutants.rs holds the list to the
-# tree. A text to find begins at its first letter: the blanks in front of it are not part of it.
+# Mutation tests: deliberate bugs in core, and the tests that must detect each one.
+# `.ci/full mutants` applies them one at a time. `find` must occur exactly once in `file`; leading
+# whitespace is not part of it.
 
 # The tunnel RPC
 - name: credit-that-came-is-not-passed-on

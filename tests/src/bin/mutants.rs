@@ -29,7 +29,7 @@ struct Cli {
     /// How long the tests of one file or one sweep may run
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     limit: u64,
-    /// Print the names and what shall find them, and try nothing
+    /// Check that each mutant still applies and print the list, without running any
     #[arg(long)]
     list: bool,
     /// Print the result as JSON
@@ -41,12 +41,12 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     let cli = Cli::parse();
     let root = mutants::root();
     let chosen = chosen(mutants::load(&root)?, &cli)?;
-    if cli.list {
-        return list(&chosen);
-    }
     let flaws = mutants::flaws(&chosen, &root);
     if !flaws.is_empty() {
         return Err(flaws.join("\n").into());
+    }
+    if cli.list {
+        return list(&chosen);
     }
     let tree = Tree::copy(&root, &cli.work)?;
     let bench = Judges::new(tree, Limits { run: Duration::from_secs(cli.limit) });

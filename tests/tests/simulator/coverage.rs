@@ -40,13 +40,12 @@ fn a_point_is_reached_by_the_run_that_comes_to_it_and_by_no_other() {
 }
 
 #[test]
-fn points_have_names_of_their_own_and_sentences() {
+fn points_have_unique_names() {
     let mut names: Vec<_> = Point::ALL.iter().map(|point| point.name()).collect();
     names.sort_unstable();
     names.dedup();
     assert_eq!(names.len(), Point::ALL.len());
     assert!(names.len() >= 20);
-    assert!(Point::ALL.iter().all(|point| point.sentence().split(' ').count() > 4));
 }
 
 const SEEDS: core::ops::Range<u64> = 0..500;

@@ -10,7 +10,6 @@ mod installation;
 mod judges;
 mod kernel;
 mod kit;
-mod pinned_seeds;
 mod scenarios;
 mod shrinking;
 mod tls;

@@ -1,0 +1,87 @@
+//! Checks that the links, configuration keys and metrics in the documentation exist.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn root() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// Returns the Markdown pages in the root, `spec` and `tests`, and anywhere below `docs`.
+fn pages() -> Vec<PathBuf> {
+    let mut folders: Vec<_> = ["", "spec", "tests", "docs"].map(|name| root().join(name)).into();
+    let mut pages = Vec::new();
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(&folder).expect("a folder of the tree") {
+            let path = entry.expect("it can be read").path();
+            if path.is_dir() && folder.starts_with(root().join("docs")) {
+                folders.push(path);
+            } else if path.extension().is_some_and(|end| end == "md") {
+                pages.push(path);
+            }
+        }
+    }
+    pages
+}
+
+/// Returns the targets of the relative links in a page.
+fn links(text: &str) -> Vec<&str> {
+    let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    targets.filter(|target| !target.starts_with("http")).collect()
+}
+
+/// Returns the anchors of a page: its headings in lower case and without punctuation.
+fn headings(text: &str) -> Vec<String> {
+    let lines = text.lines().filter(|line| line.starts_with('#'));
+    let name = |line: &str| {
+        let name = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        name.chars().filter(|sign| sign.is_alphanumeric() || "-_".contains(*sign)).collect()
+    };
+    lines.map(name).collect()
+}
+
+#[test]
+fn every_link_within_the_tree_leads_somewhere() {
+    let mut broken = Vec::new();
+    for page in pages() {
+        let text = read(&page);
+        for link in links(&text) {
+            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
+            let beside = page.parent().expect("a page is in a directory").join(file);
+            let target = if file.is_empty() { &page } else { &beside };
+            let has_heading = || headings(&read(target)).contains(&heading.into());
+            if !(target.exists() && (heading.is_empty() || has_heading())) {
+                broken.push(format!("{}: {link}", page.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+/// Keys and metrics are recognized by their prefixes inside code spans.
+#[test]
+fn every_key_and_metric_that_the_manual_names_is_there() {
+    let spec = |page: &str| read(&root().join("spec").join(page));
+    let (keys, metrics) = (spec("configuration.md"), spec("metrics.md"));
+    let groups = ["proxy", "upstream", "admin", "gossip", "cluster", "connect", "service", "log"];
+    for page in pages().iter().filter(|page| page.starts_with(root().join("docs"))) {
+        for code in read(page).split('`').skip(1).step_by(2).filter(|code| !code.contains("::")) {
+            let name = code.split([':', '{']).next().unwrap_or_default();
+            let is_made_of =
+                |signs: &str| name.chars().all(|c| c.is_ascii_lowercase() || signs.contains(c));
+            let (quoted, group) = (format!("`{name}`"), format!("`{name}."));
+            let is_there = match name.split_once('.') {
+                Some((first, _)) if groups.contains(&first) && is_made_of(".-") => {
+                    keys.contains(&quoted) || keys.contains(&group)
+                }
+                None if name.starts_with("pico_") && is_made_of("_") => metrics.contains(&quoted),
+                _ => true,
+            };
+            assert!(is_there, "{} names {name}, which there is not", page.display());
+        }
+    }
+}
