@@ -3,7 +3,7 @@
 use crate::short_bytes::ExtendShort as _;
 use alloc::collections::VecDeque;
 use bytes::{Buf, BytesMut};
-use core::cell::Cell;
+use core::sync::atomic::{AtomicUsize, Ordering};
 
 /// A connection's write buffer: the bytes that are waiting to be sent.
 ///
@@ -20,8 +20,9 @@ pub struct Outbox {
     len: usize,
     /// The number of times that the outbox has become empty.
     emptied: u32,
-    /// Bytes at the front that are to stay as they are.
-    committed: Cell<usize>,
+    /// Number of bytes at the front that must not be modified. Drivers set it through a shared
+    /// reference; a `Cell` would keep every machine from being `Sync`.
+    committed: AtomicUsize,
 }
 
 /// Payloads of up to this many bytes are copied, so that a short slice does not keep a whole read
@@ -141,12 +142,12 @@ impl Outbox {
     /// became of them: until then they are not changed any more, and a request among them counts as
     /// started.
     pub fn commit(&self, count: usize) {
-        self.committed.set(count);
+        self.committed.store(count, Ordering::Relaxed);
     }
 
     /// Bytes at the front that were sealed so: some of them may have gone.
     pub fn committed(&self) -> usize {
-        self.committed.get()
+        self.committed.load(Ordering::Relaxed)
     }
 
     /// Lets `change` rewrite the last `count` bytes, passing it the tail and their offset in it.
@@ -157,7 +158,7 @@ impl Outbox {
         change: impl FnOnce(&mut BytesMut, usize),
     ) -> bool {
         let Some(start) = self.tail.len().checked_sub(count) else { return false };
-        if self.len.saturating_sub(count) < self.committed.get() {
+        if self.len.saturating_sub(count) < self.committed() {
             return false;
         }
         let others = self.len.saturating_sub(self.tail.len());
@@ -248,7 +249,7 @@ impl Buf for Outbox {
     fn advance(&mut self, count: usize) {
         assert!(count <= self.len, "cannot advance by {count} bytes: only {} are queued", self.len);
         self.len -= count;
-        self.committed.set(self.committed.get().saturating_sub(count));
+        self.commit(self.committed().saturating_sub(count));
         let mut left = count;
         while left > 0 {
             let Some(front) = self.segments.front_mut() else {
