@@ -55,7 +55,7 @@ spec:
       terminationGracePeriodSeconds: 75
       containers:
         - name: pico
-          image: registry.example.com/pico:0.1.0
+          image: registry.example.com/pico:0.1.2
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

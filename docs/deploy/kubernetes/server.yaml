@@ -117,7 +117,7 @@ spec:
               app.kubernetes.io/instance: pico
       containers:
         - name: pico
-          image: registry.example.com/pico:0.1.0
+          image: registry.example.com/pico:0.1.2
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -1,5 +1,5 @@
 # The image that docs/deploy/package writes, where you have pushed it.
-image: registry.example.com/pico:0.1.0
+image: registry.example.com/pico:0.1.2
 imagePullSecrets: []
 
 server:
