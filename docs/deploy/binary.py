@@ -35,8 +35,8 @@ def build(with_profile):
         binary = install(folder)
     else:
         merge = profdata()
-        with tempfile.TemporaryDirectory() as scratch:
-            scratch = pathlib.Path(scratch)
+        with tempfile.TemporaryDirectory() as name:
+            scratch = pathlib.Path(name)
             # The flags hold the name of the file: another one would have all built anew each time.
             profile = folder / "pico.profdata"
             run_under_load(install(folder, f"-Cprofile-generate={folder}/counts"), scratch)
@@ -49,13 +49,13 @@ def build(with_profile):
 
 
 def install(folder, *flags):
-    flags = [*os.environ.get("RUSTFLAGS", "").split(), *flags]
+    rustflags = [*os.environ.get("RUSTFLAGS", "").split(), *flags]
     compiler = f"CC_{TARGET.replace('-', '_')}"
     subprocess.run(
         ["cargo", "install", "--locked", "--path", "pico", "--target", TARGET, "--root", folder,
          "--target-dir", folder.parent, "--no-track", "--force"],
         cwd=ROOT, check=True, env={**os.environ, compiler: "musl-gcc",
-                                   "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(flags)})
+                                   "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(rustflags)})
     return folder / "bin/pico"
 
 
@@ -156,7 +156,7 @@ def run_under_load(pico, scratch):
         for process in reversed(running):
             process.terminate()
             if process.wait(PATIENCE) != 0:
-                raise SystemExit(f"{process.args} ended with {process.returncode}")
+                raise SystemExit(f"{process.args!r} ended with {process.returncode}")
     finally:
         for process in running:
             process.kill()

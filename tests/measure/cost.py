@@ -35,8 +35,18 @@ Other modes:
   --workers  The cost of the same requests on nodes with more workers, compared with one worker.
   --idle N   The memory and CPU time of N idle tunnels.
 """
-import argparse, http.client, operator, os, resource, shutil, signal, statistics, subprocess, sys
-import tempfile, time
+import argparse
+import http.client
+import operator
+import os
+import resource
+import shutil
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
 
 ARGS = argparse.ArgumentParser(description=__doc__.splitlines()[0])
 ARGS.add_argument("pico")
@@ -133,8 +143,7 @@ class Node:
         name = os.path.join(FOLDER, f"{self.proxy}.{len(PROCESSES)}.yaml")
         with open(name, "w") as file:
             file.write("listeners:\n")
-            for endpoint in endpoints:
-                file.write(f"  - {{endpoint: {endpoint}, addr: '127.0.0.1:{PORT}'}}\n")
+            file.writelines(f"  - {{endpoint: {endpoint}, addr: '127.0.0.1:{PORT}'}}\n" for endpoint in endpoints)
         url = f"http://127.0.0.1:{port or self.upstream}"
         rest = ["--connect.url", url, "--connect.heartbeat", HEARTBEAT, "--log.level", "error"]
         return start(self.pico, "agent", "start", "--config", name, *rest)
@@ -268,7 +277,7 @@ def cases():
         made["peers"] = crowd(5, nodes, nodes)
         made["crowded"] = crowd(6 + nodes, nodes, ARGS.endpoints)
     for node, _ in made.values():
-        wait("requests are answered", lambda: answers(node.proxy, "/", "web")[0] == 200)
+        wait("requests are answered", lambda node=node: answers(node.proxy, "/", "web")[0] == 200)
     return made
 
 

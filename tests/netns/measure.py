@@ -12,8 +12,19 @@ are missing, and always removes the interfaces and namespaces that it created.
 
 Compare the results with `pico-sim bench --nodes N --latency 50us`, which has similar packet latency.
 """
-import argparse, datetime, json, os, re, socket, statistics, struct, subprocess, sys, tempfile
-import threading, time
+import argparse
+import datetime
+import json
+import os
+import re
+import socket
+import statistics
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
 
 ARGS = argparse.ArgumentParser(description=__doc__.splitlines()[0])
 ARGS.add_argument("pico", nargs="+")
@@ -28,7 +39,7 @@ PATIENCE = 60
 
 
 def sh(line):
-    done = subprocess.run(line.split(), capture_output=True, text=True)
+    done = subprocess.run(line.split(), capture_output=True, text=True, check=False)
     if done.returncode:
         raise RuntimeError(f"{line}: {done.stderr.strip()}")
 
@@ -92,7 +103,7 @@ class Net:
         lines += [f"ip netns del pico-{node}" for node in range(1, ARGS.nodes + 1)]
         lines += ["ip link del pico-cut-a", "ip link del pico-a", "ip link del pico-b"]
         for line in lines:
-            subprocess.run(line.split(), stderr=subprocess.DEVNULL)
+            subprocess.run(line.split(), stderr=subprocess.DEVNULL, check=False)
 
 
 class Node:
@@ -116,7 +127,7 @@ class Node:
         for line in self.process.stderr:
             stamp, _, rest = line.strip().partition(" ")
             try:
-                at = datetime.datetime.fromisoformat(stamp.replace("Z", "+00:00")).timestamp()
+                at = datetime.datetime.fromisoformat(stamp).timestamp()
             except ValueError:
                 continue
             with self.changed:
@@ -129,7 +140,7 @@ class Node:
         line = ["ip", "netns", "exec", f"pico-{number}", pico(1), "bench", "http", "--endpoint"]
         line += ["web", "--rate", "10", "--duration", "100ms", f"http://{address(number)}:8001/"]
         quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-        while subprocess.run(line, **quiet).returncode:
+        while subprocess.run(line, check=False, **quiet).returncode:
             if time.time() > end:
                 raise RuntimeError(f"node-{number}: no request succeeded within {PATIENCE} s")
 
@@ -192,7 +203,7 @@ def change(run):
     try:
         times = ear.first(endpoint.encode(), range(2, ARGS.nodes + 1))
         return max(times.values()) - NODES[1].wait(f"registered endpoint={endpoint} ", 0)
-    except socket.timeout:
+    except TimeoutError:
         raise RuntimeError(f"not every node heard of {endpoint} in {PATIENCE} s")
     finally:
         ear.close()

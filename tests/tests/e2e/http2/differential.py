@@ -362,7 +362,7 @@ def serve(peer):
                     peer.send_head(stream, head, False)
                 peer.send_head(stream, response.head, not response.body and not response.trailers)
                 peer.send_rest(stream, response)
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 (any exception is a test failure)
         faults.append(f"the service by {peer.name}: {error!r}")
     peer.sock.close()
 
@@ -413,7 +413,7 @@ for client, service in [(H2, H1), (H1, H2), (H2, H2)] * EXCHANGES:
     exchanges[number] = client, service, request, response
     try:
         answers[number] = ask(client, request)
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 (any exception is a test failure)
         sys.exit(f"{client.name}->{service.name}: {error!r} for {request}, {response}; {faults}")
     # The test takes a long silence for a hang, and a busy machine needs long for all of them.
     if len(exchanges) % 100 == 0:
