@@ -37,7 +37,8 @@ def build(with_profile):
         merge = profdata()
         with tempfile.TemporaryDirectory() as name:
             scratch = pathlib.Path(name)
-            # The flags hold the name of the file: another one would have all built anew each time.
+            # Use a fixed path: it is part of the compiler flags, and a new one would force a
+            # rebuild.
             profile = folder / "pico.profdata"
             run_under_load(install(folder, f"-Cprofile-generate={folder}/counts"), scratch)
             counts = list(scratch.glob("*.profraw"))
@@ -156,7 +157,7 @@ def run_under_load(pico, scratch):
         for process in reversed(running):
             process.terminate()
             if process.wait(PATIENCE) != 0:
-                raise SystemExit(f"{process.args!r} ended with {process.returncode}")
+                raise SystemExit(f"{process.args!r} exited with {process.returncode}")
     finally:
         for process in running:
             process.kill()

@@ -277,7 +277,7 @@ def cases():
         made["peers"] = crowd(5, nodes, nodes)
         made["crowded"] = crowd(6 + nodes, nodes, ARGS.endpoints)
     for node, _ in made.values():
-        wait("requests are answered", lambda node=node: answers(node.proxy, "/", "web")[0] == 200)
+        wait("requests succeed", lambda node=node: answers(node.proxy, "/", "web")[0] == 200)
     return made
 
 

@@ -204,7 +204,7 @@ def change(run):
         times = ear.first(endpoint.encode(), range(2, ARGS.nodes + 1))
         return max(times.values()) - NODES[1].wait(f"registered endpoint={endpoint} ", 0)
     except TimeoutError:
-        raise RuntimeError(f"not every node heard of {endpoint} in {PATIENCE} s")
+        raise RuntimeError(f"{endpoint} did not reach every node within {PATIENCE} s")
     finally:
         ear.close()
         agent.kill()

@@ -1,4 +1,4 @@
-# The image that docs/deploy/package writes, where you have pushed it.
+# The Pico container image. Build it with docs/deploy/package and push it to your registry.
 image: registry.example.com/pico:0.1.2
 imagePullSecrets: []
 
