@@ -5,6 +5,7 @@ mod tests;
 
 use super::plan::Plan;
 use super::tally::Tally;
+use super::tls_errors;
 use crate::client::machine::{self, Client};
 use bytes::BytesMut;
 use pico_core::head::ResponseHead;
@@ -275,7 +276,7 @@ impl Load {
         self.tried += 1;
         if let Fault::Tls(why) = fault {
             // The server is reachable, so report the specific TLS error, which the user can fix.
-            self.tally.error(&why.to_string());
+            self.tally.error(tls_errors::key(why));
         } else {
             self.tally.error(UNREACHABLE);
         }

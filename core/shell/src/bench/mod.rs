@@ -5,6 +5,7 @@ mod load;
 mod plan;
 mod report;
 mod tally;
+mod tls_errors;
 
 use crate::clock::Clock;
 use crate::command::Failure;

@@ -1,5 +1,6 @@
 //! Formats benchmark results as text or JSON.
 
+use super::tls_errors::label;
 use super::{Late, Plan, Report, Tally};
 use crate::clock::Clock;
 use hdrhistogram::Histogram;
@@ -74,7 +75,7 @@ fn plain(tally: &Tally, plan: &Plan) -> String {
     }
     let statuses = tally.statuses.iter().map(|(status, count)| format!("{status}: {count}"));
     let _ = writeln!(text, "Statuses   {}", listed(statuses));
-    let errors = tally.errors.iter().map(|(code, count)| format!("{code}: {count}"));
+    let errors = tally.errors.iter().map(|(key, count)| format!("{}: {count}", label(key)));
     let _ = writeln!(text, "Failures   {}", listed(errors));
     if tally.unsent > 0 {
         let unsent = tally.unsent;
