@@ -143,7 +143,11 @@ impl Session {
             Ok(ErrorBody { error, code }) => {
                 let unknown = code == Reason::NotFound.told().code;
                 let kind = if unknown { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
-                let lacks = self.token.is_none() && error == Reason::Unauthenticated.to_string();
+                // The same code is used when the node has no `admin.auth.*` keys, and then no token
+                // would help. The rest of the message differs between versions.
+                let lacks = self.token.is_none()
+                    && code == Reason::Unauthenticated.told().code
+                    && !error.contains("admin.auth.");
                 let hint = if lacks { "; pass an admin token with --token-file" } else { "" };
                 Failed::Other(io::Error::new(kind, format!("{error} ({code}){hint}")))
             }
