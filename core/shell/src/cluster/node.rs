@@ -57,6 +57,7 @@ struct Line {
     endpoint: Option<String>,
     reason: Option<String>,
     why: Option<String>,
+    hint: Option<String>,
 }
 
 impl Node {
@@ -140,9 +141,9 @@ impl Node {
         }
         // The prefix also matches the "ready" warnings after an incomplete join.
         self.was_ready |= line.message.starts_with("ready");
-        let Line { level, message, node, endpoint, reason, why, .. } = line;
+        let Line { level, message, node, endpoint, reason, why, hint, .. } = line;
         let summary = if level == "INFO" { message } else { format!("{level} {message}") };
-        let all = [Some(summary), node, endpoint, reason, why];
+        let all = [Some(summary), node, endpoint, reason, why, hint];
         Some(all.into_iter().flatten().collect::<Vec<_>>().join("  "))
     }
 
