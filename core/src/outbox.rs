@@ -138,14 +138,14 @@ impl Outbox {
         enqueue(&mut self.segments, bytes);
     }
 
-    /// A driver has sealed the first `count` bytes, and reports them once the socket has taken what
-    /// became of them: until then they are not changed any more, and a request among them counts as
-    /// started.
+    /// Marks the first `count` bytes as encrypted by the driver, which reports them as sent once
+    /// the socket accepts the ciphertext. Until then the bytes must not change, and a request among
+    /// them counts as started.
     pub fn commit(&self, count: usize) {
         self.committed.store(count, Ordering::Relaxed);
     }
 
-    /// Bytes at the front that were sealed so: some of them may have gone.
+    /// Returns the number of leading bytes that are committed and may already have been sent.
     pub fn committed(&self) -> usize {
         self.committed.load(Ordering::Relaxed)
     }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures request loss when nodes restart, crash or are partitioned, for docs/cluster.md.
+"""Measures request loss when nodes restart, crash or are partitioned, for docs/performance.md.
 
     tests/measure/loss.py target/release/pico target/release/pico-sim
 

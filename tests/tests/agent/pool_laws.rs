@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 const STEP: Duration = Duration::from_millis(10);
-/// What `docs/agent.md` promises.
+/// The behavior that `spec/agent.md` specifies.
 const PATIENCE: Duration = Duration::from_millis(950);
 
 /// A service, each of whose workers stays with a connection until that is closed.
