@@ -1,13 +1,15 @@
-//! Decisions: what proptest, libFuzzer, a corpus file and the exhaustive tests have in common.
+//! A source of test decisions that is shared by proptest, libFuzzer, corpus files and the
+//! exhaustive tests.
 
 use crate::exhaust::Odometer;
 use core::time::Duration;
 
-/// Decodes bytes into bounded decisions, front to back; or takes them from an [`Odometer`], which
-/// goes through all of them.
+/// A stream of bounded decisions, either decoded from bytes in order or read from an [`Odometer`],
+/// which enumerates every combination.
 ///
-/// Any bytes decode to something, small changes of the bytes to small changes of the decisions,
-/// and exhausted choices are zeros: so that a fuzzer can mutate and proptest can shrink.
+/// Any byte string is valid, a small change to the bytes causes a small change to the decisions,
+/// and all decisions are zero once the input is exhausted. This lets a fuzzer mutate the input and
+/// proptest shrink it.
 #[derive(Clone, Debug)]
 pub struct Choices<'a> {
     source: Source<'a>,
@@ -16,22 +18,22 @@ pub struct Choices<'a> {
 #[derive(Clone, Debug)]
 enum Source<'a> {
     Bytes(&'a [u8]),
-    /// The wheels of an odometer, of which so many were read.
+    /// An odometer, and the number of its wheels that have been read.
     Wheels(&'a Odometer, usize),
 }
 
 impl<'a> Choices<'a> {
-    /// The decisions that `bytes` stand for.
+    /// Creates a stream that decodes its decisions from `bytes`.
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self { source: Source::Bytes(bytes) }
     }
 
-    /// The decisions that `odometer` shows at present.
+    /// Creates a stream that reads the current combination of `odometer`.
     pub const fn shown_by(odometer: &'a Odometer) -> Self {
         Self { source: Source::Wheels(odometer, 0) }
     }
 
-    /// Whether every further choice is a zero.
+    /// Returns whether the input is exhausted, so that every further decision is zero.
     pub fn is_empty(&self) -> bool {
         match &self.source {
             Source::Bytes(rest) => rest.is_empty(),
@@ -39,7 +41,8 @@ impl<'a> Choices<'a> {
         }
     }
 
-    /// Whether an odometer has not shown these decisions before, as far as they were taken.
+    /// Returns whether no earlier run of the odometer made the same decisions up to this point.
+    /// Always true for byte input.
     pub(crate) fn is_new(&self) -> bool {
         match &self.source {
             Source::Bytes(_) => true,
@@ -47,7 +50,7 @@ impl<'a> Choices<'a> {
         }
     }
 
-    /// One byte.
+    /// Returns the next byte.
     pub fn byte(&mut self) -> u8 {
         match &mut self.source {
             Source::Bytes(rest) => match rest.split_first() {
@@ -61,12 +64,12 @@ impl<'a> Choices<'a> {
         }
     }
 
-    /// Eight bytes, as a number.
+    /// Returns the next eight bytes as a big-endian number.
     pub fn long(&mut self) -> u64 {
         (0..8).fold(0, |sum, _| (sum << 8) | u64::from(self.byte()))
     }
 
-    /// A number below `bound`, which uses as few bytes as hold it; 0 if `bound` is 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0. Consumes as few bytes as possible.
     pub fn below(&mut self, bound: usize) -> usize {
         if let Source::Wheels(odometer, at) = &mut self.source {
             return odometer.digit(at, bound);
@@ -80,23 +83,24 @@ impl<'a> Choices<'a> {
         value.checked_rem(bound).unwrap_or(0)
     }
 
-    /// A number between `low` and `high`, both included.
+    /// Returns a number in `low..=high`.
     pub fn between(&mut self, low: usize, high: usize) -> usize {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// Yes, in `some` of `many` cases; no once exhausted.
+    /// Returns true with probability `some / many`, and false once the input is exhausted.
     pub fn chance(&mut self, some: usize, many: usize) -> bool {
         self.below(many) >= many.saturating_sub(some)
     }
 
-    /// One of `options`, the first once exhausted. There must be one.
+    /// Returns one of `options`, or the first once the input is exhausted. Panics if `options` is
+    /// empty.
     pub fn pick<'o, T>(&mut self, options: &'o [T]) -> &'o T {
         assert!(!options.is_empty(), "nothing to pick from");
         &options[self.below(options.len())]
     }
 
-    /// A size up to `max` where small ones, and those near `max`, are as likely as all others.
+    /// Returns a size up to `max`, biased toward small sizes and sizes near `max`.
     pub fn size(&mut self, max: usize) -> usize {
         match self.byte() % 4 {
             0 => self.below(max.min(16) + 1),
@@ -106,15 +110,15 @@ impl<'a> Choices<'a> {
         }
     }
 
-    /// A span of time, from nothing to a minute, spread over the orders of magnitude at which
-    /// machines have time-outs.
+    /// Returns a duration from zero to one minute, spread over the orders of magnitude of the state
+    /// machines' timeouts.
     pub fn span(&mut self) -> Duration {
         let unit = *self.pick(&[1, 1_000, 1_000_000, 100_000_000, 1_000_000_000, 60_000_000_000]);
         Duration::from_nanos(unit * u64::from(self.byte()) / 255)
     }
 
-    /// Up to `max` bytes, taken as they are. None from an odometer, which would never be through
-    /// with them.
+    /// Returns up to `max` raw bytes of the input. An odometer yields no bytes, because there would
+    /// be too many combinations to enumerate.
     pub fn bytes(&mut self, max: usize) -> &'a [u8] {
         if matches!(self.source, Source::Wheels(..)) {
             return &[];
@@ -127,7 +131,8 @@ impl<'a> Choices<'a> {
     }
 }
 
-/// `len` bytes that are a function of `key` and their place, so that both ends can check each.
+/// Returns `len` pseudorandom bytes that depend only on `key` and their offset, starting at `from`,
+/// so that a receiver can verify every byte.
 pub fn keyed(key: u64, from: u64, len: usize) -> Vec<u8> {
     let skip = usize::try_from(from % 8).expect("below eight");
     let words = (from / 8..).map(|word| (key ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15));

@@ -1,33 +1,34 @@
-//! Random decisions of the kinds that simulations need, from integers only, so that every
-//! machine draws the same.
+//! Random values for simulations. Only integer arithmetic is used, so that results are the same on
+//! every platform.
 
 use core::time::Duration;
 use pico_core::Dice;
 
-/// What a simulation draws from [`Dice`].
+/// Extends the RNG ([`Dice`]) with the distributions that simulations need.
 pub trait Draw {
-    /// A number below `bound`; 0 if `bound` is 0.
+    /// Returns a random number below `bound`, or 0 if `bound` is 0.
     fn index(&mut self, bound: usize) -> usize;
 
-    /// A number between `low` and `high`, both included.
+    /// Returns a random number in `low..=high`.
     fn between(&mut self, low: u64, high: u64) -> u64;
 
-    /// Yes, in `some` of `many` cases.
+    /// Returns true with probability `some / many`.
     fn chance(&mut self, some: u64, many: u64) -> bool;
 
-    /// A size of at least 1 and at most `most`, of any order of magnitude. `most` must not be 0.
+    /// Returns a random size in `1..=most`, spread over several orders of magnitude. `most` must
+    /// not be 0.
     fn piece(&mut self, most: usize) -> usize {
         let scale = [1, 16, 256, 4096, usize::MAX][self.index(5)];
         1 + self.index(scale.min(most))
     }
 
-    /// A span of time between two others.
+    /// Returns a random duration in `low..=high`.
     fn span(&mut self, low: Duration, high: Duration) -> Duration {
         let [low, high] = [low, high].map(|d| u64::try_from(d.as_nanos()).unwrap_or(u64::MAX));
         Duration::from_nanos(self.between(low, high))
     }
 
-    /// One of `options`, of which there must be one.
+    /// Returns a random element of `options`, which must not be empty.
     fn pick<'o, T>(&mut self, options: &'o [T]) -> &'o T {
         &options[self.index(options.len())]
     }

@@ -1,21 +1,21 @@
-//! How much is tried: some of it whenever somebody tests, and all before a merge, which
-//! `PICO_EFFORT=full` asks for.
+//! Selects how thorough the tests are. By default they run a sample of their cases. With
+//! `PICO_EFFORT=full`, which is used before a merge, they run all cases.
 
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-/// `some`, or `all` where that is asked for.
+/// Returns `all` if `PICO_EFFORT=full` is set, and `some` otherwise.
 pub fn of<T>(some: T, all: T) -> T {
     if is_full() { all } else { some }
 }
 
-/// Whether everything is to be tried.
+/// Returns whether `PICO_EFFORT=full` is set.
 pub fn is_full() -> bool {
     std::env::var_os("PICO_EFFORT").is_some_and(|effort| effort == "full")
 }
 
-/// Does `what` to each, on all cores: programs with tests run one after the other, and so one long
-/// test would leave the other cores idle.
+/// Calls `what` for each item, in parallel on all cores. Cargo runs test binaries one at a time, so
+/// a long single-threaded test would leave the other cores idle.
 pub fn on_all_cores<T>(each: impl Iterator<Item = T> + Send, what: impl Fn(T) + Sync) {
     let each = Mutex::new(each);
     let next = || each.lock().unwrap_or_else(PoisonError::into_inner).next();

@@ -1,29 +1,30 @@
-//! A fast running hash that is the same on every machine and in every release.
+//! A fast incremental hash that is stable across platforms and releases.
 
 use core::fmt;
 use core::hash::{BuildHasherDefault, Hasher};
 use std::collections::HashMap;
 
-/// A table in which things are found quickly. What lies in it is never gone through, so its order
-/// means nothing.
+/// A hash map with a fast, deterministic hasher. Use it only for lookups, because its iteration
+/// order is arbitrary.
 pub type Table<K, V> = HashMap<K, V, BuildHasherDefault<Hash>>;
 
-/// Sums up text and bytes; two different histories have, in all likelihood, different sums.
+/// A non-cryptographic hash of a sequence of numbers, bytes and text, used to compare event
+/// histories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Hash(u64);
 
 impl Hash {
-    /// The hash of nothing.
+    /// Creates the hash of an empty sequence.
     pub const fn new() -> Self {
         Self(0xcbf2_9ce4_8422_2325)
     }
 
-    /// Adds a number.
+    /// Adds a number to the hash.
     pub fn number(&mut self, number: u64) {
         self.0 = (self.0.rotate_left(5) ^ number).wrapping_mul(0x517c_c1b7_2722_0a95);
     }
 
-    /// Adds bytes, however long, with their length.
+    /// Adds a byte string and its length to the hash.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
         let (words, rest) = bytes.as_chunks();
@@ -35,12 +36,12 @@ impl Hash {
         }
     }
 
-    /// Adds what `value` shows of itself.
+    /// Adds the `Debug` output of `value` to the hash.
     pub fn shown(&mut self, value: &dyn fmt::Debug) {
         fmt::write(self, format_args!("{value:?}")).expect("hashing takes any text");
     }
 
-    /// The sum.
+    /// Returns the final hash value.
     pub const fn sum(self) -> u64 {
         let mixed = (self.0 ^ (self.0 >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);
         mixed ^ (mixed >> 32)

@@ -1,5 +1,6 @@
-//! The simulated platform on which Pico's machines are tested: the law checker, the simulator
-//! and its actors, and what the tests of the real binaries share.
+//! Test infrastructure for Pico: the deterministic simulator and its actors, the law checker
+//! (property tests for state machines), reference models, fuzz targets, and helpers for end-to-end
+//! tests of the real binaries.
 
 pub mod actors;
 pub mod bench;
@@ -32,7 +33,7 @@ pub mod tls;
 
 mod runtimes;
 
-/// The programs of the manual are tests.
+/// Runs the examples in the embedding guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/embed.md")]
 mod embed {}

@@ -1,21 +1,21 @@
-//! Reads the text that a node's `/metrics` answers.
+//! Parses the Prometheus text format that a node serves at `/metrics`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One family of a scrape, as its comments and samples describe it.
+/// A metric family, as described by its `HELP` and `TYPE` lines and its samples.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Family {
-    /// Its name.
+    /// The metric name.
     pub name: String,
-    /// Its type.
+    /// The metric type, such as `counter`.
     pub kind: String,
-    /// What it means.
+    /// The text of the `HELP` line.
     pub help: String,
-    /// The labels that its samples have, `le` aside.
+    /// The names of the labels on the family's samples, except `le`.
     pub labels: BTreeSet<String>,
 }
 
-/// The families of a scrape, in their order.
+/// Returns the metric families of a scrape, in order of appearance.
 pub fn families(text: &str) -> Vec<Family> {
     let mut families: Vec<Family> = Vec::new();
     for line in text.lines() {
@@ -34,7 +34,7 @@ pub fn families(text: &str) -> Vec<Family> {
     families
 }
 
-/// The samples of a scrape: what stands before each value, and the value if it is a whole number.
+/// Returns the samples of a scrape that have integer values, keyed by metric name and labels.
 pub fn samples(text: &str) -> BTreeMap<String, u64> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let sample = |line: &str| {
@@ -44,13 +44,14 @@ pub fn samples(text: &str) -> BTreeMap<String, u64> {
     lines.filter_map(sample).collect()
 }
 
-/// What all samples of one name add up to, whatever their labels.
+/// Returns the sum of all samples of the metric `name`, regardless of their labels.
 pub fn sum(samples: &BTreeMap<String, u64>, name: &str) -> u64 {
     let of = |key: &str| key.split('{').next() == Some(name);
     samples.iter().filter(|(key, _)| of(key)).map(|(_, value)| value).sum()
 }
 
-/// The names of a sample's labels; no value of ours holds a comma.
+/// Returns the label names of a sample. Assumes that label values contain no commas, which is true
+/// of Pico's metrics.
 fn labels(line: &str) -> impl Iterator<Item = &str> {
     let within = line.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
     let pairs = within.map_or("", |(pairs, _)| pairs).split(',');

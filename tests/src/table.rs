@@ -1,19 +1,19 @@
-//! Reads the tables and vectors of `spec/`, so that tests can hold them to the code.
+//! Reads the tables and test vectors in `spec/`, so that tests can compare them with the code.
 
 use std::fs;
 use std::path::PathBuf;
 
-/// The text of a page of `spec/`.
+/// Returns the text of a page in `spec/`.
 ///
 /// # Panics
-/// If there is no such page: a test without its specification has nothing to say.
+/// Panics if the page cannot be read.
 pub fn page(name: &str) -> String {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../spec").join(name);
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The rows of every Markdown table in `text` whose first column is headed `first`, cell by cell,
-/// without the headings, and without the back-quotes around a cell.
+/// Returns the cells of every Markdown table in `text` whose first column has the heading `first`.
+/// Omits heading rows and strips the backticks around a cell.
 pub fn rows(text: &str, first: &str) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     let mut within = false;

@@ -1,5 +1,5 @@
-//! A client and a service that say what was written down before, with a node of one worker, a
-//! tunnel and an agent between them, in a world in which nothing else goes wrong.
+//! A simulated proxy chain without faults: a scripted client, a node with one worker, a tunnel, an
+//! agent and a scripted service.
 
 mod talker;
 
@@ -18,7 +18,7 @@ use pico_core::server::{Node, Settings, Worker};
 use pico_core::{Instant, Limits};
 use std::sync::Arc;
 
-/// The node, the agent that serves the endpoint `a`, and its service.
+/// A simulated node, an agent that serves the endpoint `a`, and the agent's service.
 pub struct Chain {
     world: World,
     worker: SeatId,
@@ -26,21 +26,21 @@ pub struct Chain {
     service: SeatId,
 }
 
-/// What was heard of one client's connection.
+/// The traffic that resulted from one client connection.
 #[derive(Debug)]
 pub struct Played {
-    /// By the client.
+    /// The bytes that the client received.
     pub client: Transcript,
-    /// By the service, on each of its connections.
+    /// The bytes that the service received, per connection.
     pub service: Vec<Transcript>,
-    /// The requests as the service read them, and on which of its connections each came.
+    /// The requests that the service parsed, each with the index of its connection in `service`.
     pub requests: Vec<(Head, usize)>,
-    /// What the service could not read.
+    /// The service's parse error, if it received an invalid request.
     pub wrong: Option<String>,
 }
 
 impl Chain {
-    /// All but a client, a second after they began.
+    /// Starts the node, agent and service, and runs them for one simulated second.
     pub fn new(seed: u64, limits: Limits) -> Self {
         let mut world = World::new(&Case { seed, ..Case::default() }, Trace::default());
         let limits = Arc::new(limits);
@@ -74,9 +74,11 @@ impl Chain {
         Self { world, worker, agent, service }
     }
 
-    /// Plays one connection of a client, who must leave within `life`, and then until nothing is
-    /// left of it, for `rest` at most, in which all connections with the service must end. The
-    /// service gives `answers`, in this order.
+    /// Runs one client connection that sends `speech`, while the service responds with `answers` in
+    /// order.
+    ///
+    /// The client must disconnect within `life`. The simulation then continues for at most `rest`,
+    /// during which all calls and all connections to the service must end.
     pub fn play(
         &mut self,
         speech: Speech,

@@ -1,4 +1,4 @@
-//! Whoever says bytes that were written down before: a client, or a service.
+//! A simulated client or service that sends scripted bytes.
 
 use crate::actors::wire::{Event, Head, Reader};
 use core::net::SocketAddr;
@@ -8,19 +8,19 @@ use pico_core::host::{App, Event as Socket, Input, Io, Raw};
 use pico_core::id::ConnId;
 use std::collections::VecDeque;
 
-/// What is said next.
+/// One action in a connection's script.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Say {
-    /// Bytes.
+    /// Sends bytes.
     Bytes(Vec<u8>),
-    /// A FIN.
+    /// Sends a FIN (half-close).
     Finish,
-    /// Leaves.
+    /// Closes the connection.
     Close,
 }
 
 impl Say {
-    /// The bytes, if it is bytes.
+    /// Returns the bytes that this action sends, if any.
     pub fn bytes(&self) -> Option<&[u8]> {
         match self {
             Self::Bytes(bytes) => Some(bytes),
@@ -29,72 +29,74 @@ impl Say {
     }
 }
 
-/// What is said, each after a pause.
+/// A connection's script: a list of actions, each preceded by a delay.
 pub type Speech = Vec<(Duration, Say)>;
 
-/// What a service answers to one request.
+/// A service's scripted response to one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Answer {
-    /// Its bytes, and what then becomes of the connection.
+    /// The response bytes, optionally followed by a half-close or close.
     pub speech: Speech,
-    /// Whether it waits for the end of the request.
+    /// Whether the service waits for the whole request before it responds.
     pub patient: bool,
 }
 
-/// What came on one connection.
+/// A record of what one connection received.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Transcript {
-    /// All of it.
+    /// All bytes received.
     pub bytes: Vec<u8>,
-    /// How it ended; nothing while it lasts.
+    /// How the connection ended, or `None` while it is open.
     pub ending: Option<Ending>,
 }
 
-/// How a connection ends, whatever comes first.
+/// The first event that ended a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ending {
-    /// The other side sent a FIN.
+    /// The peer sent a FIN.
     Fin,
-    /// It broke.
+    /// The connection failed.
     Lost,
-    /// We left.
+    /// The local side closed the connection.
     Left,
 }
 
-/// A host of one mind.
+/// A simulated host that follows a script, as either a client or a service.
 #[derive(Debug)]
 pub struct Talker {
-    /// What requests are answered, in the order in which they come; others get a plain one.
+    /// The responses to successive requests. Any further request gets a 204 response.
     answers: Vec<Answer>,
-    /// The requests that came to a service, and on which of its connections each did.
+    /// The requests that the service has received.
     pub requests: Vec<Head>,
-    /// For each request, the place of its connection in `transcripts`.
+    /// For each request, the index of its connection in `transcripts`.
     pub served_on: Vec<usize>,
-    /// What is wrong with what came to a service.
+    /// The parse error, if the service received an invalid request.
     pub wrong: Option<String>,
-    /// What came, on each connection since the last restart.
+    /// What each connection has received since the last restart.
     pub transcripts: Vec<Transcript>,
-    /// Whether it is gone.
+    /// Whether a connection has ended or could not be opened, which means that a client is
+    /// finished.
     pub over: bool,
     io: Io<Self>,
 }
 
 #[derive(Debug)]
 pub struct Talk {
-    /// Its place in the transcripts.
+    /// The index of this connection in `transcripts`.
     at: usize,
     queue: VecDeque<(Duration, Say)>,
-    /// What to do once all is written.
+    /// The half-close or close to perform once all bytes are written.
     then: Option<Say>,
-    /// Whether it has finished or left: the answer to a request that crossed this is not said.
+    /// Whether the script has half-closed or closed the connection. A response to a request that
+    /// arrives afterward is dropped.
     silent: bool,
-    /// What reads requests; nothing once other bytes are spoken.
+    /// The request parser. `None` for a client, and after a protocol upgrade.
     reader: Option<Reader>,
     waiting: Option<usize>,
 }
 
 impl Talker {
-    /// A client that dials `to` and speaks.
+    /// Creates a client that connects to `to` and runs the script `speech`.
     pub fn client(now: Instant, to: SocketAddr, speech: Speech) -> Self {
         let mut client = Self::service(now, Vec::new());
         let talk = Talk { queue: speech.into(), reader: None, ..Talk::new() };
@@ -102,7 +104,7 @@ impl Talker {
         client
     }
 
-    /// A service that gives these answers.
+    /// Creates a service that responds with `answers` in order.
     pub fn service(now: Instant, answers: Vec<Answer>) -> Self {
         let mut io = Io::default();
         io.clock.advance(now);
@@ -117,7 +119,8 @@ impl Talker {
         }
     }
 
-    /// Forgets what came, and gives other answers from now on. Nobody must be connected.
+    /// Clears the recorded traffic and replaces the responses. Panics if a connection is still
+    /// open.
     pub fn restart(&mut self, answers: Vec<Answer>) {
         assert!(self.io.conns.is_empty(), "somebody is still connected");
         self.answers = answers;
@@ -127,12 +130,12 @@ impl Talker {
         self.wrong = None;
     }
 
-    /// Whether nobody is connected.
+    /// Returns whether no connection is open.
     pub fn is_alone(&self) -> bool {
         self.io.conns.is_empty()
     }
 
-    /// All that came, one connection after the other.
+    /// Returns the bytes received on all connections, concatenated.
     pub fn heard(&self) -> Vec<u8> {
         self.transcripts.iter().flat_map(|one| &one.bytes).copied().collect()
     }
@@ -145,7 +148,7 @@ impl Talker {
         self.next(conn);
     }
 
-    /// Waits for what is said next.
+    /// Sets the timer for the next action in the connection's script.
     fn next(&mut self, conn: ConnId) {
         let Some(talk) = self.io.conns.get(conn) else { return };
         if let Some((pause, _)) = talk.queue.front() {
@@ -180,14 +183,14 @@ impl Talker {
         }
     }
 
-    /// A connection is over.
+    /// Records the end of a connection and cancels its timer.
     fn end(&mut self, conn: ConnId, how: Ending) {
         self.io.timers.clear(conn);
         self.note(conn, how);
         self.over = true;
     }
 
-    /// Writes down how a connection ended, if it had not before.
+    /// Records how a connection ended, unless an earlier ending is already recorded.
     fn note(&mut self, conn: ConnId, how: Ending) {
         if let Some(one) = self.io.conns.get(conn).and_then(|t| self.transcripts.get_mut(t.at)) {
             one.ending.get_or_insert(how);
@@ -283,7 +286,7 @@ impl App for Talker {
             Socket::Eof | Socket::Truncated => {
                 self.note(conn, Ending::Fin);
                 if let Some(talk) = self.io.conns.get_mut(conn) {
-                    // What is being said is said to its end.
+                    // Finish the queued script before closing.
                     talk.queue.push_back((Duration::ZERO, Say::Close));
                 }
                 self.next(conn);

@@ -1,9 +1,9 @@
-//! Going through every combination of bounded decisions, for cases that are small enough.
+//! Exhaustive testing: enumerates every combination of bounded decisions, for small state spaces.
 //!
-//! A run takes its decisions from [`Choices`] and cannot tell whether they come from bytes or from
-//! an [`Odometer`]. So the same function is a fuzz target, a proptest and an exhaustive test, and a
-//! find of one replays in the others: [`Odometer::digits`] for here, [`Odometer::bytes`] for a
-//! corpus file.
+//! A test function reads its decisions from [`Choices`], which can be backed by bytes or by an
+//! [`Odometer`]. The same function therefore serves as a fuzz target, a proptest and an exhaustive
+//! test, and a failure found by one can be replayed in the others. Use [`Odometer::digits`] to
+//! replay it here, and [`Odometer::bytes`] to make a corpus file.
 
 pub mod server;
 
@@ -14,40 +14,42 @@ use core::fmt::Debug;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// Shows one combination of decisions after another, the last one turning fastest: depth first.
+/// Enumerates combinations of decisions depth first, advancing the last decision fastest.
 ///
-/// Which decisions there are, and how many ways each has, it learns from the run itself; a run
-/// must be a function of its decisions.
+/// The odometer discovers the decisions and their bounds while the test runs, so the test must be a
+/// pure function of its decisions.
 #[derive(Debug)]
 pub struct Odometer {
     wheels: RefCell<Vec<Wheel>>,
     depth: usize,
-    /// So many of the decisions are the first of a combination that was not shown before.
+    /// The length of the shortest prefix of the current combination that no earlier run has used.
     known: usize,
 }
 
-/// One decision.
+/// One decision in a combination.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Wheel {
     digit: usize,
-    /// How many digits it has; not known before a run has asked.
+    /// The number of alternatives, or `None` until a run has reached this decision.
     bound: Option<usize>,
 }
 
 impl Odometer {
-    /// An odometer of at most `depth` decisions, all zero; those beyond stay so.
+    /// Creates an odometer that enumerates the first `depth` decisions, starting with all zeros.
+    /// Later decisions are always zero.
     pub const fn new(depth: usize) -> Self {
         Self { wheels: RefCell::new(Vec::new()), depth, known: 0 }
     }
 
-    /// One that shows what another [had shown](Self::digits), and zeros behind.
+    /// Creates an odometer that replays a combination from [`digits`](Self::digits), followed by
+    /// zeros.
     pub fn showing(digits: &[usize]) -> Self {
         let wheel = |digit: &usize| Wheel { digit: *digit, bound: None };
         let wheels = RefCell::new(digits.iter().map(wheel).collect());
         Self { wheels, depth: digits.len(), known: 0 }
     }
 
-    /// Goes on to the next combination. Returns whether there is one.
+    /// Advances to the next combination. Returns false if none is left.
     pub fn advance(&mut self) -> bool {
         let wheels = self.wheels.get_mut();
         while let Some(mut wheel) = wheels.pop() {
@@ -61,12 +63,12 @@ impl Odometer {
         false
     }
 
-    /// The combination that it shows.
+    /// Returns the current combination.
     pub fn digits(&self) -> Vec<usize> {
         self.wheels.borrow().iter().map(|wheel| wheel.digit).collect()
     }
 
-    /// The bytes that stand for the same decisions.
+    /// Encodes the current combination as bytes that [`Choices`] decodes to the same decisions.
     pub fn bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         for wheel in &*self.wheels.borrow() {
@@ -79,7 +81,7 @@ impl Odometer {
         bytes
     }
 
-    /// The decision number `at`, and on to the next.
+    /// Returns the decision at index `at`, and increments `at`.
     pub(crate) fn digit(&self, at: &mut usize, bound: usize) -> usize {
         if bound <= 1 || self.is_beyond(*at) {
             return 0;
@@ -96,27 +98,28 @@ impl Odometer {
         wheel.digit
     }
 
-    /// Whether a run that has taken `at` decisions is where none was before.
+    /// Returns whether the first `at` decisions differ from those of every earlier run.
     pub(crate) const fn is_new(&self, at: usize) -> bool {
         at >= self.known
     }
 
-    /// Whether decision number `at` is beyond those that it turns.
+    /// Returns whether the decision at index `at` is beyond the search depth.
     pub(crate) const fn is_beyond(&self, at: usize) -> bool {
         at >= self.depth
     }
 }
 
-/// The states that runs have come to, by which many ways to the same state become one.
+/// The set of visited states, used to prune paths that lead to the same state.
 ///
-/// Where states are compared, a run ends as soon as it comes to one from which everything was
-/// tried out already. A state is what its `Debug` shows; it must show everything that what
-/// follows depends on, how many decisions are left included.
+/// A run can stop as soon as it reaches a state that has already been explored. States are compared
+/// by their `Debug` output, which must include everything that affects later behavior, including
+/// the number of remaining decisions.
 #[derive(Default, Debug)]
 pub struct States(BTreeSet<u64>);
 
 impl States {
-    /// Whether a run has been here before: not this one, on the way to what is new of it.
+    /// Records `state` and returns whether it was visited before. Returns false while the run is
+    /// still repeating the decisions of an earlier run.
     pub fn is_old(&mut self, choices: &Choices, state: &impl Debug) -> bool {
         if !choices.is_new() {
             return false;
@@ -126,33 +129,33 @@ impl States {
         !self.0.insert(hash.sum())
     }
 
-    /// How many there were.
+    /// Returns the number of distinct states visited.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there were none.
+    /// Returns whether no state has been visited.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// How far the search of a space went.
+/// Statistics of an exhaustive search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Searched {
-    /// How many combinations were run.
+    /// The number of combinations that were run.
     pub runs: u64,
-    /// Whether these were all.
+    /// Whether the search covered every combination.
     pub whole: bool,
-    /// How many decisions the longest run took.
+    /// The largest number of decisions in one run.
     pub deepest: usize,
-    /// How long it took.
+    /// The elapsed real time.
     pub took: Duration,
 }
 
-/// Runs `run` with every combination of its first `depth` decisions, but at most `runs_max` times.
+/// Calls `run` with every combination of its first `depth` decisions, at most `runs_max` times.
 ///
-/// A run that panics is named, with what replays it.
+/// If a run panics, prints the decisions that reproduce it.
 pub fn search(depth: usize, runs_max: u64, mut run: impl FnMut(&mut Choices)) -> Searched {
     #[expect(clippy::disallowed_methods, reason = "how long a search took is told to people")]
     let since = Instant::now();
@@ -171,7 +174,8 @@ pub fn search(depth: usize, runs_max: u64, mut run: impl FnMut(&mut Choices)) ->
     searched
 }
 
-/// [`search`], for a test: the space must be gone through, and is reported.
+/// Runs [`search`], prints its statistics, and panics if `runs_max` runs did not cover every
+/// combination.
 pub fn all(name: &str, depth: usize, runs_max: u64, run: impl FnMut(&mut Choices)) -> Searched {
     let searched = search(depth, runs_max, run);
     let Searched { runs, whole, deepest, took } = searched;
@@ -180,7 +184,7 @@ pub fn all(name: &str, depth: usize, runs_max: u64, run: impl FnMut(&mut Choices
     searched
 }
 
-/// Tells what an odometer shows when a run panics.
+/// A guard that prints the odometer's current combination if a run panics.
 struct Shown<'a>(&'a Odometer);
 
 impl Drop for Shown<'_> {

@@ -1,5 +1,4 @@
-//! A node of one worker, whose sockets and letters are at hand: nothing happens to it but what a
-//! test lets happen.
+//! A node with one worker for exhaustive tests. The test controls all of its I/O and its clock.
 
 use bytes::BytesMut;
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
@@ -10,18 +9,18 @@ use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// A node of one worker.
+/// A node and its single worker, driven directly by a test.
 #[derive(Debug)]
 pub struct Server {
     worker: Worker,
     node: Node,
     ids: ConnIds,
     conns: BTreeMap<ConnId, Conn>,
-    /// The connections by which an endpoint is served, as the worker told the node.
+    /// The tunnel connections that the worker has registered with the node as upstreams.
     pub serving: Vec<ConnId>,
 }
 
-/// What became of a connection, as its peer sees it.
+/// The state of a connection, as seen by the peer.
 #[derive(Clone, Copy, Default, Debug)]
 struct Conn {
     finished: bool,
@@ -29,7 +28,7 @@ struct Conn {
 }
 
 impl Server {
-    /// A node that is ready.
+    /// Creates a node that is ready to accept connections.
     pub fn new(now: Instant, limits: &Arc<Limits>) -> Self {
         let limits = Arc::clone(limits);
         let settings = Arc::new(Settings { limits, log_requests: false, ..Settings::default() });
@@ -41,7 +40,7 @@ impl Server {
         server
     }
 
-    /// Somebody connects.
+    /// Opens a connection to `port`.
     pub fn accept(&mut self, now: Instant, port: Port) -> ConnId {
         let conn = self.ids.issue();
         self.conns.insert(conn, Conn::default());
@@ -50,21 +49,21 @@ impl Server {
         conn
     }
 
-    /// Bytes arrive.
+    /// Delivers bytes on a connection, unless it is closed.
     pub fn receive(&mut self, now: Instant, conn: ConnId, bytes: &[u8]) {
         if !self.is_closed(conn) && !bytes.is_empty() {
             self.input(now, Input::Received { conn, bytes: BytesMut::from(bytes) });
         }
     }
 
-    /// The peer's FIN arrives.
+    /// Delivers the peer's FIN, unless the connection is closed.
     pub fn eof(&mut self, now: Instant, conn: ConnId) {
         if !self.is_closed(conn) {
             self.input(now, Input::Eof { conn });
         }
     }
 
-    /// The connection breaks.
+    /// Resets a connection.
     pub fn lose(&mut self, now: Instant, conn: ConnId) {
         if !self.is_closed(conn) {
             self.conns.entry(conn).or_default().closed = true;
@@ -72,7 +71,7 @@ impl Server {
         }
     }
 
-    /// What it has to write.
+    /// Removes and returns all bytes that the worker has queued on a connection.
     pub fn take(&mut self, now: Instant, conn: ConnId) -> Vec<u8> {
         let mut taken = Vec::new();
         loop {
@@ -87,35 +86,35 @@ impl Server {
         }
     }
 
-    /// Lets time come to `now`.
+    /// Advances the clock to `now`.
     pub fn tick(&mut self, now: Instant) {
         self.worker.tick(now);
         self.node.tick(now);
         self.settle(now);
     }
 
-    /// When it wants that.
+    /// Returns the time at which the node or worker next needs a tick.
     pub fn deadline(&self) -> Option<Instant> {
         self.worker.deadline().into_iter().chain(self.node.deadline()).min()
     }
 
-    /// The node is told to stop.
+    /// Starts a graceful shutdown.
     pub fn drain(&mut self, now: Instant) {
         self.node.handle(now, Input::Letter(Letter::Drain));
         self.settle(now);
     }
 
-    /// Whether it, or a break, has closed the connection.
+    /// Returns whether the connection was closed by the worker or reset.
     pub fn is_closed(&self, conn: ConnId) -> bool {
         self.conns.get(&conn).is_none_or(|conn| conn.closed)
     }
 
-    /// Whether it has sent its FIN.
+    /// Returns whether the worker has sent a FIN on the connection.
     pub fn is_finished(&self, conn: ConnId) -> bool {
         self.conns.get(&conn).is_some_and(|conn| conn.finished)
     }
 
-    /// The worker, to be asked.
+    /// Returns the worker, for inspection.
     pub const fn worker(&self) -> &Worker {
         &self.worker
     }
@@ -125,7 +124,7 @@ impl Server {
         self.settle(now);
     }
 
-    /// Lets worker and node have what they write to each other.
+    /// Delivers messages between the worker and the node until both are idle.
     fn settle(&mut self, now: Instant) {
         loop {
             let worker = std::iter::from_fn(|| self.worker.poll());
@@ -209,7 +208,7 @@ impl Server {
     }
 }
 
-/// The connection of a tunnel that one of our workers holds.
+/// Returns the connection ID if `place` is a local tunnel.
 const fn tunnel(place: Place) -> Option<ConnId> {
     match place {
         Place::Tunnel { conn, .. } => Some(conn),

@@ -1,5 +1,5 @@
-//! From a client's bytes to a service's and back: through a worker, a tunnel and an agent, in a
-//! world in which nothing else goes wrong.
+//! Fuzzes the whole HTTP/1 path between a client and a service, through a worker, a tunnel and an
+//! agent, without network faults.
 
 use super::http1_text;
 use crate::actors::wire::{Event, Reader};
@@ -9,18 +9,19 @@ use crate::model::http::{Field, carried, requests};
 use core::time::Duration;
 use pico_core::Limits;
 
-/// What a service's answer is, as far as one can tell who reads no more than RFC 9112 has.
+/// The classification of a service's response by a strict RFC 9112 parser.
 #[derive(PartialEq, Debug)]
 enum Verdict {
-    /// It came to its end, with this body.
+    /// The response is complete and has this body.
     Complete(Vec<u8>),
-    /// It did not.
+    /// The response is truncated.
     Incomplete,
-    /// One may read it so or otherwise, or not at all.
+    /// The response is ambiguous, malformed or an upgrade, so its body is not compared.
     Odd,
 }
 
-/// Plays what `data` stands for, and looks at what reached whom.
+/// Decodes a client script and a service script from `data`, runs them, and checks what each side
+/// received.
 pub(super) fn play(data: &[u8]) {
     let mut choices = Choices::new(data);
     let seed = u64::from(choices.byte());
@@ -47,8 +48,9 @@ pub(super) fn play(data: &[u8]) {
     }
 }
 
-/// Reads what the client said and what the service heard, both as [RFC 9112] has it: what was
-/// forwarded must be what was asked, in its order and nothing else, and whole only if it was.
+/// Parses the bytes that the client sent and the service received with the [RFC 9112] reference
+/// model. The service must receive only the client's requests, in order, and a truncated request
+/// must not arrive complete.
 ///
 /// [RFC 9112]: crate::model::http
 fn compare_requests(said: &[u8], played: &Played) -> Result<(), String> {
@@ -60,8 +62,8 @@ fn compare_requests(said: &[u8], played: &Played) -> Result<(), String> {
     for (_, conn) in &played.requests {
         let served = heard[*conn].next().ok_or("a request that one reads and another does not")?;
         let same = |at: usize| asked.get(at).map(|asked| carried::request(asked, &served));
-        // What nothing has come of may be sent once more, under the same ID, on another
-        // connection. Those that Pico answers itself are skipped.
+        // A request that got no response may be retried on another connection with the same request
+        // ID. Requests that Pico answers itself are skipped.
         let name = |(name, _): &&Field| name == b"X-Request-Id";
         let id = served.fields.iter().find(name).cloned();
         let again = id == last;
@@ -74,15 +76,16 @@ fn compare_requests(said: &[u8], played: &Played) -> Result<(), String> {
         (next, last) = (at + 1, id);
         upgraded |= served.upgrade;
     }
-    // What follows an upgrade is no request, and nothing else is left.
+    // The service must have received no other requests. Bytes after an upgrade do not count,
+    // because they are not HTTP.
     match heard.into_iter().find_map(|mut rest| rest.next()).filter(|_| !upgraded) {
         Some(more) => Err(format!("the service heard more: {more:?}")),
         None => Ok(()),
     }
 }
 
-/// Short time-outs, because what passes between them is work too: heartbeats, and looks at the
-/// clock.
+/// Returns limits with short timeouts, because simulating the heartbeats and timer checks of a long
+/// wait costs CPU time.
 fn limits() -> Limits {
     let short = Duration::from_secs(2);
     Limits {
@@ -95,18 +98,19 @@ fn limits() -> Limits {
     }
 }
 
-/// Reads what the client got, and compares it with what the service said.
+/// Parses the responses that the client received and compares them with those that the service
+/// sent.
 fn compare(said: &[u8], answers: &[Answer], played: &Played) -> Result<(), String> {
     let heads = said.windows(5).any(|five| five == b"HEAD ");
     let mut reader = Reader::responses();
     reader.push(&played.client.bytes);
     loop {
         let (mut origin, mut body) = (None, Vec::new());
-        // Whether it has a body is for its request to say.
+        // Find the matching request, because its method determines whether the response has a body.
         let text = String::from_utf8_lossy(reader.rest()).into_owned();
         let head = text.split("\r\n\r\n").next().unwrap_or_default().to_ascii_lowercase();
         if let Some((_, at)) = head.split_once("x-served: ") {
-            // A line that goes on with it may follow.
+            // A folded continuation line may follow the number.
             let number = at.split_ascii_whitespace().next();
             let at: usize = number.and_then(|at| at.parse().ok()).ok_or("no number")?;
             origin = Some(at);
@@ -118,7 +122,7 @@ fn compare(said: &[u8], answers: &[Answer], played: &Played) -> Result<(), Strin
         loop {
             match reader.find() {
                 Some(Event::Head(head)) if head.status == 101 => return Ok(()),
-                // The next one is another's.
+                // An interim response has no body, so continue with the next response head.
                 Some(Event::Head(head)) if head.status < 200 => break,
                 Some(Event::Head(_)) if origin.is_none() && heads => return Ok(()),
                 Some(Event::Head(_)) => {}
@@ -144,7 +148,7 @@ fn compare(said: &[u8], answers: &[Answer], played: &Played) -> Result<(), Strin
     }
 }
 
-/// Reads an answer as it is in the books.
+/// Classifies a scripted response with a strict parser.
 fn judge(answer: &Answer, bodiless: bool) -> Verdict {
     let said = bytes(&answer.speech);
     let finishes = answer.speech.iter().any(|(_, say)| matches!(say, Say::Finish));
@@ -162,7 +166,7 @@ fn judge(answer: &Answer, bodiless: bool) -> Verdict {
                 return Verdict::Complete(reader.rest().to_vec());
             }
             Some(Event::Bad(_)) => return Verdict::Odd,
-            // A chunk's line may be read otherwise than to the letter.
+            // Truncated, although Pico may parse a chunk size line more leniently than this parser.
             None => return Verdict::Incomplete,
         }
     }
@@ -173,14 +177,15 @@ fn bytes(speech: &Speech) -> Vec<u8> {
     said.collect::<Vec<_>>().concat()
 }
 
-/// Answer number `at`, which bears its number.
+/// Generates the service's response number `at`, tagged with that number.
 fn answer(choices: &mut Choices, at: usize) -> Answer {
     let mut text = if choices.chance(1, 2) {
         http1_text::said(choices, true)
     } else {
         choices.pick(&ANSWERS).to_vec()
     };
-    // Each head of it, interim ones too, has the number behind its first line.
+    // Insert the number as a header after the first status line, even if that is an interim
+    // response.
     let starts = text.starts_with(b"HTTP/");
     if let Some(end) = text.windows(2).position(|two| two == b"\r\n").filter(|_| starts) {
         let line = format!("\r\nX-Served: {at}");
@@ -198,7 +203,7 @@ fn answer(choices: &mut Choices, at: usize) -> Answer {
     Answer { speech, patient: !choices.chance(1, 4) }
 }
 
-/// All that the client says.
+/// Generates the client's script.
 fn request(choices: &mut Choices) -> Speech {
     let mut text = Vec::new();
     for _ in 0..choices.between(1, 4) {
@@ -218,7 +223,7 @@ fn request(choices: &mut Choices) -> Speech {
     speech
 }
 
-/// The text, cut at some places.
+/// Splits `text` into up to four writes with delays between them.
 fn pieces(choices: &mut Choices, text: &[u8]) -> Speech {
     let mut speech = Vec::new();
     let mut rest = text;
@@ -236,9 +241,10 @@ fn pause(choices: &mut Choices) -> Duration {
     Duration::from_millis(*choices.pick(&[0, 1, 20, 700, 1_500]))
 }
 
-/// For which a client waits for more; longer than any time-out that is met.
+/// How long the client waits before it closes the connection. Longer than any timeout that can
+/// expire.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Longer than any client speaks.
+/// A duration longer than any client script.
 const LIFE: Duration = Duration::from_mins(1);
 
 const ANSWERS: [&[u8]; 6] = [

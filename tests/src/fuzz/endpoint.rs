@@ -1,4 +1,4 @@
-//! Which endpoint a request names.
+//! Fuzzes the selection of a request's endpoint.
 
 use crate::choices::Choices;
 use http::Method;
@@ -6,7 +6,7 @@ use pico_core::Reason;
 use pico_core::head::{Fields, RequestHead, valid_target, valid_value};
 use pico_core::routing::{EndpointId, endpoint_of};
 
-/// A head with hosts and endpoint fields of any bytes.
+/// Checks the endpoint selected for a request with arbitrary `Host` and `X-Pico-Endpoint` headers.
 pub(super) fn name(data: &[u8]) {
     let mut choices = Choices::new(data);
     let mut fields = Fields::new();

@@ -1,4 +1,4 @@
-//! Packets of gossip: what can be read is written so that the same is read again.
+//! Fuzzes the encoding and encryption of gossip packets.
 
 use crate::choices::Choices;
 use crate::laws::gossip::draw_packet;
@@ -9,14 +9,15 @@ use pico_core::gossip::wire::{self, Message};
 use pico_core::gossip::{Key, Ring};
 use pico_core::id::Boot;
 
-/// The bytes are a packet, or stand for one.
+/// Checks that packets survive a decode and encode round trip. Uses `data` both as a raw packet and
+/// as choices that generate one.
 pub(super) fn packets(data: &[u8]) {
     again(data);
     again(&draw_packet(&mut Choices::new(data)));
 }
 
-/// The bytes are a datagram, and say how another is altered: neither opens. What is not altered
-/// does, once.
+/// Checks that decryption rejects `data` as a raw datagram and rejects a corrupted datagram, and
+/// that it accepts an intact datagram exactly once.
 pub(super) fn sealed(data: &[u8]) {
     let mut choices = Choices::new(data);
     let ring: Ring = [Key::new([7; 32])].into_iter().collect();

@@ -1,6 +1,6 @@
-//! What a proxy understands of an answer, and what the client understands of what the proxy sends
-//! on, must be the same: otherwise an answer is taken for another request's, or a cut one for a
-//! whole one.
+//! Fuzzes for response smuggling. A proxy and the client behind it must parse a forwarded response
+//! identically. Otherwise a response could be matched to the wrong request, or a truncated response
+//! could appear complete.
 
 use super::http1_relay::{end_to_end, pairs, wide};
 use super::http1_text;
@@ -15,20 +15,20 @@ use std::sync::Arc;
 
 const NOW: Instant = Instant::from_nanos(1);
 
-/// What a client understood of what came.
+/// The result of parsing a response with the HTTP/1 client.
 #[derive(PartialEq, Eq, Debug, Default)]
 struct Understood {
-    /// Interim and final.
+    /// The interim and final response heads.
     heads: Vec<ResponseHead>,
     body: Vec<u8>,
-    /// Whether the last one came to its end.
+    /// Whether the final response is complete.
     whole: bool,
     trailers: Vec<Field>,
     failed: bool,
 }
 
-/// Relays the answer in `data`, whose first byte says what was asked, and whether the rest is the
-/// answer itself or stands for it.
+/// Relays a response and compares both parses. The bits of `kind` select the request method,
+/// whether a FIN follows, and whether `data` is the raw response or choices that generate one.
 pub(super) fn relay(kind: u8, data: &[u8]) {
     let method = [Method::GET, Method::HEAD][usize::from(kind & 1)].clone();
     let (fin, drawn) = (kind & 2 != 0, kind & 4 != 0);
@@ -69,7 +69,7 @@ fn relay_text(method: &Method, text: &[u8], fin: bool) {
     assert!(begins && (!first.whole || first.body == second.body), "{}", shown());
 }
 
-/// What a client makes of the answer in `text`, which comes at once or in two pieces.
+/// Parses `text` with the HTTP/1 client, delivered whole or split at `cut`.
 fn understand(
     method: &Method,
     text: &[u8],
@@ -94,7 +94,7 @@ fn understand(
         machine.handle(NOW, client::Input::Eof);
         hear(&mut machine, &mut found);
     }
-    // How far it came before it failed may depend on the pieces.
+    // The amount of body delivered before a failure may depend on chunking.
     if found.failed {
         found.body.clear();
     }
@@ -126,8 +126,8 @@ fn hear(machine: &mut client::Machine, found: &mut Understood) {
     }
 }
 
-/// What a proxy sends on of an answer, and whether it puts a FIN behind it: it breaks off what was
-/// not whole.
+/// Returns the bytes that a proxy forwards for a response, and whether it then sends a FIN. The
+/// proxy aborts an incomplete response.
 fn forward(method: &Method, answer: &Understood) -> (Vec<u8>, bool) {
     let mut machine = server::Machine::new(NOW, Arc::new(Limits::default()));
     let request = format!("{method} / HTTP/1.1\r\nHost: a\r\n\r\n");
@@ -164,7 +164,7 @@ fn forward(method: &Method, answer: &Understood) -> (Vec<u8>, bool) {
     (sent, finished)
 }
 
-/// Lets the socket take all that waits.
+/// Collects all pending output of the machine, and notes whether it sends a FIN.
 fn take(machine: &mut server::Machine, sent: &mut Vec<u8>, finished: &mut bool) {
     loop {
         while let Some(action) = machine.poll() {

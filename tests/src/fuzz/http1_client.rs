@@ -1,7 +1,8 @@
-//! The client side of an HTTP/1 connection, its parent and its server.
+//! Law checker harness for the client side of an HTTP/1 connection. Simulates its parent and the
+//! server.
 //!
-//! Of a request that is said to be *not started* nothing has left or was sealed, or the connection was
-//! used before and the server has said nothing to it.
+//! Also checks that a request is reported as *not started* only if none of it was written or
+//! committed, or if the connection was reused and the server has sent nothing since the request.
 
 use super::http1_flow::{self, Flow, limits};
 use super::http1_text;
@@ -14,18 +15,18 @@ use pico_core::http1::client::{Action, Input, Machine};
 use pico_core::{Instant, Outbox};
 use std::sync::Arc;
 
-/// What the parent knows.
+/// The connection's state, as tracked by the simulated parent.
 #[derive(Default)]
 pub(super) struct World {
     flow: Flow,
-    /// Whether an exchange has ended.
+    /// Whether an earlier exchange has ended on this connection.
     reused: bool,
-    /// Whether any byte has left since the last request was made, and whether any has come.
+    /// Whether any byte has been sent, and any received, since the last request began.
     sent: bool,
     heard: bool,
 }
 
-/// Something that happens.
+/// One step of a script for the HTTP/1 client.
 #[derive(Debug)]
 pub(super) enum Step {
     Say(Vec<u8>),
@@ -45,7 +46,7 @@ pub(super) enum Step {
     Credit(usize),
     Stall(bool),
     Take(usize),
-    /// The driver seals what waits, and does not say yet what has gone of it.
+    /// The driver commits the queued bytes for encryption, but does not report them as sent yet.
     Seal,
 }
 

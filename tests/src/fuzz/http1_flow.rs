@@ -1,17 +1,18 @@
-//! The bodies of one HTTP/1 connection, either side, as its parent must find them.
+//! Checks the flow control of bodies on an HTTP/1 connection, for both the client and the server.
 
 use crate::laws::Seen;
 use pico_core::{Limits, Outbox};
 
-/// What the parent has granted and given, and what came of that.
+/// The parent's flow-control accounting for one connection.
 #[derive(Default)]
 pub(super) struct Flow {
-    /// Whether an exchange is under way whose end was not told.
+    /// Whether an exchange is in progress.
     asked: bool,
-    /// Body bytes granted in this exchange, and those that came.
+    /// The body bytes that the parent has granted credit for in this exchange, and the bytes
+    /// received.
     granted: usize,
     came: usize,
-    /// Body bytes given, and those that were told to have gone.
+    /// The body bytes that the parent has submitted, and the bytes reported as written.
     given: usize,
     taken: usize,
 }
@@ -38,7 +39,7 @@ impl Flow {
         self.given += count;
     }
 
-    /// A piece of the peer's body came.
+    /// Records a chunk of the peer's body, and asserts that it is within the granted credit.
     pub(super) fn come(&mut self, bytes: &[u8], end: bool, seen: &mut Seen) {
         assert!(end || !bytes.is_empty(), "an empty piece");
         self.came += bytes.len();
@@ -49,7 +50,7 @@ impl Flow {
         }
     }
 
-    /// Some of what was given has gone.
+    /// Records that `count` of the submitted bytes were written.
     pub(super) fn take(&mut self, count: usize, seen: &mut Seen) {
         self.taken += count;
         assert!(self.taken <= self.given, "more was taken than was given");
@@ -57,19 +58,19 @@ impl Flow {
     }
 }
 
-/// Whether a parent waits with what it has to say.
+/// Returns whether the outbox is over its limit, so that a parent must stop submitting data.
 pub(super) fn is_full(outbox: &Outbox) -> bool {
     outbox.len() > OUTBOX
 }
 
-/// Holds an outbox to its bound.
+/// Checks that the outbox exceeds its limit by at most one input.
 pub(super) fn check(outbox: &Outbox) -> Result<(), String> {
     let waiting = outbox.len();
     let fits = waiting <= OUTBOX + WORD_MAX;
     if fits { Ok(()) } else { Err(format!("{waiting} bytes wait to be sent")) }
 }
 
-/// Small, so that they are met.
+/// Returns limits that are small enough for short scripts to reach.
 pub(super) fn limits() -> Limits {
     Limits {
         head_bytes: 512,
@@ -83,5 +84,6 @@ pub(super) fn limits() -> Limits {
 
 const OUTBOX: usize = 4096;
 
-/// The most that one word of a parent adds: a body piece or a head, with its framing.
+/// The most bytes that one input from the parent adds to the outbox: a head or a body chunk,
+/// including framing.
 const WORD_MAX: usize = 4096;

@@ -1,5 +1,5 @@
-//! What a proxy understands of a request, and what the next server understands of what the proxy
-//! sends on, must be the same: otherwise requests can be smuggled.
+//! Fuzzes for request smuggling. A proxy and the server behind it must parse a forwarded request
+//! identically.
 
 use super::{http1_answer, http1_text};
 use crate::choices::Choices;
@@ -13,20 +13,20 @@ use std::sync::Arc;
 
 const NOW: Instant = Instant::from_nanos(1);
 
-/// One request, as a server understood it.
+/// The result of parsing a request with the HTTP/1 server.
 #[derive(PartialEq, Eq, Debug)]
 struct Understood {
     head: RequestHead,
     end: bool,
     upgrade: bool,
     body: Vec<u8>,
-    /// Whether the body came to its end.
+    /// Whether the body is complete.
     whole: bool,
     trailers: Vec<Field>,
 }
 
-/// Relays the first request in `data`, or in the text that it stands for, or an answer: no request
-/// begins with a control byte.
+/// Relays one message and compares both parses. `data` is normally a raw request. No request starts
+/// with a control byte, so such a byte selects a generated request or a response instead.
 pub(super) fn relay(data: &[u8]) {
     match data.split_first() {
         Some((kind @ 0x18..b' ', rest)) => http1_answer::relay(*kind, rest),
@@ -69,13 +69,14 @@ fn relay_text(data: &[u8]) {
     assert_eq!(first.trailers, second.trailers, "{}", shown());
 }
 
-/// The limits of whoever comes next: a proxy adds fields to what may have been at the limit.
+/// Returns larger limits for the next hop, because a proxy adds headers to a message that may
+/// already be at the limit.
 pub(super) fn wide() -> Limits {
     let limits = Limits::default();
     Limits { head_fields: 2 * limits.head_fields, head_bytes: 2 * limits.head_bytes, ..limits }
 }
 
-/// The fields that are for whoever is at the end, but for the length of the body.
+/// Returns the end-to-end headers, except `Content-Length`.
 pub(super) fn end_to_end(fields: &Fields, upgrade: bool) -> Vec<Field> {
     let mut fields = fields.clone();
     rules::strip_hop_by_hop(&mut fields, upgrade);
@@ -87,7 +88,7 @@ pub(super) fn pairs(fields: &Fields) -> Vec<Field> {
     fields.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect()
 }
 
-/// What a server makes of the first request in `bytes`, which come at once or in two pieces.
+/// Parses the first request in `bytes` with the HTTP/1 server, delivered whole or split at `cut`.
 fn understand(bytes: &[u8], cut: Option<usize>, limits: Limits) -> Option<Understood> {
     let mut machine = server::Machine::new(NOW, Arc::new(limits));
     let (left, right) = bytes.split_at(cut.unwrap_or(bytes.len()));
@@ -126,13 +127,13 @@ fn understand(bytes: &[u8], cut: Option<usize>, limits: Limits) -> Option<Unders
     found
 }
 
-/// How long a request says that its body is.
+/// Returns the request's declared `Content-Length`.
 fn head_length(head: &RequestHead) -> Option<usize> {
     let length = std::str::from_utf8(head.fields.get("content-length")?).ok()?;
     length.split(',').next()?.trim().parse().ok()
 }
 
-/// What a proxy sends on of a request.
+/// Returns the bytes that a proxy forwards for a request.
 fn forward(request: &Understood) -> Vec<u8> {
     let mut machine = client::Machine::new(NOW, Arc::new(Limits::default()));
     let mut head = request.head.clone();
@@ -143,14 +144,15 @@ fn forward(request: &Understood) -> Vec<u8> {
         rules::accept_trailers(&mut head.fields);
     }
     if head.fields.get("host").is_none() {
-        // As agents do for HTTP/1.0.
+        // Add a `Host` header, as agents do for HTTP/1.0 requests.
         head.fields.push(b"Host", b"service.example");
     }
     let (end, upgrade) = (request.end, request.upgrade);
     machine.handle(NOW, client::Input::Request { head, end, upgrade });
     if !request.body.is_empty() || (request.whole && !end && request.trailers.is_empty()) {
         let bytes = BytesMut::from(&request.body[..]);
-        // What is offered with a body goes on behind it, and whoever forwards it says where.
+        // The stream of an upgrade request continues after its body, so the proxy must mark the end
+        // of the body itself.
         let offered = head_length(&request.head) == Some(request.body.len());
         let last = request.trailers.is_empty() && (request.whole || upgrade && offered);
         machine.handle(NOW, client::Input::Data { bytes, end: last });

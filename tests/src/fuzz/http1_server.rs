@@ -1,4 +1,5 @@
-//! The server side of an HTTP/1 connection, its parent and its client.
+//! Law checker harness for the server side of an HTTP/1 connection. Simulates its parent and the
+//! client.
 
 use super::http1_flow::{self, Flow, limits};
 use super::http1_text;
@@ -11,11 +12,11 @@ use pico_core::http1::server::{Action, Input, Machine};
 use pico_core::{Instant, Outbox};
 use std::sync::Arc;
 
-/// What the parent knows.
+/// The connection's state, as tracked by the simulated parent.
 #[derive(Default)]
 pub(super) struct World(Flow);
 
-/// Something that happens.
+/// One step of a script for the HTTP/1 server.
 #[derive(Debug)]
 pub(super) enum Step {
     Say(Vec<u8>),

@@ -1,4 +1,4 @@
-//! What clients and servers write, from right to nearly right.
+//! Generates valid and slightly malformed HTTP/1 messages.
 
 use crate::choices::Choices;
 use bytes::BytesMut;
@@ -10,7 +10,7 @@ const TARGETS: [&str; 6] = ["/", "/a?b=c", "http://b.example/x", "*", "b.example
 const VERSIONS: [&str; 5] = ["HTTP/1.1", "HTTP/1.0", "HTTP/1.1 ", "HTTP/2.0", "http/1.1"];
 const LINE_ENDS: [&str; 4] = ["\r\n", "\n", "\r", " \r\n"];
 
-/// Field lines that decide what a message is.
+/// Valid and malformed header lines that affect how a message is parsed.
 const LINES: [&str; 36] = [
     "Host: a.example",
     "host:b.example",
@@ -50,7 +50,7 @@ const LINES: [&str; 36] = [
     "Keep-Alive: timeout=5",
 ];
 
-/// Pieces of bodies in chunks.
+/// Valid and malformed fragments of chunked bodies.
 const CHUNKS: [&str; 18] = [
     "5\r\nhello\r\n",
     "1\r\nx\r\n",
@@ -72,7 +72,7 @@ const CHUNKS: [&str; 18] = [
     "hello",
 ];
 
-/// Something that one side of a connection writes: a message, or a part of one.
+/// Generates a message or a fragment of one: a response if `server` is set, otherwise a request.
 pub(crate) fn said(choices: &mut Choices, server: bool) -> Vec<u8> {
     match choices.below(5) {
         0 | 1 => {
@@ -88,7 +88,7 @@ pub(crate) fn said(choices: &mut Choices, server: bool) -> Vec<u8> {
     }
 }
 
-/// A head with all that belongs to it.
+/// Generates a start line and headers, including the empty line that ends them.
 fn head(choices: &mut Choices, server: bool) -> Vec<u8> {
     let mut text = String::new();
     let odd = choices.byte();
@@ -118,7 +118,7 @@ fn status(choices: &mut Choices) -> StatusCode {
     StatusCode::from_u16(code).expect("from 100 to 999")
 }
 
-/// Fields that a parent passes on.
+/// Generates headers for a parent to submit to the state machine.
 pub(crate) fn fields(choices: &mut Choices) -> Fields {
     const FIELDS: [(&str, &str); 8] = [
         ("Content-Length", "5"),
@@ -148,7 +148,7 @@ pub(crate) fn response(choices: &mut Choices) -> ResponseHead {
     ResponseHead::new(status(choices), b"Fine", fields(choices))
 }
 
-/// Some of a body that a parent passes on.
+/// Generates a body chunk for a parent to submit to the state machine.
 pub(crate) fn body(choices: &mut Choices) -> BytesMut {
     let size = if choices.chance(1, 2) { 5 } else { choices.size(3000) };
     BytesMut::from(&vec![b'd'; size][..])

@@ -1,7 +1,9 @@
-//! The client side of an HTTP/2 connection, its parent and its server.
+//! Law checker harness for the client side of an HTTP/2 connection. Simulates its parent and the
+//! server.
 //!
-//! A request that is said to be *not started* is made again elsewhere. So no response to it has
-//! come, and either its head never leaves, not afterwards either, or the server has turned it away.
+//! Also checks that a request reported as *not started* is safe to retry elsewhere. It must have
+//! received no response, and either its headers are never sent, even later, or the server has
+//! refused the stream.
 
 use super::http1_text;
 use super::http2_frames::{self, Frame, On};
@@ -16,37 +18,37 @@ use pico_core::{Instant, Limits, Machine as _, Outbox};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What the parent knows.
+/// The connection's state, as tracked by the simulated parent.
 #[derive(Default)]
 pub(super) struct World {
-    /// Requests that were made.
+    /// The number of requests made.
     opened: u32,
     calls: BTreeMap<u32, Call>,
-    /// The beginnings of the next frames: the server's, and the client's.
+    /// The bytes of the next incomplete frame from the server, and from the client.
     said: BytesMut,
     written: BytesMut,
-    /// Bytes in the outbox that count as written, because they were sealed.
+    /// The number of outbox bytes that count as written because the driver has committed them.
     sealed: usize,
-    /// Whether the client's preface has passed.
+    /// Whether the client's connection preface has been written.
     framed: bool,
-    /// Streams whose head the server may have got, those that it has turned away, and those that were
-    /// said to be not started.
+    /// Three sets of streams: those whose headers may have reached the server, those that the
+    /// server refused, and those reported as not started.
     sent: BTreeSet<u32>,
     refused: BTreeSet<u32>,
     not_started: BTreeSet<u32>,
 }
 
-/// What there is of a response.
+/// The progress of one response.
 #[derive(Default)]
 struct Call {
-    /// Whether a head has come, also an interim one.
+    /// Whether interim or final response headers have arrived.
     heard: bool,
-    /// Body bytes: granted, and those that came.
+    /// The body bytes that the parent has granted credit for, and the bytes received.
     granted: usize,
     came: usize,
 }
 
-/// Something that happens. The first number says in which call.
+/// One step of a script for the HTTP/2 client. A leading `usize` selects the call.
 #[derive(Debug)]
 pub(super) enum Step {
     Say(Vec<Frame>),
@@ -61,7 +63,7 @@ pub(super) enum Step {
     Drain,
     Stall(bool),
     Take(usize),
-    /// The driver seals what waits, and does not say yet what has gone of it.
+    /// The driver commits the queued bytes for encryption, but does not report them as sent yet.
     Seal,
 }
 
@@ -71,7 +73,8 @@ impl World {
         self.calls.keys().nth(at).copied()
     }
 
-    /// The server sends bytes, by which it may turn requests away.
+    /// Sends bytes from the server, and records the streams that they refuse with `RST_STREAM` or
+    /// `GOAWAY`.
     fn say(&mut self, bytes: Vec<u8>) -> Vec<Event<Self>> {
         self.said.extend_from_slice(&bytes);
         while let Some(Frame { kind, on, payload, .. }) = Frame::take(&mut self.said) {
@@ -90,7 +93,7 @@ impl World {
         vec![Event::Bytes((), bytes)]
     }
 
-    /// The first bytes of the outbox may reach the server.
+    /// Records that `bytes`, from the front of the outbox, may reach the server.
     fn leave(&mut self, bytes: &[u8]) {
         self.written.extend_from_slice(bytes.get(self.sealed..).unwrap_or_default());
         if !self.framed && self.written.starts_with(PREFACE) {
@@ -108,7 +111,8 @@ impl World {
         }
     }
 
-    /// Panics if a request would run twice.
+    /// Panics if a request reported as not started may have been processed, so that a retry would
+    /// run it twice.
     fn hold_not_started(&self) {
         for stream in self.not_started.intersection(&self.sent) {
             assert!(self.refused.contains(stream), "{stream} is not started, and has gone out");
@@ -156,7 +160,8 @@ impl Subject for World {
     type Wire = ();
     type Step = Step;
 
-    // The peer's slowness on each stream is looked at when its first time comes.
+    // Per-stream stall timeouts are checked lazily, when the earliest one is due, so extra ticks
+    // can move the deadline.
     const DEADLINES_HOLD: bool = false;
     const ENDS_SILENT: bool = true;
     const STEPS_MAX: usize = 32;
@@ -240,7 +245,7 @@ impl Subject for World {
                     seen.event(&lane(stream), &"end");
                 }
             }
-            // What of a stream has gone when its server resets it depends on how that came.
+            // How much of a stream was written before the server reset it depends on chunking.
             Action::Taken(stream, _) => {
                 assert!(self.calls.contains_key(&stream), "taken of no call");
                 seen.exact(&action);
@@ -273,7 +278,7 @@ impl Subject for World {
     }
 }
 
-// RFC 9113, sections 6 and 7.
+// Frame types, flags and error codes from RFC 9113, sections 6 and 7.
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const GOAWAY: u8 = 7;

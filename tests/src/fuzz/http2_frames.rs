@@ -1,10 +1,10 @@
-//! Frames, from right to nearly right, as a client or a server may send them.
+//! Generates valid and slightly malformed HTTP/2 frames, for both clients and servers.
 
 use crate::choices::Choices;
 use bytes::{Buf as _, BytesMut};
 use std::fmt;
 
-/// A frame that is yet to be bound to a stream.
+/// An HTTP/2 frame whose stream ID is resolved when the frame is encoded.
 pub(crate) struct Frame {
     pub(crate) kind: u8,
     pub(crate) flags: u8,
@@ -12,19 +12,19 @@ pub(crate) struct Frame {
     pub(crate) payload: Vec<u8>,
 }
 
-/// The stream of a frame.
+/// Selects the stream of a frame.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum On {
     Connection,
-    /// The next that its sender opens.
+    /// The next stream that the sender opens.
     New,
-    /// One of those that were opened.
+    /// One of the streams opened earlier.
     Old(usize),
     Exactly(u32),
 }
 
 impl Frame {
-    /// Takes the first frame off `bytes`, if all of it is there.
+    /// Removes and parses the first frame in `bytes`, if it is complete.
     pub(crate) fn take(bytes: &mut BytesMut) -> Option<Self> {
         let mut head = bytes.get(..9)?;
         let len = usize::try_from(head.get_uint(3)).expect("three bytes");
@@ -34,7 +34,7 @@ impl Frame {
         Some(Self { kind, flags, on: On::Exactly(stream), payload })
     }
 
-    /// The frame on the wire. `opened` counts the streams so far.
+    /// Encodes the frame. `opened` counts the streams opened so far.
     pub(crate) fn bytes(&self, opened: &mut u32) -> Vec<u8> {
         let stream = match self.on {
             On::Connection => 0,
@@ -61,7 +61,7 @@ impl fmt::Debug for Frame {
     }
 }
 
-/// Some frames, one behind the other.
+/// Generates one to three frames.
 pub(crate) fn draw(choices: &mut Choices, server: bool) -> Vec<Frame> {
     (0..=choices.below(3)).map(|_| frame(choices, server)).collect()
 }
@@ -104,16 +104,17 @@ fn frame(choices: &mut Choices, server: bool) -> Frame {
     }
 }
 
-/// A header block that begins with one of these, and goes on with fields of all kinds.
+/// Generates an HPACK header block that begins with one of `starts` and continues with valid and
+/// invalid headers.
 fn head(choices: &mut Choices, starts: &[&[u8]]) -> Vec<u8> {
     let mut block = choices.pick(starts).to_vec();
     for _ in 0..choices.below(4) {
         let (name, value) = *choices.pick(&FIELDS);
         match choices.below(8) {
-            // One that was said before, or never.
+            // An index into the dynamic table, which may be out of range.
             0 => block.push(0xbe + u8::try_from(choices.below(8)).expect("below eight")),
             1 => block.extend_from_slice(choices.bytes(10)),
-            // A table of another size, which is due only at the start.
+            // A dynamic table size update, which is valid only at the start of a block.
             2 => block.extend_from_slice(&[0x20]),
             form => {
                 block.push(if form < 6 { 0x40 } else { 0x10 });
@@ -127,7 +128,8 @@ fn head(choices: &mut Choices, starts: &[&[u8]]) -> Vec<u8> {
     block
 }
 
-/// GET or POST by `http` for `/` at `a`; one without a host; and a `WebSocket`.
+/// Encoded request pseudo-headers: GET and POST for `http://a/`, a GET without an authority, and an
+/// extended CONNECT for a `WebSocket`.
 const ASKED: [&[u8]; 5] = [
     b"\x82\x86\x84\x41\x01a",
     b"\x83\x86\x84\x41\x01a",
@@ -136,7 +138,7 @@ const ASKED: [&[u8]; 5] = [
     b"\x02\x07CONNECT\x00\x09:protocol\x09websocket\x86\x84\x41\x01a",
 ];
 
-/// 200, 204, 404, and 103.
+/// Encoded `:status` pseudo-headers for 200, 204, 404 and 103.
 const ANSWERED: [&[u8]; 5] = [b"\x88", b"\x88", b"\x89", b"\x8d", b"\x08\x03103"];
 
 const FIELDS: [(&str, &str); 16] = [

@@ -1,4 +1,5 @@
-//! The server side of an HTTP/2 connection, its parent and its client.
+//! Law checker harness for the server side of an HTTP/2 connection. Simulates its parent and the
+//! client.
 
 use super::http1_text;
 use super::http2_frames::{self, Frame};
@@ -13,24 +14,24 @@ use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What the parent knows.
+/// The connection's state, as tracked by the simulated parent.
 #[derive(Default)]
 pub(super) struct World {
-    /// Streams that the client has opened, or tried to.
+    /// The number of streams that the client has opened or tried to open.
     opened: u32,
     calls: BTreeMap<u32, Call>,
-    /// Calls that were canceled, and are to be let go.
+    /// Canceled calls that the parent will release in the next step.
     canceled: Vec<u32>,
 }
 
-/// Body bytes of a request: granted, and those that came.
+/// The request body bytes that the parent has granted credit for, and the bytes received.
 #[derive(Default)]
 struct Call {
     granted: usize,
     came: usize,
 }
 
-/// Something that happens. The first number says in which call.
+/// One step of a script for the HTTP/2 server. A leading `usize` selects the call.
 #[derive(Debug)]
 pub(super) enum Step {
     Say(Vec<Frame>),
@@ -87,9 +88,11 @@ impl Subject for World {
     type Wire = ();
     type Step = Step;
 
-    // The peer's slowness on each stream is looked at when its first time comes.
+    // Per-stream stall timeouts are checked lazily, when the earliest one is due, so extra ticks
+    // can move the deadline.
     const DEADLINES_HOLD: bool = false;
-    // Fewer streams than a client may have: which of more are refused depends on what has gone out.
+    // Stay below the concurrent stream limit. Above it, which streams are refused depends on how
+    // much output has been written.
     const STEPS_MAX: usize = 32;
 
     fn new(choices: &mut Choices, now: Instant) -> (Self, Machine) {
@@ -150,7 +153,7 @@ impl Subject for World {
         let lane = |stream: u32| format!("stream {stream}");
         match action {
             Action::Request(stream, _) | Action::Malformed(stream, _) => {
-                // One that is refused later was known before.
+                // The call already exists if a request turns out to be malformed after its headers.
                 self.calls.entry(stream).or_default();
                 seen.event(&lane(stream), &action);
             }
@@ -165,7 +168,7 @@ impl Subject for World {
                 }
             }
             Action::Trailers(stream, _) => seen.event(&lane(stream), &action),
-            // What of a stream has gone when its client resets it depends on how that came.
+            // How much of a stream was written before the client reset it depends on chunking.
             Action::Taken(stream, _) => {
                 assert!(self.calls.contains_key(&stream), "taken of no call");
                 seen.exact(&action);

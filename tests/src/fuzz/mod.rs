@@ -1,5 +1,6 @@
-//! What the fuzz targets call, one function per target: each takes any bytes and panics if a law
-//! or a promise is broken. The corpora in `fuzz/corpus` are replayed by a test.
+//! The entry points of the fuzz targets, one function per target. Each accepts arbitrary bytes and
+//! panics if a [law](crate::laws) or another invariant is violated. A regular test replays the
+//! corpora in `fuzz/corpus`.
 
 mod chain;
 mod endpoint;
@@ -21,10 +22,10 @@ mod ws;
 
 use crate::{laws, model};
 
-/// What a fuzz target does with any bytes.
+/// The signature of a fuzz target.
 pub type Target = fn(&[u8]);
 
-/// The targets, by name.
+/// All fuzz targets and their names.
 pub const TARGETS: [(&str, Target); 25] = [
     ("agent", agent),
     ("bench", bench),
@@ -53,129 +54,132 @@ pub const TARGETS: [(&str, Target); 25] = [
     ("ws_server", ws_server),
 ];
 
-/// An agent among its server and its services.
+/// Fuzzes an agent against a simulated server and services.
 pub fn agent(data: &[u8]) {
     laws::hold::<laws::agent::Agent>(data);
 }
 
-/// What sends the requests of `pico bench http`.
+/// Fuzzes the load generator of `pico bench http`.
 pub fn bench(data: &[u8]) {
     laws::hold::<laws::bench::Load>(data);
 }
 
-/// A client and a service with Pico between them.
+/// Fuzzes the whole path from a client through a node and an agent to a service.
 pub fn chain(data: &[u8]) {
     chain::play(data);
 }
 
-/// Which endpoint a request names, whatever its fields hold.
+/// Fuzzes the selection of a request's endpoint with arbitrary headers.
 pub fn endpoint(data: &[u8]) {
     endpoint::name(data);
 }
 
-/// The gossip of one node.
+/// Fuzzes the gossip state machine of one node.
 pub fn gossip(data: &[u8]) {
     laws::hold::<laws::gossip::Gossip>(data);
 }
 
-/// The bytes are a datagram of gossip: what is read of it can be written and read again.
+/// Fuzzes the gossip packet codec: decoded messages must survive an encode and decode round trip.
 pub fn gossip_packets(data: &[u8]) {
     gossip::packets(data);
 }
 
-/// The gossip of one node in a cluster with keys, and what is sealed, altered and sent again.
+/// Fuzzes gossip with cluster keys, including corrupted and replayed datagrams.
 pub fn gossip_sealed(data: &[u8]) {
     laws::hold::<laws::sealed::Sealed>(data);
     gossip::sealed(data);
 }
 
-/// An HTTP/1 connection to a service.
+/// Fuzzes the client side of an HTTP/1 connection to a service.
 pub fn http1_client(data: &[u8]) {
     laws::hold::<http1_client::World>(data);
 }
 
-/// Messages, right and nearly right, held against a plain reader of whole texts.
+/// Compares the HTTP/1 state machines with the reference parser, on valid and slightly malformed
+/// messages.
 pub fn http1_model(data: &[u8]) {
     model::http::against::read(data);
 }
 
-/// The bytes are what a client sends, or a service: what is forwarded of it means the same to the
-/// next one.
+/// Fuzzes for HTTP/1 smuggling: the next hop must parse a forwarded request or response as the
+/// proxy did.
 pub fn http1_relay(data: &[u8]) {
     http1_relay::relay(data);
 }
 
-/// An HTTP/1 connection from a client.
+/// Fuzzes the server side of an HTTP/1 connection from a client.
 pub fn http1_server(data: &[u8]) {
     laws::hold::<http1_server::World>(data);
 }
 
-/// An HTTP/2 connection to a service.
+/// Fuzzes the client side of an HTTP/2 connection to a service.
 pub fn http2_client(data: &[u8]) {
     laws::hold::<http2_client::World>(data);
 }
 
-/// An HTTP/2 connection from a client.
+/// Fuzzes the server side of an HTTP/2 connection from a client.
 pub fn http2_server(data: &[u8]) {
     laws::hold::<http2_server::World>(data);
 }
 
-/// The control plane of a node among its workers and other nodes.
+/// Fuzzes a node's control plane against simulated workers and other nodes.
 pub fn node(data: &[u8]) {
     laws::hold::<laws::node::Node>(data);
 }
 
-/// One side of a tunnel.
+/// Fuzzes one side of the tunnel's RPC protocol.
 pub fn rpc(data: &[u8]) {
     laws::hold::<rpc::World>(data);
 }
 
-/// The bytes are what a tunnel's peer sends: its header blocks mean the same when sent on.
+/// Fuzzes RPC header blocks: request headers must be unchanged after crossing a second tunnel.
 pub fn rpc_blocks(data: &[u8]) {
     rpc::carry(data);
 }
 
-/// Two ends of a tunnel without its WebSocket, held against the model of one.
+/// Compares two connected RPC state machines, without the WebSocket layer, with the reference
+/// model.
 pub fn rpc_model(data: &[u8]) {
     model::rpc::pair::play::<pico_core::rpc::Machine<u64>>(data);
 }
 
-/// A tunnel whose peer is another.
+/// Fuzzes a tunnel whose peer is a second tunnel state machine.
 pub fn tunnel(data: &[u8]) {
     laws::hold::<laws::tunnel::Tunnel>(data);
 }
 
-/// Two tunnels that are each other's peer, held against the model of one.
+/// Compares two connected tunnels, including the WebSocket layer, with the reference model.
 pub fn tunnel_model(data: &[u8]) {
     model::rpc::pair::play::<pico_core::tunnel::Machine<u64>>(data);
 }
 
-/// Two ends of a connection by TLS, whose bytes are cut anywhere and sometimes changed.
+/// Fuzzes both ends of a TLS connection, with arbitrary chunking and occasional corruption.
 pub fn tls(data: &[u8]) {
     wire::play_tls(data);
 }
 
-/// The bytes are what somebody sends to a port with TLS, or who is dialled by it.
+/// Fuzzes a TLS client or server with arbitrary bytes from its peer.
 pub fn tls_peer(data: &[u8]) {
     tls_peer::hear(data);
 }
 
-/// Two ends of a connection under keys, whose bytes are cut anywhere and sometimes changed.
+/// Fuzzes both ends of a connection that is encrypted with cluster keys, with arbitrary chunking
+/// and occasional corruption.
 pub fn wire(data: &[u8]) {
     wire::play(data);
 }
 
-/// A worker among clients, agents and another worker.
+/// Fuzzes a worker against simulated clients, agents and another worker.
 pub fn worker(data: &[u8]) {
     laws::hold::<laws::worker::Worker>(data);
 }
 
-/// A WebSocket connection that we opened.
+/// Fuzzes the client side of a WebSocket connection.
 pub fn ws_client(data: &[u8]) {
     laws::hold::<ws::World<false>>(data);
 }
 
-/// A WebSocket connection that we accepted.
+/// Fuzzes the server side of a WebSocket connection.
 pub fn ws_server(data: &[u8]) {
     laws::hold::<ws::World<true>>(data);
 }

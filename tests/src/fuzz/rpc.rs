@@ -1,4 +1,5 @@
-//! One side of a tunnel, its parent and its peer.
+//! Law checker harness for one side of the tunnel's RPC protocol. Simulates its parent and the
+//! peer.
 
 use super::rpc_wire;
 use crate::choices::Choices;
@@ -16,12 +17,12 @@ use std::sync::Arc;
 
 type Machine = rpc::Machine<u64>;
 
-/// What the parent knows, so that it breaks no rule of its own.
+/// The state that the simulated parent tracks, so that it only makes valid calls.
 pub(super) struct World {
     calls: BTreeMap<StreamId, Call>,
     ready: bool,
-    /// What was sent in the present step: if the tunnel ends in it, some of that may or may not
-    /// have been taken by then.
+    /// The bytes sent in the current step. They are recorded only at the next step, because if the
+    /// tunnel closes in this step, how many were sent depends on chunking.
     sent: Vec<u8>,
     next_step: bool,
 }
@@ -29,11 +30,11 @@ pub(super) struct World {
 struct Call {
     outbound: Stage,
     credit: usize,
-    /// Bytes that came and were not taken.
+    /// The number of bytes received but not yet consumed.
     untaken: usize,
 }
 
-/// What the parent may say next.
+/// What the parent may send next on a call.
 #[derive(Clone, Copy, PartialEq)]
 enum Stage {
     Head,
@@ -42,7 +43,7 @@ enum Stage {
     Ended,
 }
 
-/// Something that happens.
+/// One step of a script for the RPC state machine.
 #[derive(Debug)]
 pub(super) enum Step {
     Peer(Vec<u8>),
@@ -54,7 +55,7 @@ pub(super) enum Step {
     Lost,
 }
 
-/// What the parent means to say.
+/// An operation that the parent attempts on a call.
 #[derive(Debug)]
 pub(super) enum What {
     Response { head: ResponseHead, end: bool },
@@ -65,7 +66,7 @@ pub(super) enum What {
     Tag(u64),
 }
 
-/// Small, so that they are met.
+/// Returns limits that are small enough for short scripts to reach.
 fn limits() -> Limits {
     Limits {
         head_bytes: 1024,
@@ -227,7 +228,8 @@ impl Subject for World {
 }
 
 impl World {
-    /// What was sent before the present step was taken, however the tunnel ends in it.
+    /// Records the bytes sent in the previous step, which are final even if the tunnel closes in
+    /// this step.
     fn pass_step(&mut self, seen: &mut Seen) {
         if core::mem::take(&mut self.next_step) {
             seen.bytes("wire", "out", &core::mem::take(&mut self.sent));
@@ -242,7 +244,7 @@ impl World {
         }
     }
 
-    /// What `what` comes down to for this call, if it may be said.
+    /// Converts `what` to a stream event, or returns `None` if the call's state does not allow it.
     fn word(&mut self, stream: StreamId, what: &What) -> Option<Word> {
         let call = self.calls.get_mut(&stream)?;
         match what {
@@ -340,8 +342,8 @@ fn say(choices: &mut Choices) -> Step {
     Step::Say { stream, what }
 }
 
-/// Carries the heads that any bytes stand for across a second tunnel: what was understood there
-/// must be what was understood here.
+/// Decodes request heads from arbitrary bytes, forwards them across a second tunnel, and asserts
+/// that they arrive unchanged.
 pub(super) fn carry(data: &[u8]) {
     let [mut first, mut next] = [open(Role::Acceptor), open(Role::Acceptor)];
     let mut caller = open(Role::Dialer);
@@ -381,7 +383,7 @@ pub(super) fn carry(data: &[u8]) {
     assert_eq!(came, sent);
 }
 
-/// A tunnel whose peer has said hello, and had ours.
+/// Creates an RPC state machine that has completed the hello exchange.
 fn open(role: Role) -> Machine {
     let limits = Limits { heartbeat: Duration::from_hours(1), ..Limits::default() };
     let mut machine = Machine::new(NOW, role, &Identity::default(), Arc::new(limits));

@@ -1,15 +1,16 @@
-//! What a peer of a tunnel writes, from right to nearly right.
+//! Generates valid and slightly malformed frames of the tunnel's RPC protocol.
 
 use crate::choices::Choices;
 use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 
-/// A hello that every version 1 takes: versions 1 to 1, and a small window.
+/// Returns a hello frame that every version 1 peer accepts. It offers only version 1 and a small
+/// window.
 pub(super) fn hello() -> Vec<u8> {
     frame(0, 0, 0, &[1, 2, 1, 1, 3, 2, 0x43, 0xe8])
 }
 
-/// One frame.
+/// Encodes one frame.
 pub(super) fn frame(kind: u8, flags: u8, stream: u64, payload: &[u8]) -> Vec<u8> {
     let mut bytes = vec![kind, flags];
     number(&mut bytes, stream);
@@ -18,7 +19,7 @@ pub(super) fn frame(kind: u8, flags: u8, stream: u64, payload: &[u8]) -> Vec<u8>
     bytes
 }
 
-/// A frame that is right in most cases.
+/// Generates a frame that is usually valid.
 pub(super) fn any_frame(choices: &mut Choices) -> Vec<u8> {
     let odd = choices.byte();
     let kind = *choices.pick(&[3, 1, 2, 7, 3, 5, 4, 6, 8, 9, 0x0a, 0x0b, 0x80, 0]);
@@ -79,7 +80,7 @@ fn text(bytes: &mut Vec<u8>, text: &[u8]) {
     bytes.extend_from_slice(text);
 }
 
-/// The shortest form of RFC 9000, section 16.
+/// Appends a variable-length integer in its shortest encoding (RFC 9000, section 16).
 fn number(bytes: &mut Vec<u8>, number: u64) {
     let (size, mark) = match number {
         0..=0x3f => (1, 0),
@@ -92,20 +93,20 @@ fn number(bytes: &mut Vec<u8>, number: u64) {
     bytes[start] |= mark;
 }
 
-/// A head that a parent passes on.
+/// Generates a request head for the parent to submit.
 pub(super) fn request(choices: &mut Choices) -> RequestHead {
     let method = choices.pick(&[Method::GET, Method::POST, Method::CONNECT]).clone();
     RequestHead::new(method, b"/", head_fields(choices))
 }
 
-/// A head that a parent passes on.
+/// Generates a response head for the parent to submit.
 pub(super) fn response(choices: &mut Choices) -> ResponseHead {
     let code = *choices.pick(&[200, 100, 101, 404, 999]);
     let status = StatusCode::from_u16(code).expect("from 100 to 999");
     ResponseHead::new(status, b"", head_fields(choices))
 }
 
-/// Fields that a parent passes on, seldom too many.
+/// Generates headers for the parent to submit, which occasionally exceed the limits.
 pub(super) fn head_fields(choices: &mut Choices) -> Fields {
     let mut fields = Fields::new();
     let value = vec![b'v'; if choices.chance(1, 16) { 6000 } else { 5 }];

@@ -1,5 +1,5 @@
-//! A port with TLS, or somebody who dials by it, and a peer who may send anything: at first, or
-//! after so many right words of a handshake, or under the keys that both have.
+//! Fuzzes a TLS client or server with arbitrary bytes from its peer. The bytes arrive before,
+//! during or after a valid handshake.
 
 use super::wire::tls_ends;
 use crate::choices::Choices;
@@ -9,8 +9,7 @@ use pico_core::note::Distrust;
 use pico_core::{Outbox, Wall};
 use pico_shell::wire::{Event, Session as _, Tls};
 
-/// How somebody was told of what came: all that was said before its end, and whether and why it
-/// ended.
+/// The observed result of a TLS session: the data that it delivered, and whether and why it ended.
 #[derive(PartialEq, Eq, Debug, Default)]
 struct Told {
     open: bool,
@@ -20,7 +19,8 @@ struct Told {
     answer: usize,
 }
 
-/// The first bytes say how far the two come before the rest is sent.
+/// Checks that the result does not depend on chunking. The first bytes of `data` select how far the
+/// handshake proceeds, and the rest is sent by the peer.
 pub(super) fn hear(data: &[u8]) {
     let mut choices = Choices::new(data);
     let (dialled, steps) = (choices.chance(1, 2), choices.below(6));
@@ -92,5 +92,6 @@ impl Told {
     }
 }
 
-/// Bytes that somebody who says nothing right may be answered with, and a peer that goes on.
+/// An upper bound on the bytes that a session may send in reply to arbitrary input, including the
+/// rest of a handshake.
 const ANSWER_MAX: usize = 64 * 1024;

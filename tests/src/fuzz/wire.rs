@@ -1,5 +1,5 @@
-//! Two ends of a connection under keys or TLS, and a net between them that cuts their bytes
-//! anywhere, and sometimes changes one.
+//! Fuzzes both ends of a connection that is encrypted with cluster keys or TLS. The simulated
+//! network splits the bytes arbitrarily and sometimes corrupts one.
 
 use crate::choices::Choices;
 use crate::tls::{self, Term, surround};
@@ -10,21 +10,21 @@ use pico_core::note::Distrust;
 use pico_core::{Outbox, Seed, Wall};
 use pico_shell::wire::{Event, Session, Tls, Wire, Wires};
 
-/// One end.
+/// One end of the encrypted connection.
 pub(super) struct End {
     session: Box<dyn Session>,
-    /// What its machine has to say, and has said in all.
+    /// The plaintext that is waiting to be encrypted, followed by all plaintext submitted so far.
     outbox: Outbox,
     said: Vec<u8>,
     finished: bool,
-    /// What came, as far as it was understood.
+    /// The plaintext received so far.
     got: Vec<u8>,
     open: bool,
     ended: bool,
     over: Option<Distrust>,
 }
 
-/// The bytes say what both ends do, and what becomes of it.
+/// Runs a script decoded from `data` on a connection that uses cluster keys, which may not match.
 pub(super) fn play(data: &[u8]) {
     let mut choices = Choices::new(data);
     let rings: [&[u8]; 4] = [&[1], &[1, 2], &[2, 1], &[2]];
@@ -49,7 +49,7 @@ pub(super) fn play(data: &[u8]) {
     }
 }
 
-/// Two ends of a connection by TLS, of which each takes the other.
+/// Runs a script decoded from `data` on a TLS connection with a valid certificate.
 pub(super) fn play_tls(data: &[u8]) {
     let mut choices = Choices::new(data);
     surround(choices.byte().into(), Wall::from_unix(1));
@@ -64,15 +64,15 @@ pub(super) fn play_tls(data: &[u8]) {
     }
 }
 
-/// One who has dialled by TLS, and one who has accepted.
+/// Creates a TLS client session and a matching server session.
 pub(super) fn tls_ends() -> [Tls; 2] {
     let term = Term { from: Wall::from_unix(0), until: Wall::from_unix(2) };
     let dialler = Tls::dial(tls::client(), tls::name());
     [dialler, Tls::accept(tls::server(term))].map(|end| end.expect("what is made here works"))
 }
 
-/// Lets both do what the bytes say, and then all that was said arrive. Says whose bytes were
-/// changed on their way.
+/// Runs the script in `choices` on both ends, then delivers all remaining bytes. Returns, for each
+/// end, whether its bytes were corrupted in transit.
 fn talk(choices: &mut Choices<'_>, ends: &mut [End; 2]) -> [bool; 2] {
     let mut altered = [false; 2];
     while !choices.is_empty() {
@@ -99,7 +99,8 @@ fn talk(choices: &mut Choices<'_>, ends: &mut [End; 2]) -> [bool; 2] {
     altered
 }
 
-/// What must be true of any two ends.
+/// Asserts the integrity, authentication and delivery properties that hold for every encrypted
+/// connection.
 fn hold(ends: &[End; 2], altered: [bool; 2], agree: bool) {
     let [dialler, acceptor] = ends;
     for ((from, to), altered) in [(dialler, acceptor), (acceptor, dialler)].into_iter().zip(altered)
@@ -145,7 +146,7 @@ impl End {
         }
     }
 
-    /// Seals what there is, and moves so many bytes to the other end.
+    /// Encrypts the pending plaintext and delivers up to `most` bytes to the other end.
     fn send(&mut self, to: &mut End, most: usize, change: Option<u8>) {
         let mut left = most;
         loop {

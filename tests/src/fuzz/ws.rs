@@ -1,4 +1,4 @@
-//! A WebSocket connection, its caller and its peer.
+//! Law checker harness for a WebSocket connection. Simulates its caller and the peer.
 
 use crate::choices::Choices;
 use crate::laws::wires::one_wire;
@@ -9,17 +9,18 @@ use pico_core::ws::{Action, Input, Kind, Machine, Role};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed};
 use std::sync::Arc;
 
-/// A world of one connection, accepted by us if `SERVER`.
+/// The harness for one WebSocket connection. `SERVER` selects the server role for the machine under
+/// test.
 pub(super) struct World<const SERVER: bool> {
-    /// The text under way as it was heard.
+    /// The bytes received so far of the current text message.
     text: Vec<u8>,
-    /// What the peer got of a frame that is not complete yet.
+    /// The bytes that the peer has received of an incomplete frame.
     got: Vec<u8>,
-    /// Whether the peer got a close frame.
+    /// Whether the peer has received a close frame.
     told: bool,
 }
 
-/// Something that happens.
+/// One step of a script for the WebSocket state machine.
 #[derive(Debug)]
 pub(super) enum Step {
     Frame { first: u8, len: Len, masked: bool, key: [u8; 4], payload: Vec<u8> },
@@ -32,24 +33,24 @@ pub(super) enum Step {
     Take(usize),
 }
 
-/// How a peer writes the length of a frame.
+/// How the peer encodes a frame's payload length.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Len {
     Shortest,
     Two,
     Eight,
-    /// Not the payload's, but this.
+    /// Encodes this value instead of the real length.
     Lie(u64),
 }
 
-/// Small, so that they are met.
+/// Returns limits that are small enough for short scripts to reach.
 fn limits() -> Limits {
     Limits { outbox_bytes: OUTBOX, linger_bytes: 300, ..Limits::default() }
 }
 
 const OUTBOX: usize = 256;
 const MESSAGE_MAX: usize = 70_000;
-/// A control frame, masked.
+/// The maximum size of a masked control frame.
 const CONTROL: usize = 2 + 4 + 125;
 
 impl<const SERVER: bool> Subject for World<SERVER> {
@@ -153,11 +154,11 @@ impl<const SERVER: bool> Subject for World<SERVER> {
     }
 }
 
-/// No script lasts so long.
+/// A duration longer than any script.
 const WORLD_ENDS: Duration = Duration::from_hours(24);
 
 impl<const SERVER: bool> World<SERVER> {
-    /// How long the first frame is that the peer got, if it is complete.
+    /// Returns the length of the first frame that the peer has received, if it is complete.
     fn frame_len(&self) -> Option<usize> {
         let at = |at: usize| self.got.get(at).copied().map(usize::from);
         let (len, header) = match at(1)? & 0x7f {
@@ -170,20 +171,22 @@ impl<const SERVER: bool> World<SERVER> {
     }
 }
 
-/// Of more pings at once than pongs may wait only some are answered (RFC 6455, section 5.5.3), and which
-/// hangs on the cuts. So the socket has its turn wherever one may begin.
+/// Splits `bytes` at every possible ping, so that the socket can write in between.
+///
+/// If more pings arrive at once than pongs can be queued, only some are answered (RFC 6455, section
+/// 5.5.3), and which ones would depend on chunking.
 fn ping_by_ping<const SERVER: bool>(bytes: &[u8]) -> Vec<Event<World<SERVER>>> {
     let pieces = bytes.split_inclusive(|byte| *byte == 0x89);
     pieces.map(|piece| Event::Bytes((), piece.to_vec())).collect()
 }
 
-/// The size of a payload: seldom one whose length takes eight bytes.
+/// Generates a payload size, occasionally one that needs the 64-bit length encoding.
 fn size(choices: &mut Choices) -> usize {
     let most = if choices.chance(1, 32) { MESSAGE_MAX } else { 1000 };
     choices.size(most)
 }
 
-/// A frame, right in most cases.
+/// Generates a frame that is usually valid.
 fn frame(choices: &mut Choices, masked: bool) -> Step {
     let opcode = *choices.pick(&[0x82, 0x81, 0x80, 0x02, 0x01, 0x00, 0x89, 0x8a, 0x88, 0x8b]);
     let wrong = choices.byte();

@@ -1,4 +1,4 @@
-//! An agent under law: its server, its services, and the names it looks up.
+//! Law checker harness for the agent. Simulates its server, its services and DNS.
 
 use super::greet::agreed;
 use super::hosted::{WINDOW_MAX, pick_with_shortcuts, turns, waits};
@@ -20,14 +20,14 @@ use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Whom an agent meets.
+/// The simulated environment of the agent under test.
 #[derive(Debug)]
 pub struct Agent {
     limits: Arc<Limits>,
-    /// Whether nodes name themselves, and offer shortcuts.
+    /// Whether the simulated nodes send their instance IDs and offer shortcuts.
     shortcuts: bool,
     conns: Vec<Conn>,
-    /// Dials that nothing has come of yet.
+    /// Connection attempts that are still pending.
     dials: VecDeque<(ConnId, SocketAddr)>,
     asks: VecDeque<(AskId, u16)>,
 }
@@ -36,41 +36,42 @@ pub struct Agent {
 struct Conn {
     id: ConnId,
     server: bool,
-    /// The driver still has it.
+    /// Whether the connection is still open in the driver.
     held: bool,
-    /// The handshake, and the server's end of the tunnel.
+    /// The handshake request that the agent has written so far. After the handshake, `node` is the
+    /// server's end of the tunnel.
     head: Vec<u8>,
     node: Option<Peer>,
 }
 
-/// Something that happens to an agent. The first number says to which connection.
+/// One step of a script for the agent. A leading `usize` selects the connection.
 #[derive(Debug)]
 pub enum Step {
-    /// A name was found, or not.
+    /// The oldest DNS lookup succeeds (`true`) or fails.
     Resolved(bool),
-    /// Somebody was reached, or not.
+    /// The oldest connection attempt succeeds (`true`) or is refused.
     Dialed(bool),
-    /// The server answers a handshake.
+    /// The server accepts a tunnel handshake.
     Admit(usize),
-    /// The server's end of a tunnel does something.
+    /// The server performs an operation on its end of a tunnel.
     Node(usize, Act),
-    /// Bytes arrive, whatever they mean.
+    /// Arbitrary bytes arrive on any connection.
     Bytes(usize, Vec<u8>),
-    /// A service answers.
+    /// A service sends response bytes.
     Answer(usize, Vec<u8>),
-    /// A peer sends its FIN.
+    /// The peer sends a FIN.
     Eof(usize),
-    /// A socket breaks.
+    /// The connection is reset.
     Lost(usize),
-    /// A service takes nothing, or everything again.
+    /// A service stops reading (`true`) or resumes.
     Stall(usize, bool),
-    /// A service takes some.
+    /// A service reads up to this many bytes.
     Take(usize, usize),
-    /// The server refuses a token.
+    /// The server rejects a tunnel handshake with status 401.
     Refuse(usize),
-    /// There is another token.
+    /// The agent receives one of two tokens.
     Token(bool),
-    /// The process wants to end.
+    /// The agent starts a graceful shutdown.
     Drain,
 }
 
@@ -88,7 +89,8 @@ impl Agent {
         turns.map(|(id, bytes)| Event::Bytes(id, bytes)).collect()
     }
 
-    /// Answers a handshake as a node does, with frames right behind.
+    /// Accepts a tunnel handshake as a node would, and sends the first frames directly after the
+    /// response.
     fn admit(&mut self, now: Instant, which: usize) -> Option<Event<Self>> {
         let (limits, named) = (Arc::clone(&self.limits), self.shortcuts);
         let conn = self.conn(which, |conn| conn.server && conn.node.is_none())?;
@@ -158,7 +160,8 @@ impl Subject for Agent {
         let mut machine = machine.expect("settings that work");
         let (conns, dials, asks) = (Vec::new(), VecDeque::new(), VecDeque::new());
         let mut world = Self { limits, shortcuts, conns, dials, asks };
-        // It begins at its first poll, which is when its time begins.
+        // The agent starts at its first poll, so poll now to give it the same start time in every
+        // run.
         while let Some(action) = machine.poll() {
             world.observe(action, &mut Seen::default());
         }
@@ -288,10 +291,10 @@ impl Subject for Agent {
     }
 }
 
-/// Longer than any attempt may take.
+/// A duration longer than any registration attempt can take.
 const PLAY: Duration = Duration::from_mins(1);
 
-/// The server's port, by which its connections are known.
+/// The server's port, which distinguishes tunnels from connections to services.
 const SERVER: u16 = 8002;
 
 const REFUSAL: &[u8] =

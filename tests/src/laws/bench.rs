@@ -1,8 +1,9 @@
-//! What `pico bench http` runs on each thread, under law: the server that it asks.
+//! Law checker harness for the per-thread load generator of `pico bench http`. Simulates the target
+//! server.
 //!
-//! A server that says more than it was asked for has it taken for the answer to the next request
-//! or not, by how it is cut: the next request follows at once. So what a load does is compared
-//! between plays with the same cuts only.
+//! The generator sends its next request as soon as a response is complete. If the server sends
+//! surplus bytes, chunking determines whether they are parsed as the next response. The generator's
+//! output is therefore compared only between runs with the same chunking.
 
 use super::wires::wires_of_host;
 use super::{Event, Seen, Subject};
@@ -19,7 +20,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
-/// Whom a load meets, and what it tells of that.
+/// The simulated server, and the statistics that the load generator has reported.
 #[derive(Debug)]
 pub struct Load {
     connections: usize,
@@ -27,7 +28,7 @@ pub struct Load {
     conns: Vec<Conn>,
     reports: Receiver<Report>,
     total: Tally,
-    /// Requests whose heads went out.
+    /// The number of requests whose headers have been written.
     asked: u64,
     done: bool,
 }
@@ -35,28 +36,28 @@ pub struct Load {
 #[derive(Debug)]
 struct Conn {
     id: ConnId,
-    /// The driver still has it.
+    /// Whether the connection is still open in the driver.
     held: bool,
-    /// What came last, as far as it may be the beginning of a request.
+    /// The bytes received so far of an incomplete request head.
     heard: Vec<u8>,
 }
 
-/// Something that happens to a load. The first number says to which connection.
+/// One step of a script for the load generator. A leading `usize` selects the connection.
 #[derive(Debug)]
 pub enum Step {
-    /// It is told to begin or to stop.
+    /// The load generator receives a start or stop command.
     Told(Word),
-    /// The server was reached, or not.
+    /// The oldest connection attempt succeeds (`true`) or is refused.
     Dialed(bool),
-    /// The server answers.
+    /// The server sends response bytes.
     Answer(usize, Vec<u8>),
-    /// Its FIN.
+    /// The server sends a FIN.
     Eof(usize),
-    /// A socket breaks.
+    /// The connection is reset.
     Lost(usize),
-    /// A socket takes nothing, or everything again.
+    /// The socket stops accepting writes (`true`) or resumes.
     Stall(usize, bool),
-    /// A stalled one takes some.
+    /// A stalled socket accepts up to this many bytes.
     Take(usize, usize),
 }
 
@@ -166,7 +167,7 @@ impl Subject for Load {
     fn wrote(&mut self, wire: ConnId, bytes: &[u8], seen: &mut Seen) {
         seen.exact_bytes(&wire, bytes);
         let Some(conn) = self.conns.iter_mut().find(|conn| conn.id == wire) else { return };
-        // Bodies are zeroes, so that a head's end is in no body.
+        // Request bodies consist of zero bytes, so an empty line can only be the end of a head.
         for byte in bytes.iter().filter(|byte| **byte != 0) {
             conn.heard.push(*byte);
             if conn.heard.ends_with(b"\r\n\r\n") {
@@ -186,14 +187,14 @@ impl Subject for Load {
         self.conns.iter().filter(|conn| conn.held).map(|conn| conn.id).collect()
     }
 
-    /// No more connections than were wanted; and in the end, of the requests whose heads went out,
-    /// none is left out.
+    /// Checks that the number of connections is within the configured limit, and that the final
+    /// statistics count every request whose headers were written.
     fn check(&self, _machine: &Machine) -> Result<(), String> {
         let open = self.dials.len() + self.conns.iter().filter(|conn| conn.held).count();
         if open > self.connections && !self.done {
             return Err(format!("{open} connections of {}", self.connections));
         }
-        // What is refused is counted twice, as an answer and as a failure.
+        // A response with an error status is counted twice: as a response and as a failure.
         let refused = |(status, count): (&u16, &u64)| if *status < 400 { 0 } else { *count };
         let refused: u64 = self.total.statuses.iter().map(refused).sum();
         let unreachable = self.total.errors.get("unreachable").copied().unwrap_or(0);

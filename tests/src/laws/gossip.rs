@@ -1,5 +1,5 @@
-//! Gossip under law: everything that others may say about a handful of boots and names, and
-//! every other input.
+//! Law checker harness for gossip. Generates arbitrary messages about a few instance IDs and names,
+//! and every other kind of input.
 
 use super::{Event, Seen, Subject};
 use crate::choices::Choices;
@@ -19,50 +19,52 @@ use pico_core::routing::EndpointId;
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
 
-/// What one node's gossip meets.
+/// The simulated environment of one node's gossip state machine.
 #[derive(Default, Debug)]
 pub struct Gossip {
-    /// Consultations that nothing has come of yet.
+    /// Outgoing sync requests that are still pending.
     consults: VecDeque<(AskId, Boot)>,
-    /// Questions of others that are not answered.
+    /// Incoming sync requests that the machine has not answered yet.
     asked: Vec<AskId>,
     asks: u64,
-    /// Pings that were sent, and to where.
+    /// The pings that the machine has sent: sequence number, target and address.
     pings: VecDeque<(u64, Boot, SocketAddr)>,
-    /// What was last told of each member.
+    /// The last state that the machine reported for each member.
     told: BTreeMap<Boot, State>,
-    /// What each serves, as told change by change.
+    /// The endpoints of each member, accumulated from the changes that the machine reported.
     routes: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
 }
 
-/// Something that happens to gossip.
+/// One step of a script for the gossip state machine.
 #[derive(Debug)]
 pub enum Step {
-    /// A datagram from one of a few addresses.
+    /// A datagram arrives from one of a few addresses.
     Datagram(u16, Vec<u8>),
-    /// A ping that was sent is answered, perhaps with more.
+    /// An earlier ping is acknowledged, possibly with other messages in the same datagram.
     Ack(usize, Vec<u8>),
-    /// Another asks.
+    /// A sync request arrives from another node.
     Asked(Vec<u8>),
-    /// A consultation is answered, perhaps by another than was asked.
+    /// A pending sync request gets a response, optionally from a different instance than its
+    /// target.
     Answered(usize, Option<Boot>, Vec<u8>),
-    /// A consultation comes to nothing.
+    /// A pending sync request fails without a response.
     Unanswered(usize),
-    /// Seeds at so many addresses.
+    /// The machine receives this many seed addresses.
     Seeds(u16),
-    /// An endpoint is served by so many.
+    /// The number of local upstreams of an endpoint changes.
     Serve(&'static str, u32),
-    /// A link breaks.
+    /// The link to another node fails.
     LinkLost(Boot),
-    /// The node drains.
+    /// The node starts to drain.
     Drain,
-    /// The node leaves.
+    /// The node leaves the cluster.
     Leave,
-    /// The node sleeps for so long, whatever it wanted.
+    /// The node is suspended for this long and misses its deadlines.
     Sleep(Duration),
 }
 
-/// Bytes of a datagram or a consultation: messages about a few boots, and sometimes no messages.
+/// Generates the payload of a datagram or sync request: messages about a few instance IDs,
+/// occasionally corrupted or replaced by raw bytes.
 pub fn draw_packet(choices: &mut Choices) -> Vec<u8> {
     let mut out = BytesMut::new();
     let cluster = if choices.chance(1, 32) { "another" } else { CLUSTER };
@@ -82,7 +84,7 @@ pub fn draw_packet(choices: &mut Choices) -> Vec<u8> {
     bytes
 }
 
-/// One message about a few boots.
+/// Generates one gossip message about a small set of instance IDs.
 pub fn draw_message(choices: &mut Choices) -> Message {
     let kind = choices.below(20);
     let boot = draw_boot(choices);
@@ -162,8 +164,8 @@ fn draw_ops(choices: &mut Choices) -> Vec<Op> {
     (0..choices.below(6)).map(|_| op(choices)).collect()
 }
 
-/// A member, whose name goes with its boot most of the time: 4 is a namesake of 2, and 6 and 7
-/// are of the node itself.
+/// Generates a member record. The node ID usually follows from the instance ID, with deliberate
+/// duplicates: instances 2 and 4 share a node ID, and 6 and 7 have the ID of the node under test.
 fn draw_member(choices: &mut Choices, boot: Boot) -> Member {
     let usual = match boot.0 {
         2 | 4 => "two",
@@ -197,7 +199,7 @@ fn packet(from: Boot, messages: &[u8]) -> BytesMut {
 }
 
 impl Gossip {
-    /// A new world and its machine, in a cluster with these keys.
+    /// Creates the harness and a gossip state machine that uses the cluster keys `keys`.
     pub(super) fn with_keys(choices: &mut Choices, now: Instant, keys: Ring) -> (Self, Machine) {
         let settings = Settings {
             cluster: CLUSTER.into(),
@@ -223,7 +225,8 @@ impl Gossip {
         self.consults.remove(which.checked_rem(self.consults.len())?)
     }
 
-    /// What a node says can be read, by this one's own rules too.
+    /// Parses a packet that the node sent, and asserts that it is valid and at most `most` bytes
+    /// long.
     fn read(bytes: &[u8], most: usize) -> Vec<Message> {
         assert!(bytes.len() <= most, "{} bytes of {most}", bytes.len());
         let (envelope, messages) = wire::open(bytes).expect("what is sent can be read");
@@ -245,11 +248,11 @@ impl Subject for Gossip {
     type Wire = ();
     type Step = Step;
 
-    // One answers each message of a datagram at most once or twice, and late wakes bring all that
-    // is due.
+    // Each message in a datagram causes at most two replies, and a late tick fires all due timers
+    // at once.
     const POLLS_MAX: usize = 300;
     const DEADLINES_HOLD: bool = false;
-    // Within it everything has happened that does while nobody speaks, and is repeated.
+    // This is long enough for all periodic work of an idle node to run and repeat.
     const WAIT_MAX: Duration = Duration::from_secs(10);
 
     fn new(choices: &mut Choices, now: Instant) -> (Self, Machine) {
@@ -442,11 +445,12 @@ impl Subject for Gossip {
 pub(super) const CLUSTER: &str = "pico";
 pub(super) const ME: Boot = Boot(5);
 pub(super) const GENERATION: u64 = 10;
-/// A generation that no clock says.
+/// A generation too large for any plausible clock, which nodes must reject.
 const ABSURD: u64 = (1 << 60) - 1;
 const NAMES: [&str; 6] = ["a", "ab", "abc", "b", "web-1", "~.s.00000001.ffffffff.ci"];
 
-/// What gossip about so few holds at most; raw bytes may bring in a few boots more.
+/// Upper bounds on the gossip state for the few generated instance IDs, with headroom for IDs that
+/// raw bytes introduce.
 pub(super) const MOST: Held = Held {
     members: 40,
     gone: 40,

@@ -1,4 +1,4 @@
-//! What those who meet a worker say first.
+//! Handshakes and sample requests that the simulated peers send on new connections.
 
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
@@ -6,7 +6,8 @@ use pico_core::host::Port;
 use pico_core::id::Boot;
 use pico_core::ws;
 
-/// How `node` agrees to the tunnel that this handshake asks for; only the second one to a shortcut.
+/// Builds the response with which `node` accepts the tunnel handshake in `head`. Only the node with
+/// instance ID 2 accepts a shortcut.
 pub(super) fn agreed(head: &[u8], node: Boot) -> Vec<u8> {
     let text = String::from_utf8_lossy(head);
     let mut fields = Fields::new();
@@ -28,8 +29,8 @@ pub(super) fn agreed(head: &[u8], node: Boot) -> Vec<u8> {
     [text, named].concat().into_bytes()
 }
 
-/// The handshake of whoever connects to such a port. With a `variant`, most are about shortcuts between
-/// the first node and the second.
+/// Builds the WebSocket handshake that a peer sends to `port`. A `variant` adds a header that
+/// announces or requests shortcuts between nodes 1 and 2.
 pub(super) fn handshake(port: Port, variant: Option<usize>) -> Vec<u8> {
     let usual = if port == Port::Gossip { LINK } else { HANDSHAKE };
     let (head, field) = match variant {
@@ -41,18 +42,18 @@ pub(super) fn handshake(port: Port, variant: Option<usize>) -> Vec<u8> {
     [&head[..head.len() - 2], field.as_bytes(), b"\r\n\r\n"].concat()
 }
 
-/// How an agent asks for a tunnel.
+/// The handshake request with which an agent opens a tunnel.
 const HANDSHAKE: &[u8] = b"GET /pico/v1/listener/a HTTP/1.1\r\nHost: node\r\n\
     Authorization: Bearer a\r\nConnection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\r\n";
 
-/// How another node does.
+/// The handshake request with which another node opens a link.
 const LINK: &[u8] = b"GET /pico/v1/node HTTP/1.1\r\nHost: node\r\n\
     Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\
     X-Pico-Node: 0000000000000002\r\n\r\n";
 
-/// What clients and operators ask.
+/// Sample HTTP requests from clients and operators.
 pub(super) const REQUESTS: [&[u8]; 5] = [
     b"GET /x HTTP/1.1\r\nHost: a.example\r\nAuthorization: Bearer a\r\n\r\n",
     b"POST /x HTTP/1.1\r\nHost: a.example\r\nContent-Length: 5\r\n\r\nhello",

@@ -1,4 +1,4 @@
-//! What the worlds of all machines with sockets have in common.
+//! Helpers shared by the harnesses of state machines that own sockets.
 
 use super::tunnel::{Act, Peer};
 use crate::choices::Choices;
@@ -10,7 +10,8 @@ use pico_core::id::ConnId;
 use pico_core::server::Letter;
 use pico_core::{Instant, Limits, Outbox};
 
-/// Has the other ends of all tunnels answer, and the one that is chosen act.
+/// Runs the simulated peer of every tunnel, makes the `chosen` peer perform an operation, and
+/// returns the bytes that each peer sends.
 pub(super) fn turns<'a>(
     peers: impl Iterator<Item = (ConnId, &'a mut Peer)>,
     now: Instant,
@@ -25,17 +26,18 @@ pub(super) fn turns<'a>(
     turns.collect()
 }
 
-/// One of two values, and whether this world has shortcuts. One choice says both, so that the inputs of
-/// the corpus keep their meaning.
+/// Picks one of two values and decides whether shortcuts are enabled. Both come from one byte, so
+/// that existing fuzz corpus files keep their meaning.
 pub(super) fn pick_with_shortcuts(choices: &mut Choices, values: [usize; 2]) -> (usize, bool) {
     let byte = choices.byte();
     (values[usize::from(byte % 2)], (176..236).contains(&byte))
 }
 
-/// What windows may grow to where [`waits`] looks: who stalls has a whole one waiting.
+/// The maximum flow-control window in harnesses that call [`waits`]. It is small because a stalled
+/// connection can have a full window queued.
 pub(super) const WINDOW_MAX: usize = 256 * 1024;
 
-/// Looks whether no more waits to be written on any connection than may.
+/// Checks that the write queue of every connection is within its limit.
 pub(super) fn waits(
     machine: &impl Host,
     conns: impl Iterator<Item = ConnId>,
@@ -51,7 +53,8 @@ pub(super) fn waits(
     Ok(())
 }
 
-/// Adds an input to a hash: bytes as they are, because text takes long.
+/// Adds an input to the trace hash. Datagrams are hashed as raw bytes, because formatting them is
+/// slow.
 pub(super) fn sum_input<L: Debug + 'static>(input: &Input<L>, sum: &mut Hash) {
     match input {
         Input::Datagram { from, bytes } => {
@@ -75,7 +78,7 @@ pub(super) fn sum_input<L: Debug + 'static>(input: &Input<L>, sum: &mut Hash) {
     }
 }
 
-/// Adds an action to it.
+/// Adds an action to the trace hash.
 pub(super) fn sum_action<L: Debug + 'static>(action: &Action<L>, sum: &mut Hash) {
     match action {
         Action::Datagram { to, bytes } => {
@@ -98,7 +101,8 @@ pub(super) fn sum_action<L: Debug + 'static>(action: &Action<L>, sum: &mut Hash)
     }
 }
 
-/// Routes are a large table, most of it empty.
+/// Adds a message to the trace hash. For a routing table, which is large and mostly empty, only the
+/// length is hashed.
 fn sum_letter<L: Debug + 'static>(letter: &L, sum: &mut Hash) {
     match (letter as &dyn Any).downcast_ref::<Letter>() {
         Some(Letter::Routes(routes)) => sum.number(routes.len() as u64),

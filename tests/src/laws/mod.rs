@@ -1,17 +1,19 @@
-//! The seven laws, checked for any machine.
+//! The law checker: property-based tests that apply to any state machine.
 //!
-//! A [`Subject`] is the world of one machine in one small file: how to make the machine, what may
-//! happen to it (steps, decoded from [`Choices`]), and how to see what it did. [`check`] plays
-//! one script several times, in different manners, and compares:
+//! A *law* is a property that holds for every state machine, regardless of its protocol. A
+//! [`Subject`] is the test harness for one machine. It creates the machine, generates steps from
+//! [`Choices`], and records the machine's output. A *script* is a sequence of steps and waits.
+//! [`check`] runs one script several times, varying how bytes are chunked and how often the machine
+//! is ticked, and checks seven laws:
 //!
-//! 1. *determinism*: played twice in the same way, everything is the same;
-//! 2. *progress*: after `tick(now)` the deadline is later than `now`, and `poll` ends;
-//! 3. *idempotent time*: extra and early ticks, and clocks that step back, change nothing;
-//! 4. *bounds*: after each input, [`Subject::check`] finds everything within its limits;
-//! 5. *chunking*: with the peer's bytes cut anywhere and the outbox taken in any pieces, the
-//!    machine is seen to do the same;
-//! 6. *finality*: after the last action nothing moves it any more;
-//! 7. *totality*: nothing panics, so a panic fails the test by itself.
+//! 1. *Determinism*: two runs with the same inputs produce identical results.
+//! 2. *Progress*: after `tick(now)` the deadline is later than `now`, and `poll` eventually returns
+//!    `None`.
+//! 3. *Idempotent time*: extra ticks, early ticks and a clock that steps back have no effect.
+//! 4. *Bounds*: after each input, [`Subject::check`] finds all resources within their limits.
+//! 5. *Chunking*: the observable behavior is the same however reads and writes are split.
+//! 6. *Finality*: after its final action, the machine emits no actions and has no deadline.
+//! 7. *Totality*: no input causes a panic. This needs no check, because a panic fails the test.
 
 pub mod agent;
 pub mod bench;
@@ -37,39 +39,41 @@ use core::time::Duration;
 use pico_core::{Dice, Instant, Machine, Outbox, Seed};
 use play::Play;
 
-/// One machine's world: its caller and its peers.
+/// The test harness for one state machine. It simulates the machine's caller and peers.
 ///
-/// A subject may keep a model of what the machine is doing, so that it never makes a documented
-/// caller error; the model learns from [`observe`](Self::observe) only.
+/// A subject may keep a model of the machine's state, so that it never violates the machine's
+/// documented preconditions. The model must learn about the machine only through
+/// [`observe`](Self::observe).
 pub trait Subject: Sized {
-    /// The machine under law.
+    /// The state machine under test.
     type Machine: Machine<Input: Debug, Action: Debug>;
-    /// Names a byte stream; `()` for a machine of one connection.
+    /// Identifies a byte stream. A machine with a single connection uses `()`.
     type Wire: Copy + Ord + Debug;
-    /// Something that happens, in the terms of this subject.
+    /// One step of a script for this subject.
     type Step: Debug;
 
-    /// `poll` reaches `None` within so many calls after any one input.
+    /// The maximum number of actions that `poll` may return after a single input.
     const POLLS_MAX: usize = 1024;
-    /// Whether extra ticks leave the deadline where it is, to the nanosecond. Not so for parents
-    /// whose [`Agenda`](pico_core::Agenda) forgets lazily.
+    /// Whether extra ticks must leave the deadline exactly unchanged. False for machines whose
+    /// timer queue ([`Agenda`](pico_core::Agenda)) removes stale entries lazily.
     const DEADLINES_HOLD: bool = true;
-    /// Whether it offers no bytes after its last action. Not so for machines of one connection,
-    /// which their parents drop.
+    /// Whether the outbox must be empty after the final action. False for single-connection
+    /// machines that rely on their parent to drop them.
     const ENDS_SILENT: bool = false;
-    /// The most steps of one script.
+    /// The maximum number of steps and waits in a script.
     const STEPS_MAX: usize = 64;
-    /// How long one script may wait in all. Whoever has much to do while nothing happens is held
-    /// up by long waits.
+    /// The maximum total duration of a script's waits. Long waits slow down the tests of machines
+    /// that do periodic work while idle.
     const WAIT_MAX: Duration = Duration::MAX;
 
-    /// A new world and its machine.
+    /// Creates the harness and the machine under test.
     fn new(choices: &mut Choices, now: Instant) -> (Self, Self::Machine);
 
-    /// The next step of a script. Choices that are exhausted must not give endless work.
+    /// Generates the next step of a script. The step must take finite work even if `choices` is
+    /// exhausted.
     fn draw(choices: &mut Choices) -> Self::Step;
 
-    /// What `step` comes down to at this moment.
+    /// Translates `step` into events for the machine, given the current state.
     fn perform(
         &mut self,
         machine: &mut Self::Machine,
@@ -77,106 +81,111 @@ pub trait Subject: Sized {
         step: &Self::Step,
     ) -> Vec<Event<Self>>;
 
-    /// Learns of an action and writes down what must be the same however bytes were cut.
+    /// Updates the model with an action of the machine, and records in `seen` the output that runs
+    /// are compared by.
     fn observe(&mut self, action: <Self::Machine as Machine>::Action, seen: &mut Seen);
 
-    /// Learns of bytes that the peer got. By default they must be the same, byte for byte.
+    /// Handles bytes that the machine wrote to a peer. By default, they must be identical in all
+    /// runs.
     fn wrote(&mut self, wire: Self::Wire, bytes: &[u8], seen: &mut Seen) {
         let _ = wire;
         seen.bytes("wire", "out", bytes);
     }
 
-    /// Called whenever `poll` has come to its end, for machines with an output of another kind.
+    /// Called whenever `poll` has returned `None`, to collect output that is neither an action nor
+    /// in an outbox.
     fn drained(&mut self, machine: &mut Self::Machine, now: Instant, seen: &mut Seen) {
         let _ = (machine, now, seen);
     }
 
-    /// The input that brings bytes.
+    /// Builds the input that delivers received bytes.
     fn received(wire: Self::Wire, bytes: BytesMut) -> <Self::Machine as Machine>::Input;
 
-    /// The input that says that no more bytes come.
+    /// Builds the input that signals the end of the stream (EOF).
     fn eof(wire: Self::Wire) -> <Self::Machine as Machine>::Input;
 
-    /// The input that says that the socket took bytes.
+    /// Builds the input that reports `count` bytes as written to the socket.
     fn sent(wire: Self::Wire, count: usize) -> <Self::Machine as Machine>::Input;
 
-    /// The wires that may have bytes to write.
+    /// Returns the streams that may have bytes to write.
     fn wires(&self) -> Vec<Self::Wire>;
 
-    /// What waits to be written.
+    /// Returns the bytes that the machine has queued for writing on `wire`.
     fn outbox(machine: &Self::Machine, wire: Self::Wire) -> Option<&Outbox>;
 
-    /// How many bytes would be taken.
+    /// Returns the machine's read capacity on `wire`, in bytes.
     fn room(machine: &Self::Machine, wire: Self::Wire) -> usize;
 
-    /// Adds an input to the hash of all that happened: as it shows itself, where that is not slow.
+    /// Adds an input to the run's trace hash. The default hashes the `Debug` output; override it
+    /// where that is slow.
     fn sum_input(input: &<Self::Machine as Machine>::Input, sum: &mut Hash) {
         sum.shown(input);
     }
 
-    /// Adds an action to it.
+    /// Adds an action to the run's trace hash.
     fn sum_action(action: &<Self::Machine as Machine>::Action, sum: &mut Hash) {
         sum.shown(action);
     }
 
-    /// Whether this action is the machine's last.
+    /// Returns whether `action` is the machine's final action.
     fn closes(action: &<Self::Machine as Machine>::Action) -> bool;
 
-    /// Looks whether everything is within its bounds, and says what is not.
+    /// Checks the bounds law, and describes the exceeded limit on failure.
     fn check(&self, machine: &Self::Machine) -> Result<(), String> {
         let _ = machine;
         Ok(())
     }
 }
 
-/// What a step comes down to.
+/// A low-level event that the checker applies to the machine. A step expands to a list of events.
 pub enum Event<S: Subject> {
-    /// The machine is told so.
+    /// Passes an input directly to the machine.
     Input(<S::Machine as Machine>::Input),
-    /// The peer sends these bytes: they arrive in whatever pieces, as far as there is room.
+    /// The peer sends bytes. The checker delivers them in arbitrary chunks while the machine has
+    /// read capacity.
     Bytes(S::Wire, Vec<u8>),
-    /// The peer sends its FIN, behind all its bytes.
+    /// The peer sends a FIN, which arrives after all its bytes.
     Eof(S::Wire),
-    /// The socket takes nothing from now on, or everything again.
+    /// The socket stops accepting writes (`true`) or resumes (`false`).
     Stall(S::Wire, bool),
-    /// The stalled socket takes up to so many bytes.
+    /// The socket accepts up to this many bytes, even if it is stalled.
     Take(S::Wire, usize),
-    /// The machine is woken so much later than now, whatever it wanted.
+    /// Ticks the machine this long after the current time, skipping any earlier deadline.
     Sleep(Duration),
 }
 
-/// One move of a script.
+/// One entry of a script: a wait or a step.
 #[derive(Debug)]
 enum Move<T> {
     Wait(Duration),
     Step(T),
 }
 
-/// A law that does not hold, and how that was seen.
+/// A violation of a law, with the script that caused it.
 #[derive(Debug)]
 pub struct Violation {
-    /// Which.
+    /// The law that was violated.
     pub law: Law,
-    /// What was seen.
+    /// A description of the violation.
     pub detail: String,
-    /// The script, move by move, up to the moment when it was seen.
+    /// The script's entries, up to the one at which the violation was detected.
     pub script: Vec<String>,
 }
 
-/// The laws that need looking at; totality is broken by a panic.
+/// The laws that are checked explicitly. A violation of totality is a panic instead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Law {
-    /// Same seed and inputs, same everything.
+    /// The same seed and inputs produce the same results.
     Determinism,
-    /// Time moves it on, and it comes to rest.
+    /// A tick handles everything that is due, and `poll` eventually returns `None`.
     Progress,
-    /// Extra and early ticks change nothing; a clock that steps back is no time passing.
+    /// Extra and early ticks have no effect, and a clock that steps back counts as no time passing.
     IdempotentTime,
-    /// Nothing exceeds its limit.
+    /// No resource exceeds its limit.
     Bounds,
-    /// Cuts do not matter.
+    /// Behavior does not depend on how reads and writes are split.
     Chunking,
-    /// The end is the end.
+    /// The machine does nothing after its final action.
     Finality,
 }
 
@@ -190,16 +199,16 @@ impl fmt::Display for Violation {
     }
 }
 
-/// In which manner a script is played.
+/// The perturbations that are applied to one run of a script.
 #[derive(Clone, Default)]
 struct Manner {
-    /// Cuts the bytes and the writes; whole without.
+    /// The RNG that splits reads and writes into chunks. With `None`, they are not split.
     cuts: Option<Dice>,
-    /// Ticks too often and lets the clock step back.
+    /// The RNG that adds extra ticks and steps the clock back. With `None`, the clock is exact.
     ticks: Option<Dice>,
 }
 
-/// Plays the script that `bytes` stand for and looks for broken laws.
+/// Decodes a script from `bytes`, runs it, and returns the first violation of a law.
 pub fn check<S: Subject>(bytes: &[u8]) -> Result<(), Box<Violation>> {
     let mut choices = Choices::new(bytes);
     let seed = Seed::from_u64(choices.long());
@@ -245,7 +254,7 @@ pub fn check<S: Subject>(bytes: &[u8]) -> Result<(), Box<Violation>> {
     Ok(())
 }
 
-/// [`check`], for a test: fails with the violation and the bytes that show it.
+/// Runs [`check`] and panics on a violation, printing the input bytes that reproduce it.
 pub fn hold<S: Subject>(bytes: &[u8]) {
     if let Err(violation) = check::<S>(bytes) {
         let hex: String = bytes.iter().fold(String::new(), |hex, b| format!("{hex}{b:02x}"));
@@ -253,7 +262,7 @@ pub fn hold<S: Subject>(bytes: &[u8]) {
     }
 }
 
-/// The hash of everything that happened in one move.
+/// The trace hash of a run after each entry of the script.
 type Sums = Vec<Hash>;
 
 fn differing<T: PartialEq>(left: &[T], right: &[T]) -> Option<usize> {
@@ -261,7 +270,7 @@ fn differing<T: PartialEq>(left: &[T], right: &[T]) -> Option<usize> {
     common.or_else(|| (left.len() != right.len()).then(|| left.len().min(right.len())))
 }
 
-/// A line of bearable length.
+/// Truncates a long line for a failure message.
 fn shorten(line: &str) -> String {
     const MAX: usize = 400;
     if line.chars().count() <= MAX {

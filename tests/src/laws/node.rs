@@ -1,5 +1,5 @@
-//! The control plane of a node under law: other nodes, of which a few boots and names are spoken,
-//! its workers, and those whom it consults.
+//! Law checker harness for a node's control plane. Simulates the node's workers, and other nodes
+//! that gossip about a few instance IDs and answer sync requests.
 
 use super::gossip::{CLUSTER, GENERATION, ME, MOST, addr};
 use super::wires::wires_of_host;
@@ -27,31 +27,32 @@ mod step;
 
 pub use step::{Reply, Step};
 
-/// Whom a node meets.
+/// The simulated environment of the node under test.
 #[derive(Debug)]
 pub struct Node {
-    /// What it dials, and to whom.
+    /// Pending connection attempts and their addresses.
     dialing: Vec<(ConnId, SocketAddr)>,
-    /// Whom it consults.
+    /// Open connections for outgoing sync requests.
     consults: Vec<(ConnId, SocketAddr)>,
-    /// Look-ups without an answer.
+    /// Pending DNS lookups.
     asks: VecDeque<AskId>,
-    /// Pings that were sent, and to where.
+    /// The pings that the node has sent: sequence number, target and address.
     pings: VecDeque<(u64, Boot, SocketAddr)>,
-    /// Tunnels of its workers.
+    /// The tunnels that the simulated workers hold.
     tunnels: Vec<(EndpointId, Place)>,
     ids: ConnIds,
-    /// Consultations by others so far, and those that are not answered.
+    /// The number of incoming sync requests so far. `open` holds the unanswered ones.
     asked: u64,
     open: BTreeSet<ConnId>,
-    /// Calls so far that a worker knew no upstream for, and those that were not given back.
+    /// The number of calls that workers have passed to the node for lack of an upstream. `sought`
+    /// holds the calls that the node has not returned yet.
     serial: u64,
     sought: BTreeSet<u64>,
-    /// Who the workers were told the others are.
+    /// The peer list that the node last sent to its workers.
     peers: BTreeSet<Boot>,
-    /// What they were told of who serves what.
+    /// The routing table that the node last sent to its workers.
     routes: Option<Arc<Routes>>,
-    /// What the verifier was told that was ended.
+    /// The revocations that the node last sent to the token verifier.
     revoked: Arc<BTreeSet<Revocation>>,
     over: bool,
 }
@@ -166,7 +167,7 @@ impl Node {
         }
     }
 
-    /// What workers hold, and what the node's own log should say of it soon.
+    /// Counts the workers' tunnels per endpoint, which the node's gossip log should soon reflect.
     fn local(&self) -> BTreeMap<EndpointId, u32> {
         let mut counts = BTreeMap::new();
         for (endpoint, _) in &self.tunnels {
@@ -176,7 +177,7 @@ impl Node {
     }
 }
 
-/// What a node says can be read, by its own rules too.
+/// Parses a gossip packet that the node sent, and asserts that it is valid.
 fn read(bytes: &[u8]) -> Vec<Message> {
     let (envelope, messages) = open(bytes).expect("what is sent can be read");
     assert_eq!(envelope, Envelope { cluster: CLUSTER, from: ME });
@@ -190,7 +191,7 @@ fn packet(from: Boot, messages: &[u8]) -> BytesMut {
     out
 }
 
-/// A response with this body.
+/// Builds an HTTP response of the kind `reply` with the given body.
 fn response(reply: Reply, body: &[u8]) -> Vec<u8> {
     let len = body.len();
     let mut out = match reply {
@@ -216,7 +217,7 @@ impl Subject for Node {
 
     const DEADLINES_HOLD: bool = false;
     const ENDS_SILENT: bool = true;
-    // Its gossip is looked at alone for longer.
+    // Short scripts are enough here, because the gossip harness tests gossip over longer periods.
     const WAIT_MAX: Duration = Duration::from_secs(6);
     const STEPS_MAX: usize = 24;
 
@@ -322,7 +323,8 @@ impl Subject for Node {
     fn observe(&mut self, action: Action<Letter>, seen: &mut Seen) {
         match &action {
             Action::Write(_) | Action::Read(_) | Action::Finish(_) => seen.exact(&action),
-            // They are held against what they should be after each step.
+            // Only the length is recorded here, because `check` verifies the routes after each
+            // step.
             Action::Letter { to, letter: Letter::Routes(routes) } => {
                 seen.event("actions", &(to, "routes", routes.len()));
             }
@@ -416,7 +418,8 @@ impl Subject for Node {
         if held != meant {
             return Err(format!("routes are {held:?}, and should be {meant:?}"));
         }
-        // What its own log says was so a moment ago.
+        // The node's own gossip log may lag behind its tunnels, so check only that each weight is a
+        // valid quantized value.
         let own = gossip.directory(ME).into_iter().flat_map(Replica::iter);
         let wrong = |weight: u8| weight_of(u32::from(weight)) != weight;
         if let Some((endpoint, weight)) = own.into_iter().find(|(_, weight)| wrong(*weight)) {

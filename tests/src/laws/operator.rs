@@ -1,4 +1,5 @@
-//! An operator of a worker under law: what is asked, and what the rest of the node says to it.
+//! The status API part of the worker harness: operators' queries, and the partial results that the
+//! rest of the node returns to the worker.
 
 use crate::choices::Choices;
 use pico_core::Reason;
@@ -12,18 +13,18 @@ use pico_core::server::status::{
 use pico_core::server::{Letter, LinkState, Worker as Machine};
 use std::time::Duration;
 
-/// What is said to a question that the worker has asked.
+/// The kind of reply that the worker gets to a status query.
 #[derive(Clone, Copy, Debug)]
 pub enum Said {
-    /// What the other worker has to say.
+    /// The other worker's partial result.
     Worker,
-    /// What the node has to say, of so many workers.
+    /// The node's partial result, which states that the node has this many workers.
     Node(u16),
-    /// What the node has to say to another question.
+    /// A partial result from the node that belongs to a different query.
     Beside,
-    /// What another node has said.
+    /// An HTTP response from another node.
     Other,
-    /// There will be no answer.
+    /// An error: the requested node is unknown.
     Refused,
 }
 
@@ -37,7 +38,7 @@ pub(super) fn draw_said(choices: &mut Choices) -> Said {
     }
 }
 
-/// The letter that says it.
+/// Builds the message that carries a reply to `inquiry`.
 pub(super) fn said(inquiry: &Inquiry, said: Said, other: WorkerId, node: Boot) -> Letter {
     let part = match said {
         Said::Worker => Part::Worker(other, of_worker(&inquiry.query, other, node)),
@@ -49,7 +50,7 @@ pub(super) fn said(inquiry: &Inquiry, said: Said, other: WorkerId, node: Boot) -
     Letter::Reported(inquiry.ask, Box::new(part))
 }
 
-/// The other worker asks, for an operator of its own.
+/// Builds a status query that the other worker sends on behalf of its own operator.
 pub(super) fn asks(which: usize, serial: u64, by: WorkerId) -> Letter {
     let after = Some("a:0:1".to_owned());
     let queries = [
@@ -133,7 +134,7 @@ fn of_node(query: &Query, node: Boot) -> NodePart {
     }
 }
 
-/// Whether what an operator is told is what became of the requests, and of the connections.
+/// Checks that the worker's metrics match its actual request, call and connection counts.
 pub(super) fn agree(machine: &Machine) -> Result<(), String> {
     let tally = machine.tally();
     let requests = &tally.requests;
@@ -162,7 +163,8 @@ pub(super) fn agree(machine: &Machine) -> Result<(), String> {
     Ok(())
 }
 
-/// What operators ask, and other nodes for theirs.
+/// Sample status and metrics requests. The first eight come from operators, and the last two are
+/// forwarded by other nodes.
 pub(super) const QUESTIONS: [&[u8]; 10] = [
     b"GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n",
     b"GET /metrics HTTP/1.1\r\nHost: node\r\nAccept: application/openmetrics-text\r\n\r\n",

@@ -1,4 +1,4 @@
-//! Plays one script in one manner.
+//! Runs one script against a state machine, with one set of perturbations.
 
 use super::{Event, Law, Manner, Move, Seen, Subject, Sums, Violation};
 use crate::choices::Choices;
@@ -9,16 +9,16 @@ use core::time::Duration;
 use pico_core::{Dice, Instant, Machine};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When scripts begin: late enough that the clock can step back.
+/// The start time of every script. It is far enough from zero for the clock to step back.
 const START: Instant = Instant::from_nanos(1_000_000_000_000);
 
-/// More wake-ups than this in one wait are no progress.
+/// The maximum number of wake-ups in one wait. More violate the progress law.
 const WAKES_MAX: usize = 10_000;
 
-/// So many wake-ups at the beginning of a wait have extra ticks, and then one of as many.
+/// Extra ticks are added to the first `EAGER` wake-ups of a wait, and then to one in every `EAGER`.
 const EAGER: usize = 16;
 
-/// One script being played, and in the end what came of it.
+/// The state and results of one run of a script.
 pub(super) struct Play<S: Subject> {
     world: S,
     machine: S::Machine,
@@ -27,28 +27,28 @@ pub(super) struct Play<S: Subject> {
     coming: BTreeMap<S::Wire, Coming>,
     stalled: BTreeSet<S::Wire>,
     closed: bool,
-    /// Whether it is ticked too often just now, if the manner is so: in a long wait most wake-ups
-    /// are like the one before.
+    /// Whether the current wake-up gets extra ticks, in a run that adds them. Most wake-ups in a
+    /// long wait are alike, so only a sample gets them.
     eager: bool,
     sum: Hash,
-    /// Whether anything came or went that can be cut.
+    /// Whether any read or write was long enough to be split into chunks.
     pub(super) could_cut: bool,
-    /// What was seen.
+    /// The machine's recorded output.
     pub(super) seen: Seen,
-    /// After each move, the hash of all that happened.
+    /// The trace hash after each entry of the script.
     pub(super) sums: Sums,
-    /// After each move, the deadline.
+    /// The machine's deadline after each entry of the script.
     pub(super) deadlines: Vec<Option<Instant>>,
 }
 
-/// What the peer sent and the machine has not taken yet.
+/// Data that the peer has sent and the machine has not read yet.
 #[derive(Default)]
 struct Coming {
     bytes: BytesMut,
     fin: Fin,
 }
 
-/// How far the peer's FIN has come.
+/// The delivery state of the peer's FIN.
 #[derive(Default, PartialEq)]
 enum Fin {
     #[default]
@@ -138,7 +138,7 @@ impl<S: Subject> Play<S> {
         }
     }
 
-    /// Lets bytes through, in and out, until nothing moves.
+    /// Performs reads and writes until no more bytes can move.
     fn flow(&mut self) -> Played<()> {
         loop {
             let read = self.read()?;
@@ -153,7 +153,7 @@ impl<S: Subject> Play<S> {
         }
     }
 
-    /// Brings one piece of what is coming; says whether any moved.
+    /// Delivers one chunk of pending data, or a FIN. Returns whether anything was delivered.
     fn read(&mut self) -> Played<bool> {
         let wires: Vec<S::Wire> = self.coming.keys().copied().collect();
         for wire in wires {
@@ -173,7 +173,7 @@ impl<S: Subject> Play<S> {
             self.could_cut |= coming.bytes.len() > 1;
             let count = piece(&mut self.manner.cuts, coming.bytes.len());
             let bytes = BytesMut::from(&coming.bytes.split_to(count)[..]);
-            // As they are, because text takes long.
+            // Hash the raw bytes, because formatting them is slow.
             self.sum.shown(&wire);
             self.sum.bytes(&bytes);
             self.tell(S::received(wire, bytes))?;
@@ -182,7 +182,7 @@ impl<S: Subject> Play<S> {
         Ok(false)
     }
 
-    /// Takes up to `most` bytes of the outbox, and says so to the machine.
+    /// Writes up to `most` bytes from the outbox, and reports them to the machine as sent.
     fn write(&mut self, wire: S::Wire, most: usize) -> Played<()> {
         let mut left = most;
         loop {
@@ -227,7 +227,7 @@ impl<S: Subject> Play<S> {
         Err((Law::Progress, format!("{WAKES_MAX} wake-ups within {span:?}")))
     }
 
-    /// Ticks before anything is due, if the manner is so.
+    /// Adds random ticks before `next`, if this run uses extra ticks.
     fn tick_between(&mut self, next: Instant) -> Played<()> {
         let Some(dice) = self.manner.ticks.as_mut().filter(|_| self.eager) else { return Ok(()) };
         let gap = next.as_nanos() - self.now.as_nanos();
@@ -265,7 +265,7 @@ impl<S: Subject> Play<S> {
         self.drain()
     }
 
-    /// The time that a clock shows which steps back, if the manner is so.
+    /// Returns `now`, or a slightly earlier time if this run steps the clock back.
     fn earlier(&mut self, now: Instant) -> Instant {
         match &mut self.manner.ticks {
             Some(dice) => {
@@ -294,7 +294,8 @@ impl<S: Subject> Play<S> {
         if let (true, Some(due)) = (self.closed, self.machine.deadline()) {
             return Err((Law::Finality, format!("a deadline at {due:?} after the last action")));
         }
-        // Ticked more, it has done the same, or breaks a law by that.
+        // Skip the bounds check in a run with extra ticks. That run either behaves like the plain
+        // run, which was checked, or violates another law.
         if self.manner.ticks.is_some() {
             return Ok(());
         }
@@ -302,7 +303,7 @@ impl<S: Subject> Play<S> {
     }
 }
 
-/// How much of `len` bytes passes at once.
+/// Returns the size of the next chunk of `len` pending bytes.
 fn piece(cuts: &mut Option<Dice>, len: usize) -> usize {
     let Some(dice) = cuts else { return len };
     dice.piece(len)

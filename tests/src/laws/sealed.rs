@@ -1,5 +1,5 @@
-//! Gossip under law, in a cluster with keys: everything that others may say, sealed as it should
-//! be or in every other way, and again.
+//! Law checker harness for encrypted gossip. Generates arbitrary messages and delivers them
+//! correctly encrypted, corrupted, under the wrong key, or replayed.
 
 use super::gossip::{CLUSTER, Gossip, ME, Step as Said};
 use super::{Event, Seen, Subject};
@@ -17,33 +17,34 @@ use pico_core::id::Boot;
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::BTreeMap;
 
-/// What one node's gossip meets.
+/// The simulated environment of a gossip state machine that uses cluster keys.
 pub struct Sealed {
     gossip: Gossip,
-    /// Those of the others, and of strangers with other keys or another cluster.
+    /// The encryption state of each simulated sender, including senders with a different key or
+    /// cluster name.
     seals: BTreeMap<(Boot, Stranger), Seal>,
     openers: Openers,
-    /// What has been sent to the node.
+    /// The datagrams delivered so far, kept for replays.
     sent: Vec<Bytes>,
 }
 
-/// Something that happens to it.
+/// One step of a script: a gossip step, and how its datagram is encrypted.
 #[derive(Debug)]
 pub struct Step {
     said: Said,
     how: How,
 }
 
-/// How a datagram is sealed.
+/// How a datagram is encrypted or corrupted before delivery.
 #[derive(Clone, Copy, Debug)]
 enum How {
     For(Boot),
     By(Stranger),
-    /// One byte is another.
+    /// Flips bits in one byte of the encrypted datagram.
     Altered(usize, u8),
     CutTo(usize),
     Plain,
-    /// Not this one, but one that was sent before.
+    /// Replays an earlier datagram instead of sending this one.
     Again(usize),
 }
 
@@ -54,7 +55,7 @@ enum Stranger {
     OtherCluster,
 }
 
-/// The ring of the node: two keys, of which others may use either.
+/// Returns the node's key ring. Peers may use either of its two keys.
 pub(super) fn ring() -> Ring {
     [Key::new([1; 32]), Key::new([2; 32])].into_iter().collect()
 }
@@ -106,10 +107,10 @@ impl Sealed {
     }
 }
 
-/// Those who open what the node seals, whoever of those that these worlds know it is for.
+/// Decrypts the node's datagrams by trying each simulated peer as the recipient.
 struct Openers {
     seals: Vec<Seal>,
-    /// Who opened what was sent last to each address: most likely it is the same one again.
+    /// The recipient of the last datagram to each address, which is tried first.
     last: BTreeMap<SocketAddr, usize>,
 }
 
@@ -120,7 +121,8 @@ impl Openers {
         Self { seals, last: BTreeMap::new() }
     }
 
-    /// What is in a datagram, as if it had not been sealed.
+    /// Decrypts a datagram and converts it to the unencrypted format. Returns `None` if no
+    /// simulated peer is its recipient.
     fn open(&mut self, to: SocketAddr, bytes: &Bytes) -> Option<Bytes> {
         assert!(bytes.len() <= DATAGRAM_MAX, "{} bytes", bytes.len());
         assert_eq!(bytes.first(), Some(&SEALED));
@@ -153,7 +155,7 @@ impl Subject for Sealed {
 
     const POLLS_MAX: usize = Gossip::POLLS_MAX;
     const DEADLINES_HOLD: bool = Gossip::DEADLINES_HOLD;
-    // What comes of much that is said is looked at without seals.
+    // Short scripts are enough here, because the unencrypted harness tests long message sequences.
     const WAIT_MAX: Duration = Duration::from_secs(1);
     const STEPS_MAX: usize = 12;
 
@@ -247,5 +249,5 @@ impl Subject for Sealed {
     }
 }
 
-/// Those for whom the node may seal something.
+/// The instance IDs for which the node may encrypt a datagram.
 const BOOTS: [u64; 6] = [0, 2, 3, 4, 6, 7];

@@ -1,14 +1,14 @@
-//! What can be seen of a machine, cuts aside.
+//! Records a state machine's output in a form that does not depend on chunking.
 
 use super::shorten;
 use core::fmt::Debug;
 use std::collections::BTreeMap;
 
-/// What was seen of a machine: events, bytes and counts in several lanes.
+/// The recorded output of a state machine: events, bytes and counts, in named lanes.
 ///
-/// Order matters within a lane and not between lanes: whether bytes went out before or after a
-/// head came in depends on how they were cut, rightly. Neighbouring bytes, or counts, of the same
-/// name are one.
+/// Order is compared within a lane but not between lanes. For example, whether bytes are written
+/// before or after a request head is parsed may legitimately depend on chunking. Adjacent bytes or
+/// counts with the same name are merged.
 #[derive(Default, Debug)]
 pub struct Seen {
     lanes: BTreeMap<String, Vec<Entry>>,
@@ -22,12 +22,12 @@ enum Entry {
 }
 
 impl Seen {
-    /// Something happened.
+    /// Records an event.
     pub fn event(&mut self, lane: &str, what: &impl Debug) {
         self.lane(lane).push(Entry::Event(format!("{what:?}")));
     }
 
-    /// Bytes of a stream passed.
+    /// Records bytes of the stream `name`.
     pub fn bytes(&mut self, lane: &str, name: &str, bytes: &[u8]) {
         if bytes.is_empty() {
             return;
@@ -38,12 +38,13 @@ impl Seen {
         }
     }
 
-    /// A packet passed, whole. What is said of it tells where.
+    /// Records a whole packet, which is never merged with the preceding entry. `what` identifies
+    /// its destination.
     pub fn packet(&mut self, lane: &str, what: &impl Debug, bytes: &[u8]) {
         self.lane(lane).push(Entry::Bytes(format!("{what:?}"), bytes.to_vec()));
     }
 
-    /// So much more of something.
+    /// Records an increment of the counter `name`.
     pub fn count(&mut self, lane: &str, name: &str, count: usize) {
         let count = count as u64;
         match self.lane(lane).last_mut() {
@@ -52,22 +53,24 @@ impl Seen {
         }
     }
 
-    /// Something happened that may depend on how bytes were cut, but on nothing else.
+    /// Records an event that may depend on chunking. It is compared only between runs with the same
+    /// chunking.
     pub fn exact(&mut self, what: &impl Debug) {
         self.event(EXACT, what);
     }
 
-    /// Bytes passed, in pieces that may depend on how others were cut, but on nothing else.
+    /// Records bytes whose content or boundaries may depend on chunking. They are compared only
+    /// between runs with the same chunking.
     pub fn exact_bytes(&mut self, what: &impl Debug, bytes: &[u8]) {
         self.packet(EXACT, what, bytes);
     }
 
-    /// Forgets what may depend on cuts.
+    /// Discards the entries that may depend on chunking.
     pub(super) fn forget_exact(&mut self) {
         self.lanes.remove(EXACT);
     }
 
-    /// Where `other` first differs, in words.
+    /// Describes the first difference from `other`, if any. `me` and `you` label the two runs.
     pub fn difference(&self, me: &str, other: &Self, you: &str) -> Option<String> {
         let lanes = self.lanes.keys().chain(other.lanes.keys());
         lanes.into_iter().find_map(|lane| {
@@ -99,5 +102,5 @@ impl Entry {
     }
 }
 
-/// The lane of what is not compared between plays with other cuts.
+/// The lane for output that is not compared between runs with different chunking.
 const EXACT: &str = "exactly";

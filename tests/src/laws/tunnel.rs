@@ -1,5 +1,5 @@
-//! A tunnel under law. Its peer is another tunnel, so that what it hears makes sense, most of
-//! the time; what it writes is seen by what the peer makes of it.
+//! Law checker harness for a tunnel. The peer is a second tunnel state machine, so most input is
+//! valid. The tunnel's output is compared after the peer has decoded it.
 
 use super::{Event, Seen, Subject};
 use crate::choices::{Choices, keyed};
@@ -14,7 +14,7 @@ use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A tunnel, its caller and its peer.
+/// The simulated caller and peer of the tunnel under test.
 #[derive(Debug)]
 pub struct Tunnel {
     limits: Arc<Limits>,
@@ -22,47 +22,49 @@ pub struct Tunnel {
     peer: Peer,
 }
 
-/// Something that happens to a tunnel.
+/// One step of a script for a tunnel.
 #[derive(Debug)]
 pub enum Step {
-    /// Its caller does something.
+    /// The local caller performs an operation.
     Mine(Act),
-    /// The peer's caller does something.
+    /// The peer's caller performs an operation.
     Theirs(Act),
-    /// The peer sends bytes that mean nothing.
+    /// The peer sends random bytes.
     Noise(Vec<u8>),
-    /// The peer sends its FIN.
+    /// The peer sends a FIN.
     Eof,
-    /// The socket breaks.
+    /// The connection is reset.
     Lost,
-    /// We close.
+    /// The local caller closes the tunnel.
     Close(Reason),
-    /// The socket takes nothing, or everything again.
+    /// The socket stops accepting writes (`true`) or resumes.
     Stall(bool),
 }
 
-/// What a caller can do. Which call it concerns, and how much, is bounded when it is done.
+/// An operation on one end of a tunnel. A leading `usize` selects the call. It and any byte count
+/// are reduced to valid values when the operation is performed.
 #[derive(Debug)]
 pub enum Act {
-    /// Calls, with or without a body to follow.
+    /// Opens a call. `true` means that the request has no body.
     Open(bool),
-    /// Answers a call, with or without a body to follow, or for the time being.
+    /// Sends response headers. The flags mean that the response is interim, and that it has no
+    /// body.
     Respond(usize, bool, bool),
-    /// Says so many bytes of a body, perhaps the last.
+    /// Sends up to this many body bytes. `true` ends the body.
     Data(usize, usize, bool),
     /// Ends a body with trailers.
     Trailers(usize),
-    /// Cuts a call short.
+    /// Resets a call.
     Reset(usize),
-    /// Takes so many of the bytes that came.
+    /// Consumes up to this many received bytes, which returns flow-control credit.
     Take(usize, usize),
-    /// Wants no more calls.
+    /// Starts draining the tunnel, so that the peer opens no more calls.
     Drain,
-    /// Says whether there should be a shortcut to this node.
+    /// Offers (`true`) or withdraws a shortcut to the given node.
     Shortcut(Boot, bool),
 }
 
-/// What a caller knows of its calls.
+/// The state of the calls on one end of a tunnel, as tracked by its caller.
 #[derive(Default, Debug)]
 pub(super) struct Ledger {
     calls: BTreeMap<StreamId, Call>,
@@ -70,10 +72,10 @@ pub(super) struct Ledger {
 
 #[derive(Debug)]
 pub(super) struct Call {
-    /// What we may say next.
+    /// What the caller may send next.
     pub(super) out: Out,
     pub(super) credit: usize,
-    /// Bytes that came and were not taken.
+    /// The number of bytes received but not yet consumed.
     pub(super) owed: usize,
     pub(super) sent: u64,
 }
@@ -90,12 +92,12 @@ pub(super) struct Peer {
     tunnel: Machine<u32>,
     ledger: Ledger,
     pub(super) heard: Vec<u8>,
-    /// What it did since it was last asked.
+    /// The peer's actions since they were last collected.
     pub(super) actions: Vec<Action<u32>>,
 }
 
 impl Ledger {
-    /// What `act` comes down to, if it can be done now.
+    /// Converts `act` to an input for the tunnel, or returns `None` if it is not allowed now.
     fn input(&mut self, tunnel: &Machine<u32>, act: &Act) -> Option<rpc::Input<u32>> {
         let which = match *act {
             Act::Open(end) => return tunnel.may_open().then(|| self.open(tunnel, end)),
@@ -158,7 +160,7 @@ impl Ledger {
 }
 
 impl Call {
-    /// What `act` comes down to, if it can be said now.
+    /// Converts `act` to a stream event, or returns `None` if the call's state does not allow it.
     pub(super) fn word(&mut self, act: &Act, key: u64) -> Option<Word> {
         match *act {
             Act::Respond(_, interim, end) if self.out == Out::Head => {
@@ -200,14 +202,15 @@ impl Call {
 }
 
 impl Peer {
-    /// Whoever is at the other end of a tunnel.
+    /// Creates the simulated remote end of a tunnel.
     pub(super) fn new(now: Instant, role: Role, limits: &Arc<Limits>) -> Self {
         let (me, seed) = (Identity::default(), Seed::from_u64(7));
         let tunnel = Machine::new(now, role, &me, &seed, Arc::clone(limits), Outbox::new());
         Self { tunnel, ledger: Ledger::default(), heard: Vec::new(), actions: Vec::new() }
     }
 
-    /// Lets it hear what was written and do `act`; returns what it sends.
+    /// Delivers pending bytes to the peer, performs `act`, and returns the bytes that the peer
+    /// sends.
     pub(super) fn turn(&mut self, now: Instant, act: Option<&Act>) -> Vec<u8> {
         self.tunnel.tick(now);
         let heard = std::mem::take(&mut self.heard);
@@ -369,8 +372,8 @@ impl Subject for Tunnel {
 
     fn check(&self, machine: &Self::Machine) -> Result<(), String> {
         let (len, calls) = (machine.outbox().remaining(), machine.calls());
-        // Data stops at the limit, give or take a message; answers to a peer that does not
-        // read, at four times of it.
+        // Data may exceed the outbox limit by about one message. Replies to a peer that does not
+        // read may reach four times the limit.
         let len_max = self.limits.outbox_bytes * 4 + self.limits.message_bytes * 2;
         let calls_max = self.limits.streams * 2;
         if len > len_max || calls > calls_max {
@@ -400,7 +403,8 @@ fn fields() -> Fields {
     fields
 }
 
-/// Adds a word of a call to a hash: data as they are, because text takes long.
+/// Adds a stream event to the trace hash. Data is hashed as raw bytes, because formatting it is
+/// slow.
 pub(crate) fn sum_word(stream: StreamId, word: &Word, sum: &mut Hash) {
     sum.number(stream.0);
     if let Word::Data { bytes, end } = word {
@@ -411,7 +415,7 @@ pub(crate) fn sum_word(stream: StreamId, word: &Word, sum: &mut Hash) {
     }
 }
 
-/// Writes down an action: each call has its lanes, of words and of credit.
+/// Records an action. Each call has one lane for its stream events and one for its credit.
 fn show(who: &str, action: &Action<u32>, seen: &mut Seen) {
     if let Action::Rpc(rpc::Action::Said { stream, word, tag }) = action {
         let lane = format!("{who} {stream:?}");

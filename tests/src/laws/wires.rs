@@ -1,7 +1,8 @@
-//! What [`Subject`](super::Subject)s say of their wires in the same words, as items for their
-//! implementations. `Input`, `Action` and `Machine` are those of the machine under law.
+//! Macros that implement the I/O methods of [`Subject`](super::Subject). They expect `Input`,
+//! `Action` and `Machine` to name the types of the state machine under test.
 
-/// The wires of a [`Host`](pico_core::host::Host) are its connections.
+/// Implements the I/O methods for a [`Host`](pico_core::host::Host), with one byte stream per
+/// connection.
 macro_rules! wires_of_host {
     () => {
         fn received(conn: ConnId, bytes: BytesMut) -> <Machine as pico_core::Machine>::Input {
@@ -41,8 +42,8 @@ macro_rules! wires_of_host {
     };
 }
 
-/// The one wire of a machine of one connection. All that comes is offered at once: a socket that
-/// is left unread would hold the FIN back, for longer if what came before it was cut.
+/// Implements the I/O methods for a machine with a single connection. Read capacity is ignored,
+/// because unread bytes would delay the FIN by an amount that depends on chunking.
 macro_rules! one_wire {
     () => {
         fn received((): (), bytes: BytesMut) -> Input {

@@ -1,5 +1,6 @@
-//! A worker under law: clients, agents, operators and another node connect to it, it dials that
-//! node, and another worker and its own node write to it.
+//! Law checker harness for a worker. Clients, agents, operators and another node connect to the
+//! worker, and the worker connects to that node. It also receives messages from a second worker and
+//! from its own node.
 
 use super::greet::{agreed, handshake};
 use super::hosted::{WINDOW_MAX, pick_with_shortcuts, turns, waits};
@@ -31,36 +32,36 @@ pub use step::{Said, Step};
 const ME: WorkerId = WorkerId(0);
 const OTHER: WorkerId = WorkerId(1);
 
-/// The other node, what it says when it is another run of itself, and where it is.
+/// The other node's instance ID, its instance ID after a restart, and its address.
 const NODE: Boot = Boot(2);
 const STRANGER: Boot = Boot(3);
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 8)), 8004);
 
-/// Whom a worker meets.
+/// The simulated environment of the worker under test.
 #[derive(Debug)]
 pub struct Worker {
     settings: Arc<Settings>,
     ids: ConnIds,
     conns: Vec<Conn>,
-    /// Somebody else's connection: the other worker's tunnel.
+    /// The connection ID of a tunnel that the other worker holds.
     elsewhere: ConnId,
-    /// Calls of the other worker so far.
+    /// The number of calls and queries that the other worker has made.
     serial: u64,
-    /// Calls between the workers, and the tunnel of those that began at the other.
+    /// The calls between the two workers. A call from the other worker includes its target tunnel.
     calls: BTreeMap<CallId, (Option<ConnId>, Call)>,
     routes: Routes,
     sought: Vec<PendingCall>,
-    /// Tokens that are to be verified.
+    /// Tokens that are waiting for verification.
     shown: Vec<(Port, Token)>,
-    /// What operators of the worker asked.
+    /// The status queries that the worker has sent on behalf of operators.
     asked: Vec<Inquiry>,
-    /// A client has sent its FIN. It is heard of behind the bytes for which there was room, and
-    /// so is its half-close: whether a body still comes depends on cuts from then on.
+    /// Whether a client has sent a FIN. The worker sees the half-close only after reading the
+    /// preceding bytes, so from then on the delivery of a body depends on chunking.
     halved: bool,
-    /// The other node can call. Its credit depends on the pieces in which its data came, and so
-    /// does when its calls are over, which weighs in the choice of upstreams.
+    /// Whether the other node has a link on which it can make calls. Its credit depends on
+    /// chunking, and so do the completion times of its calls, which affect load balancing.
     linked: bool,
-    /// What is being dialled.
+    /// Pending connection attempts.
     dialing: Vec<ConnId>,
 }
 
@@ -68,14 +69,15 @@ pub struct Worker {
 struct Conn {
     id: ConnId,
     port: Port,
-    /// Who answers, if the worker dialled.
+    /// For an outgoing connection, the instance ID of the node that accepted it.
     dialed: Option<Boot>,
-    /// The driver still has it.
+    /// Whether the connection is still open in the driver.
     held: bool,
-    /// What came before the tunnel, and the agent's end of it.
+    /// The bytes that the worker wrote before the upgrade. After the upgrade, `agent` is the remote
+    /// end of the tunnel.
     head: Vec<u8>,
     agent: Option<tunnel::Peer>,
-    /// What that sends before anything else.
+    /// The handshake response, which the remote end sends before its first frames.
     reply: Vec<u8>,
 }
 
@@ -94,7 +96,7 @@ impl Worker {
         Some(held.swap_remove(at))
     }
 
-    /// Has all agents answer, and the one chosen act.
+    /// Runs every simulated agent, and makes the `chosen` agent perform an operation.
     fn agents(&mut self, now: Instant, chosen: Option<(usize, &Act)>) -> Vec<Event<Self>> {
         let agents = self.conns.iter_mut().filter_map(|c| Some((c.id, c.agent.as_mut()?)));
         let mut turns = turns(agents, now, chosen);
@@ -106,7 +108,8 @@ impl Worker {
         turns.into_iter().map(|(id, bytes)| Event::Bytes(id, bytes)).collect()
     }
 
-    /// Somebody asks, where such is asked.
+    /// Sends a status request to the port that serves it, or opens a connection to that port if
+    /// there is none.
     fn question(&mut self, which: usize, what: usize) -> Event<Self> {
         let bytes = QUESTIONS[what];
         let port = if what < 8 { Port::Admin } else { Port::Gossip };
@@ -118,7 +121,7 @@ impl Worker {
         }
     }
 
-    /// What became of the oldest dial.
+    /// Completes the oldest connection attempt: `node` accepts it, or it is refused.
     fn dialed(&mut self, node: Option<Boot>) -> Option<Event<Self>> {
         let conn = if self.dialing.is_empty() { None } else { Some(self.dialing.remove(0)) }?;
         let Some(node) = node else {
@@ -210,7 +213,7 @@ impl Worker {
         }
     }
 
-    /// Learns of a word that the worker says to the other.
+    /// Updates the call's state for a stream event that the worker sends to the other worker.
     fn heard(&mut self, id: CallId, word: &Word) {
         if matches!(word, Word::Request { .. }) {
             let call = Call { out: Out::Head, credit: 0, owed: 64 * 1024, sent: 0 };
@@ -245,7 +248,8 @@ impl Subject for Worker {
             replay_bytes: *choices.pick(&[64 * 1024, 4]),
             ..Limits::default()
         };
-        // What inputs of before mean must not change, so nothing more is drawn.
+        // Derive this from earlier choices, because consuming another choice would change the
+        // meaning of existing fuzz corpus files.
         let tokens = if limits.replay_bytes == 4 && limits.streams == 2 {
             vec![Port::Proxy, Port::Upstream, Port::Admin]
         } else {
@@ -450,13 +454,13 @@ impl Conn {
         Self { id, port, dialed, held: true, head, agent: None, reply: Vec::new() }
     }
 
-    /// Whether no tunnel has come of it.
+    /// Returns whether this is a client's or operator's connection that has not become a tunnel.
     fn is_clients(&self) -> bool {
         matches!(self.port, Port::Proxy | Port::Redirect | Port::Admin) && self.agent.is_none()
     }
 }
 
-/// What a token allows that ends soon.
+/// Returns the permissions of a token that allows all endpoints and expires soon.
 fn grant() -> Grant {
     Grant {
         endpoints: vec![EndpointPattern::parse("*").expect("a pattern")],
@@ -467,7 +471,7 @@ fn grant() -> Grant {
     }
 }
 
-/// An upstream at `place`.
+/// Returns an upstream of weight 1 at the target `place`.
 const fn serving(place: Place) -> routing::Upstream {
     routing::Upstream { place, weight: 1 }
 }

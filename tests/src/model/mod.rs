@@ -1,5 +1,5 @@
-//! What Pico's machines should do, said as plainly as possible: slow, whole, and written from the
-//! specifications instead of the code. Each model is held against its machine.
+//! Reference models for differential testing of Pico's state machines. The models favor simplicity
+//! over speed, and are written from the specifications instead of the code.
 
 pub mod http;
 pub mod rpc;

@@ -1,4 +1,4 @@
-//! What may happen to a node under law.
+//! The steps of the law checker's scripts for a node.
 
 use super::WORKERS;
 use crate::choices::Choices;
@@ -7,59 +7,59 @@ use crate::laws::gossip::{draw_boot, draw_messages, draw_packet};
 use core::time::Duration;
 use pico_core::id::{Boot, WorkerId};
 
-/// Something that happens to a node. A first number says to which connection.
+/// One step of a script for a node. A leading `usize` selects the connection, ping or tunnel.
 #[derive(Debug)]
 pub enum Step {
-    /// A datagram from one of a few addresses.
+    /// A datagram arrives from one of a few addresses.
     Datagram(u16, Vec<u8>),
-    /// A ping that was sent is answered, perhaps with more.
+    /// An earlier ping is acknowledged, possibly with other messages in the same datagram.
     Ack(usize, Vec<u8>),
-    /// What the node dialled is there, or is not.
+    /// The oldest connection attempt succeeds (`true`) or is refused.
     Dialed(bool),
-    /// Somebody who is consulted answers so, in the name of this boot if not in its own.
+    /// A peer responds to a sync request, optionally with another node's instance ID.
     Answer(usize, Reply, Option<Boot>, Vec<u8>),
-    /// It says something else.
+    /// A peer responds to a sync request with arbitrary bytes.
     Said(usize, Vec<u8>),
-    /// It sends FIN.
+    /// The peer sends a FIN.
     Eof(usize),
-    /// The connection breaks.
+    /// The connection is reset.
     Lost(usize),
-    /// It takes nothing, or everything again.
+    /// The peer stops reading (`true`) or resumes.
     Stall(usize, bool),
-    /// A name stands for so many addresses, or for none.
+    /// The oldest DNS lookup returns this many addresses, or fails (`None`).
     Resolved(Option<u16>),
-    /// A worker passes a consultation on.
+    /// A worker forwards an incoming sync request to the node.
     Asked(Vec<u8>),
-    /// A tunnel comes.
+    /// A worker registers a tunnel for this endpoint.
     Came(&'static str),
-    /// A tunnel goes.
+    /// A worker removes a tunnel.
     Went(usize),
-    /// A worker's link breaks.
+    /// A worker reports that its link to another node has failed.
     LinkLost(Boot),
-    /// A worker knows no upstream for a call.
+    /// A worker passes the node a call for which it has no upstream.
     Seek(&'static str),
-    /// The node is told to stop.
+    /// The node starts a graceful shutdown.
     Drain,
-    /// A worker says how many calls it had.
+    /// A worker reports how many calls were in flight when it started draining.
     Draining(u64),
-    /// A worker has no client left.
+    /// A draining worker reports that it has no clients left.
     Quiet(WorkerId),
-    /// A worker has closed everything.
+    /// A worker reports that it has closed all connections, interrupting this many calls.
     Parted(u64),
-    /// The node sleeps for so long, whatever it wanted.
+    /// The node is suspended for this long and misses its deadlines.
     Sleep(Duration),
 }
 
-/// How somebody answers a consultation.
+/// The kind of HTTP response that a simulated peer gives to a sync request.
 #[derive(Clone, Copy, Debug)]
 pub enum Reply {
-    /// As it should.
+    /// A valid response with a `Content-Length`.
     Whole,
-    /// The same, without a length before it.
+    /// A valid response with chunked encoding.
     Chunked,
-    /// With an error.
+    /// A response with status 400.
     Refusal,
-    /// With less than it said.
+    /// A response whose body is shorter than its `Content-Length`.
     Cut,
 }
 

@@ -1,4 +1,4 @@
-//! What may happen to a worker under law.
+//! The steps of the law checker's scripts for a worker.
 
 use super::{NODE, STRANGER};
 use crate::choices::Choices;
@@ -9,72 +9,73 @@ use crate::laws::tunnel::{Act, draw_act};
 use pico_core::host::Port;
 use pico_core::id::Boot;
 
-/// Something that happens to a worker. The first number says to which connection or call.
+/// One step of a script for a worker. A leading `usize` selects the connection, call or query.
 #[derive(Debug)]
 pub enum Step {
-    /// Somebody connects.
+    /// A peer connects to the given port.
     Accept(Port),
-    /// The handshake of whoever connects to such a port arrives.
+    /// A peer sends the WebSocket handshake that suits its port.
     Shake(usize),
-    /// Bytes arrive, whatever they mean.
+    /// Arbitrary bytes arrive on a connection.
     Bytes(usize, Vec<u8>),
-    /// An agent's end of a tunnel does something.
+    /// An agent performs an operation on its end of a tunnel.
     Agent(usize, Act),
-    /// A peer sends its FIN.
+    /// The peer sends a FIN.
     Eof(usize),
-    /// A socket breaks.
+    /// The connection is reset.
     Lost(usize),
-    /// A client's socket takes nothing, or everything again.
+    /// A client stops reading (`true`) or resumes.
     Stall(usize, bool),
-    /// A client's stalled socket takes some.
+    /// A stalled client reads up to this many bytes.
     Take(usize, usize),
-    /// What the worker dialled is there, with this node, or is not.
+    /// The oldest connection attempt reaches the given node, or is refused (`None`).
     Dialed(Option<Boot>),
-    /// The node says whether there is another one.
+    /// The node sends a peer list that contains the other node (`true`) or is empty.
     Peers(bool),
-    /// The node says who serves, with or without the other worker's tunnel and the other node.
+    /// The node sends a routing table. The flags add the other worker's tunnel and the other node
+    /// as upstreams.
     Routes(bool, bool),
-    /// The node gives a call back.
+    /// The node returns a call for which the worker had no upstream.
     Sought,
-    /// The verifier says whether a token is valid.
+    /// The verifier accepts (`true`) or rejects the oldest pending token.
     Verified(bool),
-    /// The other worker calls.
+    /// The other worker opens a call on one of this worker's tunnels.
     Call(usize, bool),
-    /// The other worker says something of a call.
+    /// The other worker sends a stream event on a call.
     Say(usize, Act),
-    /// An operator, or another node for its own, asks.
+    /// A status request arrives from an operator, or is forwarded by another node.
     Question(usize, usize),
-    /// The other worker does.
+    /// The other worker sends a status query.
     Inquire(usize),
-    /// Somebody says something to what the worker asked.
+    /// A reply to one of the worker's status queries arrives.
     Report(usize, operator::Said),
-    /// The node says something else.
+    /// The node sends a control message.
     Node(Said),
 }
 
-/// What the node says to its workers.
+/// A control message from the node to its workers.
 #[derive(Clone, Copy, Debug)]
 pub enum Said {
-    /// Whether the node is ready.
+    /// The node's readiness has changed.
     Ready(bool),
-    /// Have so many agents move.
+    /// Ask this many agents to reconnect, to rebalance the cluster.
     Shed(u64),
-    /// Begin to stop.
+    /// Start a graceful shutdown.
     Drain,
-    /// Stop.
+    /// Close all connections.
     Part,
-    /// Nobody needs this node any more.
+    /// The cluster has learned that this node has left.
     Left,
-    /// Other tokens are valid than before.
+    /// Verify all tokens again, because the set of valid tokens has changed.
     VerifyAgain,
     /// Close the tunnels of an endpoint.
     Disconnect,
-    /// What tokens allow at an endpoint was ended.
+    /// The tokens for an endpoint have been revoked.
     Revoked,
 }
 
 impl Step {
-    /// The next step of a script.
+    /// Generates the next step of a script.
     pub(super) fn draw(choices: &mut Choices) -> Self {
         let kind = choices.below(36);
         let which = choices.below(8);

@@ -1,4 +1,5 @@
-//! The machines, fed with a text in pieces, held against the reader of all of it.
+//! Compares the incremental HTTP/1 state machines with the reference parser, which reads the whole
+//! input at once.
 
 use super::{End, Field, Message, Reading, requests, responses};
 use crate::choices::Choices;
@@ -13,7 +14,8 @@ use std::sync::Arc;
 
 const NOW: Instant = Instant::from_nanos(1);
 
-/// Reads what `data` stands for: a text, how it is cut, and who reads it.
+/// Decodes an input, its chunking and a role (client or server) from `data`, and runs the
+/// comparison.
 pub fn read(data: &[u8]) {
     let mut choices = Choices::new(data);
     let kind = choices.byte();
@@ -31,8 +33,9 @@ pub fn read(data: &[u8]) {
     }
 }
 
-/// Holds the server machine against the reader of requests: it is given `text`, whole if `seed`
-/// is 0, and answers each request at its end.
+/// Compares the server state machine with the reference parser on the requests in `text`. Each
+/// request is answered once it is complete. `seed` selects the chunking, and 0 delivers `text`
+/// whole.
 pub fn hold_server(text: &[u8], seed: u64, limits: &Limits) {
     let must = requests(text, limits);
     let mut machine = server::Machine::new(NOW, Arc::new(limits.clone()));
@@ -44,8 +47,8 @@ pub fn hold_server(text: &[u8], seed: u64, limits: &Limits) {
     did.compare(&must, text);
 }
 
-/// Holds the client machine against the reader of responses: it asks with `method`, and is
-/// answered with `text`, then, if `fin`, with FIN.
+/// Compares the client state machine with the reference parser. The client sends a `method` request
+/// and receives `text`, followed by a FIN if `fin` is set.
 pub fn hold_client(
     text: &[u8],
     method: &str,
@@ -75,21 +78,22 @@ pub fn hold_client(
         machine.handle(NOW, client::Input::Eof);
         ask(&mut machine, &mut did);
     }
-    // A client's machine shows what it makes of version and `Connection` by being idle, or not.
+    // The client does not expose the version or keep-alive decision, except by becoming idle when
+    // the connection is reusable.
     let last = must.messages.last().filter(|last| must.end == End::Over && last.first[0] != b"101");
     assert_eq!(did.idle, last.is_some_and(|last| last.lasts), "{}\n{must:#?}", text.escape_ascii());
     did.messages.iter_mut().zip(&must.messages).for_each(|(did, must)| did.old = must.old);
     did.compare(&must, text);
 }
 
-/// What a machine made of a text.
+/// The result of parsing an input with a state machine.
 #[derive(Default, Debug)]
 struct Did {
     messages: Vec<Message>,
     refused: Option<Reason>,
     closed: bool,
     idle: bool,
-    /// Bytes that are still to come of the body of a request that offers an upgrade.
+    /// The remaining body length of a request that offers an upgrade.
     offered: Option<usize>,
 }
 
@@ -124,7 +128,7 @@ impl Did {
     }
 }
 
-/// Does what a parent does that answers every request at its end.
+/// Drives the server as a parent that answers every request once it is complete.
 fn serve(machine: &mut server::Machine, did: &mut Did) {
     loop {
         let mut answer = false;
@@ -165,7 +169,7 @@ fn serve(machine: &mut server::Machine, did: &mut Did) {
     }
 }
 
-/// Hears what a client's machine says.
+/// Polls the client state machine and records its actions.
 fn ask(machine: &mut client::Machine, did: &mut Did) {
     while let Some(action) = machine.poll() {
         match action {
@@ -196,7 +200,7 @@ fn ask(machine: &mut client::Machine, did: &mut Did) {
     }
 }
 
-/// The length of a request's body, if it has one.
+/// Returns the length of a request's body, if it declares a nonzero one.
 fn length(request: &server::Request) -> Option<usize> {
     let length = std::str::from_utf8(request.head.fields.get("content-length")?).ok()?;
     length.parse().ok().filter(|length| *length > 0)
@@ -220,7 +224,7 @@ fn list(fields: &Fields) -> Vec<Field> {
     fields.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect()
 }
 
-/// The text, cut as the seed says.
+/// Splits `text` into chunks determined by `seed`.
 fn pieces(text: &[u8], seed: u64) -> Vec<&[u8]> {
     let mut dice: Dice = Seed::from_u64(seed).roll();
     let mut pieces = Vec::new();
@@ -234,7 +238,7 @@ fn pieces(text: &[u8], seed: u64) -> Vec<&[u8]> {
     pieces
 }
 
-/// Messages that are right, or nearly so.
+/// Generates a sequence of valid and slightly malformed messages.
 fn text(choices: &mut Choices, client: bool) -> Vec<u8> {
     let mut text = Vec::new();
     while !choices.is_empty() && text.len() < 4096 {
@@ -250,7 +254,7 @@ fn text(choices: &mut Choices, client: bool) -> Vec<u8> {
     text
 }
 
-/// A message that is right.
+/// Generates a well-formed message.
 fn right(choices: &mut Choices, client: bool) -> Vec<u8> {
     let mut text = choices.pick(if client { &STATUS_LINES } else { &REQUEST_LINES }).to_vec();
     for _ in 0..choices.below(4) {
@@ -281,7 +285,7 @@ fn right(choices: &mut Choices, client: bool) -> Vec<u8> {
     text
 }
 
-/// Changes a byte, takes some away, or puts some in.
+/// Mutates `text` by replacing, removing or inserting a byte, or by truncating it.
 fn spoil(choices: &mut Choices, text: &mut Vec<u8>) {
     let at = choices.below(text.len());
     let byte = *choices.pick(b"\r\n \t:,;\"/*[]a0\0\x7f\x80");
@@ -293,7 +297,7 @@ fn spoil(choices: &mut Choices, text: &mut Vec<u8>) {
     }
 }
 
-/// The limits; small ones, so that they are met.
+/// Returns the default limits, or limits that are small enough for short inputs to reach.
 fn limits(small: bool) -> Limits {
     if !small {
         return Limits::default();
@@ -349,7 +353,7 @@ const FIELDS: [&[u8]; 18] = [
     b"X-Quoted: \"a, b\\\"\", c\r\n",
 ];
 
-/// As many options as there may be, and one more.
+/// `Connection` headers with the maximum number of options, and with one too many.
 const FEW: [u8; 213] = options();
 const MANY: [u8; 215] = options();
 

@@ -1,11 +1,11 @@
-//! What a message may lose and gain between the client and the service, and what it may not
-//! (RFC 9110, section 7.6; `spec/http.md`). Who read the messages does not matter.
+//! Checks that a proxied message changes only in permitted ways between the client and the service
+//! (RFC 9110, section 7.6, and `spec/http.md`). The messages may come from any parser.
 
 use super::framing::{self, all, elements};
 use super::{Field, Message};
 
-/// Whether `served` is the request `asked`, or the beginning of it, as it may arrive. The error
-/// says what differs.
+/// Checks that `served` is a valid forwarded form of the request `asked`, or of a prefix of it. The
+/// error describes the difference.
 pub fn request(asked: &Message, served: &Message) -> Result<(), String> {
     let [method, target] = &asked.first;
     let (authority, origin) = origin_form(method, target);
@@ -41,8 +41,8 @@ pub fn request(asked: &Message, served: &Message) -> Result<(), String> {
     body(asked, served)
 }
 
-/// Whether `got` is the response `said`, interim or final, or the beginning of it, as it may
-/// arrive.
+/// Checks that `got` is a valid forwarded form of the interim or final response `said`, or of a
+/// prefix of it.
 pub fn response(said: &Message, got: &Message) -> Result<(), String> {
     same("the status", &said.first[0], &got.first[0])?;
     let phrase: &[u8] = if said.first[1].is_ascii() { &said.first[1] } else { &[] };
@@ -67,7 +67,8 @@ pub fn response(said: &Message, got: &Message) -> Result<(), String> {
     body(said, got)
 }
 
-/// Whoever keeps trailers, and says so to whom it speaks to, has it said to the next; nobody else.
+/// Checks that `TE: trailers` is forwarded exactly if an HTTP/1.1 client sent it and listed `TE` in
+/// `Connection`.
 fn trailers_accepted(asked: &Message, served: &Message) -> Result<(), String> {
     let says = |name: &str, what: &[u8]| {
         elements(&asked.fields, name).iter().any(|one| one.eq_ignore_ascii_case(what))
@@ -80,7 +81,7 @@ fn trailers_accepted(asked: &Message, served: &Message) -> Result<(), String> {
     if right && listed == accepted { Ok(()) } else { Err("TE".into()) }
 }
 
-/// The body, and what is behind it. A body that was cut is no whole one.
+/// Compares the bodies and trailers. A truncated body must not arrive as complete.
 fn body(sent: &Message, came: &Message) -> Result<(), String> {
     if !came.whole {
         let begins = sent.body.starts_with(&came.body);
@@ -93,7 +94,7 @@ fn body(sent: &Message, came: &Message) -> Result<(), String> {
     let named = |name: &[u8]| framing::is_named(&sent.fields, name);
     let may = |(name, _): &&Field| framing::may_trail(name) && !named(name);
     let trailers: Vec<&Field> = sent.trailers.iter().filter(may).collect();
-    // They need chunks, which clients of HTTP/1.0 do not get.
+    // Trailers need chunked encoding, which HTTP/1.0 clients do not receive.
     let chunked = !all(&came.fields, "transfer-encoding").is_empty();
     if came.trailers.iter().eq(trailers) || !chunked && came.trailers.is_empty() {
         return Ok(());
@@ -101,8 +102,8 @@ fn body(sent: &Message, came: &Message) -> Result<(), String> {
     Err(format!("trailers {:?} for {:?}", came.trailers, sent.trailers))
 }
 
-/// Fields keep their names, their values and their order, but for those that need not be kept and
-/// those that `Connection` names.
+/// Checks that headers keep their names, values and order. Ignores headers that `keeps` rejects,
+/// and expects those listed in `Connection` to be removed.
 fn same_fields(sent: &Message, came: &Message, keeps: impl Fn(&str) -> bool) -> Result<(), String> {
     let options = elements(&sent.fields, "connection");
     let named: Vec<String> = options.iter().map(|option| lower(option)).collect();
@@ -116,7 +117,8 @@ fn same_fields(sent: &Message, came: &Message, keeps: impl Fn(&str) -> bool) -> 
     if must == are { Ok(()) } else { Err(format!("fields {} for {}", shown(&are), shown(&must))) }
 }
 
-/// The authority in a target of absolute form, and the target in origin form, or as asterisk.
+/// Splits a request target into its authority, if it is in absolute form, and its origin or
+/// asterisk form.
 fn origin_form(method: &[u8], target: &[u8]) -> (Option<Vec<u8>>, Vec<u8>) {
     let start = lower(target);
     let Some(scheme) = ["http://", "https://"].into_iter().find(|one| start.starts_with(one))
@@ -134,14 +136,14 @@ fn origin_form(method: &[u8], target: &[u8]) -> (Option<Vec<u8>>, Vec<u8>) {
     (Some(authority.to_vec()), origin)
 }
 
-/// Whether a field is of one hop.
+/// Returns whether `name` is a hop-by-hop header.
 fn is_of_hop(name: &str) -> bool {
     let hop = ["connection", "http2-settings", "keep-alive", "proxy-connection", "te", "upgrade"];
     let name = framing::dashed(name.as_bytes());
     hop.contains(&&*name) || name == "transfer-encoding"
 }
 
-/// Whether a field tells of the way of a request, which is what an intermediary knows best.
+/// Returns whether `name` is a forwarding header, which the proxy may set or remove.
 fn is_of_way(name: &str) -> bool {
     let name = framing::dashed(name.as_bytes());
     let told = ["forwarded", "x-real-ip", "x-request-id", "via"];
@@ -165,7 +167,7 @@ fn lower(text: &[u8]) -> String {
     String::from_utf8_lossy(text).to_ascii_lowercase()
 }
 
-/// A name, as one reads it who takes `_` for `-`.
+/// Normalizes a header name as a server would that treats `_` as `-`.
 fn plain(name: &[u8]) -> String {
     framing::dashed(name)
 }

@@ -1,24 +1,25 @@
-//! What the fields of a head say of the message.
+//! Derives a message's framing, validity and keep-alive behavior from its headers.
 
 use super::lines::is_token;
 use super::{Field, Flaws};
 use pico_core::Reason;
 
-/// Where a body ends.
+/// How the end of a message body is determined.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Framing {
-    /// There is none.
+    /// The message has no body.
     None,
-    /// There is none, and another head follows.
+    /// The message is an interim response: it has no body, and another response follows.
     Interim,
     Length(u64),
     Chunked,
     UntilFin,
-    /// Another protocol follows.
+    /// The connection switches to another protocol.
     Raw,
 }
 
-/// What a request's head says, as `spec/http.md` has it under *Heads* and *Where a body ends*.
+/// Validates a request head and returns its framing, as specified in `spec/http.md` under *Parsing
+/// the message head* and *Message framing*.
 pub(super) fn request(
     method: &[u8],
     target: &[u8],
@@ -55,7 +56,7 @@ pub(super) fn request(
     framing
 }
 
-/// What a response's head says.
+/// Validates a response head and returns its framing.
 pub(super) fn response(
     status: &[u8],
     method: &str,
@@ -69,7 +70,7 @@ pub(super) fn response(
     }
     match status {
         b"101" => {
-            // What is asked for is always the protocol `echo`.
+            // The test client only ever requests an upgrade to the protocol `echo`.
             let echo = |protocol: &Vec<u8>| {
                 protocol
                     .split(|b| *b == b'/')
@@ -92,7 +93,8 @@ pub(super) fn response(
     }
 }
 
-/// Takes out of a response what says its length once more, or beside chunks.
+/// Removes redundant framing headers from a response, such as a repeated `Content-Length` or one
+/// that accompanies `Transfer-Encoding`.
 fn one_framing(fields: &mut Vec<Field>, old: bool) {
     if matches!(all(fields, "transfer-encoding")[..], [one] if one.eq_ignore_ascii_case(b"identity"))
     {
@@ -112,7 +114,7 @@ fn one_framing(fields: &mut Vec<Field>, old: bool) {
     }
 }
 
-/// Leaves the first field of a name, with this value.
+/// Keeps only the first header called `name`, and sets its value to `value`.
 fn once(fields: &mut Vec<Field>, name: &[u8], value: &[u8]) {
     let is = |field: &Field| field.0.eq_ignore_ascii_case(name);
     let mut kept = false;
@@ -120,12 +122,13 @@ fn once(fields: &mut Vec<Field>, name: &[u8], value: &[u8]) {
     fields.iter_mut().filter(|field| is(field)).for_each(|field| field.1 = value.to_vec());
 }
 
-/// Whether the connection is kept (RFC 9112, section 9.3).
+/// Returns whether the connection is persistent (RFC 9112, section 9.3).
 pub(super) fn lasts(fields: &[Field], old: bool) -> bool {
     !has(fields, "connection", "close") && (!old || has(fields, "connection", "keep-alive"))
 }
 
-/// Whether a request offers an upgrade that may be granted, if its body allows that.
+/// Returns whether a request's headers offer an acceptable upgrade. The caller must also check the
+/// body.
 pub(super) fn offers(fields: &[Field], old: bool) -> bool {
     let h2c = elements(fields, "upgrade").into_iter().any(|protocol| {
         let name = protocol.split(|byte| *byte == b'/').next().unwrap_or_default();
@@ -134,13 +137,13 @@ pub(super) fn offers(fields: &[Field], old: bool) -> bool {
     !old && names_protocol(fields) && has(fields, "connection", "upgrade") && !h2c
 }
 
-/// A name as it looks where only letters and digits count.
+/// Normalizes a header name: lowercase, with `-` for every character that is not a letter or digit.
 pub(super) fn dashed(name: &[u8]) -> String {
     let lower = String::from_utf8_lossy(name).to_ascii_lowercase();
     lower.replace(|char: char| !char.is_ascii_alphanumeric(), "-")
 }
 
-/// Whether a field may stand behind a body, as `spec/http.md` lists it.
+/// Returns whether `spec/http.md` allows a header as a trailer.
 pub(super) fn may_trail(name: &[u8]) -> bool {
     let dashed = dashed(name);
     let hop = ["connection", "http2-settings", "keep-alive", "proxy-connection", "te"];
@@ -162,7 +165,8 @@ fn names_protocol(fields: &[Field]) -> bool {
     all(fields, "upgrade").first().is_some_and(|value| !value.is_empty())
 }
 
-/// The framing that fields ask for, if they do.
+/// Returns the framing that `Content-Length` or `Transfer-Encoding` specifies, if either is
+/// present.
 fn body(fields: &[Field], old: bool, flaws: &mut Flaws) -> Option<Framing> {
     let lengths = all(fields, "content-length");
     let codings = all(fields, "transfer-encoding");
@@ -188,7 +192,7 @@ fn body(fields: &[Field], old: bool, flaws: &mut Flaws) -> Option<Framing> {
     Some(Framing::Chunked)
 }
 
-/// What is wrong with transfer codings that are not chunked alone.
+/// Records the errors for a `Transfer-Encoding` other than plain `chunked`.
 fn coding(fields: &[Field], flaws: &mut Flaws) {
     let mut unknown = false;
     let mut odd = false;
@@ -201,7 +205,8 @@ fn coding(fields: &[Field], flaws: &mut Flaws) {
         chunked |= is_chunked;
         last = is_chunked;
     }
-    // Several codings of which all are known, or one with parameters, are no plain form either.
+    // An unknown coding before `chunked` is not implemented. Anything else is bad framing,
+    // including a repeated `chunked` or one with parameters.
     if unknown && last {
         flaws.insert(Reason::NotImplemented);
     }
@@ -210,7 +215,7 @@ fn coding(fields: &[Field], flaws: &mut Flaws) {
     }
 }
 
-/// Origin form, absolute form or asterisk (RFC 9112, section 3.2).
+/// Returns whether `target` is in origin, absolute or asterisk form (RFC 9112, section 3.2).
 fn is_target(method: &[u8], target: &[u8]) -> bool {
     if target.contains(&b'#') {
         return false;
@@ -227,7 +232,8 @@ fn is_target(method: &[u8], target: &[u8]) -> bool {
     }
 }
 
-/// A host and perhaps a port (RFC 3986, sections 3.2.2 and 3.2.3), without user information.
+/// Returns whether `authority` is a host with an optional port and no user information (RFC 3986,
+/// sections 3.2.2 and 3.2.3).
 fn is_authority(authority: &str) -> bool {
     let (host, port) = match authority.strip_prefix('[') {
         Some(literal) => match literal.split_once(']') {
@@ -253,7 +259,8 @@ fn is_authority(authority: &str) -> bool {
     named && numbered
 }
 
-/// Unreserved, percent, sub-delims without the comma.
+/// Returns whether `byte` is valid in a host name: an unreserved character, `%`, or a sub-delimiter
+/// other than the comma.
 fn is_host(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._~%!$&'()*+;=".contains(&byte)
 }
@@ -263,7 +270,7 @@ pub(super) fn all<'f>(fields: &'f [Field], name: &str) -> Vec<&'f [u8]> {
     fields.iter().filter(same).map(|(_, value)| &value[..]).collect()
 }
 
-/// Whether `Connection` says of a field that it is of one hop.
+/// Returns whether the `Connection` header marks the header `name` as hop-by-hop.
 pub(super) fn is_named(fields: &[Field], name: &[u8]) -> bool {
     let options: [&[u8]; 4] = [b"close", b"keep-alive", b"content-length", b"host"];
     let is = |one: &[u8]| one.eq_ignore_ascii_case(name);
@@ -274,7 +281,8 @@ fn has(fields: &[Field], name: &str, option: &str) -> bool {
     elements(fields, name).iter().any(|one| one.eq_ignore_ascii_case(option.as_bytes()))
 }
 
-/// The elements of the lists in all fields of a name; a comma within quotes separates nothing.
+/// Returns the comma-separated elements of all headers called `name`. Commas inside quoted strings
+/// do not separate elements.
 pub(super) fn elements(fields: &[Field], name: &str) -> Vec<Vec<u8>> {
     let mut found = Vec::new();
     for value in all(fields, name) {

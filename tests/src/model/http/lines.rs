@@ -1,23 +1,24 @@
-//! Lines, and what may stand in them.
+//! Line splitting and lexical rules for the HTTP/1 reference parser.
 
 use super::{Field, Flaws};
 use pico_core::{Limits, Reason};
 
-/// Lines up to an empty one, or as many as there are.
+/// A block of lines that ends at an empty line or at the end of the input.
 #[derive(Debug)]
 pub(super) struct Lines {
-    /// The lines, without their ends and without the empty one.
+    /// The lines, without line terminators and without the final empty line.
     pub(super) all: Vec<Vec<u8>>,
-    /// Bytes of all of it, ends and empty line too; of all the text, if it does not end.
+    /// The length in bytes, including terminators and the empty line. If there is no empty line,
+    /// the length of the whole input.
     pub(super) len: usize,
-    /// Whether the empty line is there.
+    /// Whether the terminating empty line was found.
     pub(super) ends: bool,
-    /// Whether a line ended in a bare LF.
+    /// Whether any line ended in a bare LF instead of CRLF.
     pub(super) bare: bool,
 }
 
 impl Lines {
-    /// The lines with which `text` begins.
+    /// Reads the block of lines at the start of `text`.
     pub(super) fn read(text: &[u8]) -> Self {
         let mut read = Self { all: Vec::new(), len: text.len(), ends: false, bare: false };
         let mut from = 0;
@@ -38,7 +39,8 @@ impl Lines {
         read
     }
 
-    /// Reads them as browsers read a response.
+    /// Applies the leniency that browsers apply to responses: accepts bare LFs, joins folded lines,
+    /// and removes whitespace before colons.
     pub(super) fn be_lenient(&mut self) {
         self.bare = false;
         let mut whole: Vec<Vec<u8>> = Vec::new();
@@ -58,7 +60,7 @@ impl Lines {
         self.all = whole;
     }
 
-    /// The fields that the lines hold, but for the first few.
+    /// Parses the lines as headers, skipping the first `skip` lines.
     pub(super) fn fields(
         &self,
         skip: usize,
@@ -81,7 +83,7 @@ impl Lines {
     }
 }
 
-/// A name, a colon, and a value with blanks around it.
+/// Parses a header line into its name and its value without surrounding whitespace.
 fn field(line: &[u8]) -> Option<Field> {
     let colon = line.iter().position(|byte| *byte == b':')?;
     let (name, mut value) = (&line[..colon], &line[colon + 1..]);
@@ -91,13 +93,13 @@ fn field(line: &[u8]) -> Option<Field> {
     (is_token(name) && value.iter().copied().all(is_text)).then(|| (name.to_vec(), value.to_vec()))
 }
 
-/// What stands before the first blank, and what behind all that follow it.
+/// Splits a line at its first run of spaces.
 pub(super) fn word(line: &[u8]) -> (&[u8], &[u8]) {
     let (word, rest) = line.split_at(line.iter().take_while(|byte| **byte != b' ').count());
     (word, &rest[rest.iter().take_while(|byte| **byte == b' ').count()..])
 }
 
-/// The size that a line, with its end, gives to the chunk behind it.
+/// Parses a chunk size line, including its CRLF.
 pub(super) fn chunk_size(line: &[u8], lenient: bool) -> Option<u64> {
     let mut line = line.strip_suffix(b"\r\n")?;
     if lenient {
@@ -114,7 +116,7 @@ pub(super) fn chunk_size(line: &[u8], lenient: bool) -> Option<u64> {
     u64::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }
 
-/// A byte of a field's value, or of a phrase.
+/// Returns whether `byte` is valid in a header value or reason phrase.
 pub(super) fn is_text(byte: u8) -> bool {
     byte == b'\t' || byte >= b' ' && byte != 0x7f
 }

@@ -1,7 +1,7 @@
-//! HTTP/1 messages as RFC 9112 and `spec/http.md` have them, read off a whole text at once.
+//! A reference parser for HTTP/1, written from RFC 9112 and `spec/http.md`.
 //!
-//! The reader knows no pieces, no buffers and no time. It names every flaw that a text has; which
-//! of several is told is the machine's affair, as long as it is one of them.
+//! The parser reads the whole input at once, with no buffering or timeouts. It reports every error
+//! in a message, and a state machine may report any one of them.
 
 pub mod against;
 pub mod carried;
@@ -13,55 +13,56 @@ use lines::Lines;
 use pico_core::{Limits, Reason};
 use std::collections::BTreeSet;
 
-/// What a text says.
+/// The result of parsing an input.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Reading {
-    /// The messages; of the last one the body may not be whole.
+    /// The parsed messages. The body of the last message may be incomplete.
     pub messages: Vec<Message>,
-    /// What follows them.
+    /// The parser's state after the last message.
     pub end: End,
 }
 
-/// One message.
+/// A parsed request or response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "facts that do not hang together")]
 pub struct Message {
-    /// Method and target, or status and phrase.
+    /// The method and target of a request, or the status code and reason phrase of a response.
     pub first: [Vec<u8>; 2],
-    /// Names and values.
+    /// The headers, in order.
     pub fields: Vec<Field>,
-    /// Whether it is of HTTP/1.0.
+    /// Whether the message is HTTP/1.0.
     pub old: bool,
-    /// As much of the body as there is.
+    /// The body bytes present in the input.
     pub body: Vec<u8>,
-    /// What was behind the body and may stand there.
+    /// The trailers, without those that are not allowed.
     pub trailers: Vec<Field>,
-    /// Whether body and trailers are complete.
+    /// Whether the body and trailers are complete.
     pub whole: bool,
-    /// Whether a request offers an upgrade that may be granted.
+    /// Whether the message is a request that offers an acceptable upgrade.
     pub upgrade: bool,
-    /// Whether another may follow on its connection.
+    /// Whether the connection is kept alive after this message.
     pub lasts: bool,
 }
 
-/// A name and a value.
+/// A header's name and value.
 pub type Field = (Vec<u8>, Vec<u8>);
 
-/// Every flaw that was seen.
+/// The set of all errors found in a message.
 pub type Flaws = BTreeSet<Reason>;
 
-/// What follows the messages of a text.
+/// The parser's state at the end of an input.
 #[derive(PartialEq, Eq, Debug)]
 pub enum End {
-    /// The beginning of something; if it has flaws already, they may be told, or not yet.
+    /// More input is needed. A state machine may report any of these errors now or later.
     Waits(Flaws),
-    /// It cannot be taken, for any of these.
+    /// The input must be rejected with one of these errors.
     Refused(Flaws),
-    /// The last message is the last of its connection; or a switch of protocols.
+    /// No more messages follow, because the exchange or connection has ended or the protocol was
+    /// switched.
     Over,
 }
 
-/// The requests of which `text` is the beginning, if each is answered at its end.
+/// Parses the requests in `text`, assuming that each is answered once it is complete.
 pub fn requests(text: &[u8], limits: &Limits) -> Reading {
     let mut reading = Reading { messages: Vec::new(), end: End::Over };
     let mut rest = text;
@@ -112,8 +113,8 @@ pub fn requests(text: &[u8], limits: &Limits) -> Reading {
     }
 }
 
-/// The responses of which `text` is the beginning, up to the final one, to a request with this
-/// method, which may have asked for an upgrade; `fin` says that no more comes.
+/// Parses the interim and final responses to one `method` request. `upgrade` means that the request
+/// offered an upgrade, and `fin` that the connection closed after `text`.
 pub fn responses(text: &[u8], method: &str, upgrade: bool, fin: bool, limits: &Limits) -> Reading {
     let bad = || Flaws::from([Reason::BadResponse]);
     let mut reading = Reading { messages: Vec::new(), end: End::Over };
@@ -163,8 +164,8 @@ pub fn responses(text: &[u8], method: &str, upgrade: bool, fin: bool, limits: &L
     }
 }
 
-/// A section of lines, up to its empty line, or why there is none. Where one is `lenient`, lines may
-/// end in LF alone, go on with the next, and have a blank before the colon.
+/// Reads a header or trailer section up to its empty line. `lenient` allows bare LFs, folded lines,
+/// and whitespace before the colon.
 fn section(text: &[u8], limits: &Limits, malformed: Reason, lenient: bool) -> Result<Lines, End> {
     let mut lines = Lines::read(text);
     if lenient {
@@ -185,7 +186,7 @@ fn section(text: &[u8], limits: &Limits, malformed: Reason, lenient: bool) -> Re
     }
 }
 
-/// Whether the room for a head ends within the target of a request.
+/// Returns whether the head size limit is reached within the request target.
 fn is_long_target(text: &[u8], limits: &Limits) -> bool {
     let within = text.get(..limits.head_bytes).filter(|_| text.len() > limits.head_bytes);
     within.is_some_and(|line| !line.contains(&b'\n') && line.contains(&b' '))
@@ -246,7 +247,7 @@ fn response(
         return Err(());
     }
     let lasts = framing::lasts(&fields, old) && framing != Framing::UntilFin && !doubtful;
-    // What is not ASCII in it is nothing that anybody could rely on.
+    // A reason phrase with non-ASCII bytes has no reliable meaning, so it is dropped.
     let phrase = if phrase.is_ascii() { phrase } else { &[] };
     let first = [status, phrase].map(<[u8]>::to_vec);
     let (body, trailers) = (Vec::new(), Vec::new());
@@ -255,7 +256,8 @@ fn response(
     Ok((message, framing))
 }
 
-/// Reads the body of a message. Returns what is behind it, or why nothing is.
+/// Reads a message's body and returns the remaining input. Fails if the body is incomplete or
+/// invalid.
 fn body<'t>(
     message: &mut Message,
     text: &'t [u8],
@@ -281,7 +283,7 @@ fn body<'t>(
     Ok(rest)
 }
 
-/// Reads chunks, and what is behind them.
+/// Reads a chunked body and its trailers.
 fn chunks<'t>(
     message: &mut Message,
     text: &'t [u8],

@@ -1,4 +1,5 @@
-//! What a side may be told, and what it must have been told at rest.
+//! The model's assertions: which actions a state machine may emit, and which it must have emitted
+//! once the tunnel is idle.
 
 use super::{Call, Item, Model};
 use pico_core::head::ResponseHead;
@@ -6,7 +7,7 @@ use pico_core::rpc::{Action, Reset, Word};
 use pico_core::{Instant, Reason};
 
 impl Model {
-    /// The machine of `side` tells its user something, `now`.
+    /// Checks and records an action that the state machine of `side` emits at `now`.
     pub fn told(&mut self, side: usize, now: Instant, action: Action<u64>) {
         assert!(!self.sides[side].closed, "side {side} is told {action:?} behind the end");
         match action {
@@ -78,7 +79,7 @@ impl Model {
         }
     }
 
-    /// `side` is told words of the other.
+    /// Checks that the items delivered to `side` are the next items that its peer sent.
     fn words(&mut self, side: usize, id: u64, items: impl Iterator<Item = Item>) {
         let call = self.call(id);
         assert!(!call.over[side], "call {id} goes on behind its end");
@@ -92,7 +93,7 @@ impl Model {
         call.look(side);
     }
 
-    /// `side` may say more of a call.
+    /// Checks and records flow-control credit that `side` receives for a call.
     fn credit(&mut self, side: usize, id: u64, count: usize) {
         let limits = std::sync::Arc::clone(&self.sides[1 - side].limits);
         let call = self.call(id);
@@ -106,7 +107,8 @@ impl Model {
         line.allowed += count;
         let open = line.allowed - line.taken;
         assert!(open <= limits.window_bytes_max, "{open} bytes are open on call {id}");
-        // Credit for the answer to an abandoned call cannot be spent: that ends with the answer's head.
+        // Exclude abandoned calls. Their response credit cannot be spent, because they end with the
+        // response headers.
         let open_calls = self.calls.values().filter(|c| !c.over[side] && !c.is_undelivered());
         let all: usize = open_calls.map(|c| c.lines[side].allowed - c.lines[side].taken).sum();
         assert!(all <= limits.tunnel_bytes, "{all} bytes are open towards side {}", 1 - side);
@@ -142,14 +144,14 @@ impl Model {
         }
     }
 
-    /// `side` shows that the tunnel is over, for a reason.
+    /// Checks that `side` has a valid cause to report the tunnel as closed with `reason`.
     fn ends(&mut self, side: usize, now: Instant, reason: Reason) {
-        // The other may have been the first, and have said so in its close frame.
+        // The peer may have timed out first and sent that reason in its close frame.
         let either = [0, 1].into_iter().any(|side| self.is_late(side, now));
         let late = reason == Reason::HeartbeatTimeout && either;
         let state = &mut self.sides[side];
         if let Some(why) = state.ending {
-            // A tunnel may have lost patience before, and be closing its WebSocket.
+            // The tunnel may have timed out earlier and still be closing its WebSocket.
             assert!(reason == why || late, "side {side} ends otherwise than it began to");
             return;
         }
@@ -157,7 +159,8 @@ impl Model {
         state.ending = Some(reason);
     }
 
-    /// Time has passed, and both machines know: they have lost patience if they must.
+    /// Checks that each side has closed the tunnel if its timeout has expired. Both machines must
+    /// have been ticked up to `now`.
     pub fn check_time(&self, now: Instant) {
         for (at, side) in self.sides.iter().enumerate() {
             let late = now >= side.patience().1;
@@ -165,7 +168,7 @@ impl Model {
         }
     }
 
-    /// Nothing is on its way any more, and both sides were told everything.
+    /// Checks that everything sent was delivered. Call this only when no bytes are in flight.
     pub fn check_rest(&self) {
         assert!(self.sides.iter().all(|side| side.ending.is_none()), "this is no rest");
         for at in [0, 1] {
@@ -195,7 +198,7 @@ impl Model {
         }
     }
 
-    /// A sender never waits for ever, if its receiver takes what came.
+    /// Checks that a sender cannot be starved of credit while its receiver consumes the data.
     fn check_credit(&self, id: u64, call: &Call) {
         for side in [0, 1] {
             let window = self.sides[1 - side].limits.window_bytes;
@@ -214,13 +217,15 @@ impl Model {
 }
 
 impl Call {
-    /// Whether `side` has said all and wants no more: which is a good end of the call.
+    /// Returns whether `side` has sent its whole message and then reset the call with `Closed`,
+    /// which is a normal end.
     fn is_sated(&self, side: usize) -> bool {
         let sated = Reset { reason: Reason::Closed, started: true };
         self.resets[side] == Some(sated) && self.lines[side].said.last() == Some(&Item::End)
     }
 
-    /// Whether its caller has abandoned it, and the callee has neither taken all nor answered.
+    /// Returns whether the caller has abandoned the call, while the callee has neither consumed the
+    /// whole request nor responded.
     fn is_undelivered(&self) -> bool {
         let callee = 1 - self.caller;
         let answered = self.lines[callee].said.iter().any(|item| matches!(item, Item::Final(_)));

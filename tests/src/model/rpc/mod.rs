@@ -1,9 +1,11 @@
-//! The calls of one tunnel, as `spec/rpc.md` has them: what each side said of each call, word by
-//! word and byte by byte, and how much of it the other has heard.
+//! A reference model of the calls on one tunnel, written from `spec/rpc.md`. It tracks every header
+//! and byte that each side has sent on each call, and how much the other side has received.
 //!
-//! The model hears of everything that either user says and is told. It panics with a sentence as
-//! soon as somebody is told what was not said, or not yet, or twice; and, once the tunnel is at
-//! rest, if something that was said was not told.
+//! The model observes all inputs and actions of both state machines. It panics if a machine
+//! delivers something that was not sent, or delivers it out of order or twice. Once the tunnel is
+//! idle, it also panics if something that was sent has not been delivered.
+//!
+//! The *user* of a side is the code that drives its state machine.
 
 mod check;
 pub mod pair;
@@ -15,79 +17,79 @@ use pico_core::{Instant, Limits, Reason};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Both sides of one tunnel: 0 is the dialler.
+/// The model of both sides of a tunnel. Side 0 is the dialer and side 1 the acceptor.
 #[derive(Debug)]
 pub struct Model {
-    /// The two sides.
+    /// The state of each side.
     pub sides: [Side; 2],
-    /// The calls that were ever begun, by their numbers.
+    /// Every call that was ever opened, by stream ID.
     pub calls: BTreeMap<u64, Call>,
 }
 
-/// What one side and its user know of the tunnel.
+/// The tunnel's state as seen from one side.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "facts that do not hang together")]
 pub struct Side {
     limits: Arc<Limits>,
     since: Instant,
-    /// Whether the other's hello has come.
+    /// Whether the peer's hello has arrived.
     pub ready: bool,
-    /// Whether its user wants no more calls.
+    /// Whether this side has started draining.
     pub drains: bool,
-    /// Whether it was told that the other wants no more.
+    /// Whether this side has reported that the peer is draining.
     pub peer_drains: bool,
-    /// Whether it was told that its own drain is over.
+    /// Whether this side has reported that its own drain is complete.
     pub drained: bool,
-    /// Round trips that it was told of.
+    /// The number of round-trip times that this side has reported.
     pub round_trips: u64,
-    /// When bytes came last.
+    /// The time at which bytes last arrived.
     heard: Instant,
-    /// Whether it slept since then.
+    /// Whether this side has been suspended since bytes last arrived.
     slept: bool,
-    /// Why the tunnel is over, once that can be seen.
+    /// The reason that the tunnel is closing, once there is evidence of it.
     ending: Option<Reason>,
-    /// Whether it was told that the tunnel is over.
+    /// Whether this side has reported that the tunnel is closed.
     pub closed: bool,
-    /// The highest number that the other has called by.
+    /// The highest stream ID that the peer has opened.
     highest: u64,
 }
 
-/// One call.
+/// The model of one call.
 #[derive(Debug)]
 pub struct Call {
-    /// Who began it.
+    /// The side that opened the call.
     pub caller: usize,
-    /// What each side said.
+    /// What each side has sent.
     pub lines: [Line; 2],
-    /// How each side's user, or its machine for it, cut the call short.
+    /// The reset that each side has sent, whether its user or its state machine caused it.
     resets: [Option<Reset>; 2],
-    /// A reset that a side's own machine must tell its user at once.
+    /// A reset that each side's state machine must report to its own user immediately.
     due: [Option<Reset>; 2],
-    /// Whether the call is over, as each side sees it.
+    /// Whether the call has ended, from the view of each side.
     pub over: [bool; 2],
-    /// How each side's user names it.
+    /// The tag that each side's user has assigned to the call.
     tags: [Option<u64>; 2],
-    /// Whether the caller was told that no part of it was or will be seen.
+    /// Whether the caller was assured that no part of the call was or will be delivered.
     unseen: bool,
 }
 
-/// What one side said of a call.
+/// One direction of a call: the items that a side has sent, and their flow control.
 #[derive(Default, Debug)]
 pub struct Line {
     said: Vec<Item>,
-    /// How much of it the other was told.
+    /// The number of sent items that were delivered to the receiver.
     heard: usize,
-    /// Bytes of data that it was allowed to say in all.
+    /// The total flow-control credit granted to the sender, in bytes.
     allowed: usize,
-    /// Bytes of data that it said.
+    /// The number of body bytes sent.
     spent: usize,
-    /// Bytes of data that the other was told.
+    /// The number of body bytes delivered to the receiver.
     came: usize,
-    /// Bytes that the other's consumer took.
+    /// The number of body bytes that the receiver has consumed.
     taken: usize,
 }
 
-/// The smallest part of what is said.
+/// The smallest unit that a side sends on a call.
 #[derive(Clone, PartialEq, Debug)]
 enum Item {
     Request(RequestHead),
@@ -98,21 +100,21 @@ enum Item {
     End,
 }
 
-/// What a side may say next of a call.
+/// What a side may send next on a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Next {
-    /// A response's head.
+    /// Response headers.
     Head,
-    /// Data, trailers or the end.
+    /// Body data, trailers or the end of the stream.
     Body,
-    /// Data or the end.
+    /// Raw data or the end of the stream, after a protocol upgrade.
     Raw,
-    /// Nothing but that it takes what comes.
+    /// Nothing except flow-control credit.
     Nothing,
 }
 
 impl Model {
-    /// Two sides that have said nothing, with the limits of each.
+    /// Creates the model of a new tunnel, with the limits of each side.
     pub fn new(now: Instant, limits: [&Arc<Limits>; 2]) -> Self {
         let side = |limits: &Arc<Limits>| Side {
             limits: Arc::clone(limits),
@@ -131,13 +133,13 @@ impl Model {
         Self { sides: limits.map(side), calls: BTreeMap::new() }
     }
 
-    /// The calls that `side` knows and that are not over for it.
+    /// Returns the IDs of the calls that are open from the view of `side`.
     pub fn open_calls(&self, side: usize) -> Vec<u64> {
         let open = |call: &&Call| !call.over[side] && (call.caller == side || call.was_told());
         self.calls.iter().filter(|(_, call)| open(call)).map(|(id, _)| *id).collect()
     }
 
-    /// Whether `side` may open one call more.
+    /// Returns whether `side` may open another call.
     pub fn may_open(&self, side: usize) -> bool {
         let [mine, theirs] = [side, 1 - side].map(|at| &self.sides[at]);
         let own = |call: &&Call| call.caller == side && !call.over[side];
@@ -146,7 +148,8 @@ impl Model {
         open && self.calls.values().filter(own).count() < most
     }
 
-    /// The user of `side` begins a call. If its own machine must refuse it, `refusal` says why.
+    /// Records that `side` opens a call. `refusal` is the reason for which its own state machine
+    /// must reject the call, if any.
     pub fn open(
         &mut self,
         side: usize,
@@ -166,7 +169,7 @@ impl Model {
         assert!(self.calls.insert(id, call).is_none(), "call {id} is begun twice");
     }
 
-    /// The user of `side` says the next response head; `refusal` as for [`open`](Self::open).
+    /// Records that `side` sends response headers. See [`open`](Self::open) for `refusal`.
     pub fn respond(
         &mut self,
         side: usize,
@@ -186,7 +189,7 @@ impl Model {
         }
     }
 
-    /// The user of `side` says data, perhaps the last.
+    /// Records that `side` sends body data, which ends the body if `end` is set.
     pub fn data(&mut self, side: usize, id: u64, bytes: &[u8], end: bool) {
         let call = self.calls.get_mut(&id).expect("a call that was begun");
         let line = &mut call.lines[side];
@@ -197,8 +200,7 @@ impl Model {
         }
     }
 
-    /// The user of `side` ends its direction with trailers; `refusal` as for
-    /// [`open`](Self::open).
+    /// Records that `side` ends its body with trailers. See [`open`](Self::open) for `refusal`.
     pub fn trailers(&mut self, side: usize, id: u64, fields: &Fields, refusal: Option<Reason>) {
         let call = self.calls.get_mut(&id).expect("a call that was begun");
         if let Some(reason) = refusal {
@@ -208,61 +210,61 @@ impl Model {
         call.end(side);
     }
 
-    /// The user of `side` cuts a call short.
+    /// Records that `side` resets a call.
     pub fn reset(&mut self, side: usize, id: u64, reset: Reset) {
         let call = self.calls.get_mut(&id).expect("a call that was begun");
         call.resets[side] = Some(reset);
         call.over[side] = true;
     }
 
-    /// The user of `side` took bytes that came.
+    /// Records that `side` has consumed `count` received bytes.
     pub fn take(&mut self, side: usize, id: u64, count: usize) {
         let call = self.calls.get_mut(&id).expect("a call that was begun");
         call.lines[1 - side].taken += count;
     }
 
-    /// The user of `side` names a call.
+    /// Records that `side` assigns a tag to a call.
     pub fn tag(&mut self, side: usize, id: u64, tag: u64) {
         let call = self.calls.get_mut(&id).expect("a call that was begun");
         call.tags[side] = Some(tag);
     }
 
-    /// Some bytes came to `side`.
+    /// Records that bytes arrived at `side`, which restarts its heartbeat timeout.
     pub fn arrived(&mut self, side: usize, now: Instant) {
         let side = &mut self.sides[side];
         (side.heard, side.slept) = (now, false);
     }
 
-    /// `side` did not look at the clock when it should have.
+    /// Records that `side` was suspended and may have missed its deadline.
     pub fn slept(&mut self, side: usize) {
         self.sides[side].slept = true;
     }
 
-    /// Whether the tunnel can be seen to be over for `side`.
+    /// Returns whether the tunnel is closing or closed on `side`.
     pub fn is_ending(&self, side: usize) -> bool {
         self.sides[side].ending.is_some()
     }
 
-    /// Whether `side` may have lost patience by `now`.
+    /// Returns whether the handshake or heartbeat timeout of `side` may have expired by `now`.
     pub fn is_late(&self, side: usize, now: Instant) -> bool {
         now >= self.sides[side].patience().0
     }
 
-    /// The connection broke, as `side` was told.
+    /// Records that `side` was notified that the connection failed.
     pub fn lost(&mut self, side: usize, reason: Reason) {
         self.sides[side].ending = Some(reason);
     }
 }
 
 impl Side {
-    /// From when on this side may take the other for lost, and from when on it must have.
+    /// Returns the earliest time at which this side may time out, and the time by which it must.
     fn patience(&self) -> (Instant, Instant) {
         let Limits { heartbeat, handshake_timeout, .. } = *self.limits;
         let beats = |count: u32| self.heard + heartbeat.saturating_mul(count);
         match (self.ready, self.slept) {
             (false, _) => [self.since + handshake_timeout; 2].into(),
             (true, false) => (beats(2), beats(2)),
-            // It was asleep, and listens for one heartbeat more from when it wakes.
+            // After a suspension, the side waits one more heartbeat interval from when it resumes.
             (true, true) => (beats(2), beats(2) + Duration::from_hours(24)),
         }
     }
@@ -283,16 +285,17 @@ impl Call {
         }
     }
 
-    /// Whether the callee was told of it.
+    /// Returns whether the call has been delivered to the callee.
     pub fn was_told(&self) -> bool {
         self.lines[self.caller].heard > 0
     }
 
-    /// What `side` may say next.
+    /// Returns what `side` may send next.
     pub fn next(&self, side: usize) -> Next {
         let line = &self.lines[side];
         let answer = &self.lines[1 - self.caller];
-        // The callee knows what it said, the caller what it was told.
+        // The callee sees an upgrade when it sends the response, and the caller when it receives
+        // the response.
         let known = if side == self.caller { answer.heard } else { answer.said.len() };
         let raw = answer.said[..known].iter().any(Item::switches);
         match line.said.last() {
@@ -303,18 +306,18 @@ impl Call {
         }
     }
 
-    /// Bytes that `side` may still say.
+    /// Returns the remaining flow-control credit of `side`, in bytes.
     pub fn credit(&self, side: usize) -> usize {
         self.lines[side].allowed - self.lines[side].spent
     }
 
-    /// Bytes that came to `side` and were not taken.
+    /// Returns the number of bytes that `side` has received but not consumed.
     pub fn untaken(&self, side: usize) -> usize {
         let line = &self.lines[1 - side];
         line.came - line.taken
     }
 
-    /// Bytes that `side` said.
+    /// Returns the number of body bytes that `side` has sent.
     pub fn spent(&self, side: usize) -> usize {
         self.lines[side].spent
     }
@@ -324,13 +327,14 @@ impl Call {
         self.look(side);
     }
 
-    /// The machine of `side` cuts the call for a head that is too large for the other.
+    /// Records that the state machine of `side` must reset the call, because its headers exceed the
+    /// peer's limit.
     fn cut(&mut self, side: usize, reason: Reason) {
         let reset = Reset { reason, started: true };
         (self.resets[side], self.due[side]) = (Some(reset), Some(reset));
     }
 
-    /// The call is over for `side` when it has said and heard all.
+    /// Marks the call as ended for `side` if it has both sent and received the end of the stream.
     fn look(&mut self, side: usize) {
         let said = self.lines[side].said.last() == Some(&Item::End);
         self.over[side] |= said && self.lines[1 - side].heard_end();

@@ -1,4 +1,5 @@
-//! Two real ends of a tunnel, with a pipe between them that cuts anywhere, held against the model.
+//! Connects two real tunnel state machines through a pipe that splits bytes arbitrarily, and
+//! compares them with the reference model.
 
 use super::{Model, Next};
 use crate::choices::{Choices, keyed};
@@ -13,32 +14,33 @@ use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed, tunnel};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// What is on its way to one side: bytes, and where messages end if somebody else frames them.
+/// The bytes in flight to one side. `None` marks a message boundary, for machines without their own
+/// WebSocket framing.
 pub type Pipe = VecDeque<Option<u8>>;
 
-/// One end of a tunnel.
+/// A state machine that can act as one end of a tunnel.
 pub trait End: Debug {
-    /// Whether its user is told at once that it loses patience.
+    /// Whether the machine reports a timeout to its user immediately.
     const PROMPT: bool;
-    /// An end whose connection is there.
+    /// Creates the machine for an established connection.
     fn new(now: Instant, role: Role, limits: Arc<Limits>) -> Self;
-    /// Its user says something.
+    /// Passes an input from the user to the machine.
     fn say(&mut self, now: Instant, input: Input<u64>);
-    /// What it tells its user next.
+    /// Returns the machine's next action.
     fn next(&mut self) -> Option<Action<u64>>;
-    /// It writes, as long as that is about `room` bytes at most.
+    /// Writes the machine's pending output to `pipe`, up to about `room` bytes.
     fn write(&mut self, now: Instant, room: usize, pipe: &mut Pipe);
-    /// It reads what comes first, up to `most` bytes. Returns how many.
+    /// Reads up to `most` bytes from `pipe` and returns the number read.
     fn read(&mut self, now: Instant, most: usize, pipe: &mut Pipe) -> usize;
-    /// Its timer.
+    /// Advances the machine's clock to `now`.
     fn tick(&mut self, now: Instant);
-    /// When it wants that.
+    /// Returns the time at which the machine next needs a tick.
     fn deadline(&self) -> Option<Instant>;
-    /// The number of its next call.
+    /// Returns the stream ID of the next call that this end opens.
     fn next_stream(&self) -> StreamId;
-    /// Whether it may open one.
+    /// Returns whether this end may open another call.
     fn may_open(&self) -> bool;
-    /// Calls that it has not forgotten.
+    /// Returns the number of calls for which the machine still holds state.
     fn calls(&self) -> usize;
 }
 
@@ -101,7 +103,7 @@ impl End for rpc::Machine<u64> {
 }
 
 impl End for tunnel::Machine<u64> {
-    /// It sends a close frame first.
+    /// A tunnel sends a WebSocket close frame before it reports a timeout.
     const PROMPT: bool = false;
 
     fn new(now: Instant, role: Role, limits: Arc<Limits>) -> Self {
@@ -163,20 +165,20 @@ impl End for tunnel::Machine<u64> {
     }
 }
 
-/// Two ends, what is on its way to each, and the model.
+/// Two connected tunnel ends, the bytes in flight between them, and the reference model.
 #[derive(Debug)]
 pub struct Pair<E> {
-    /// What must be.
+    /// The model that both ends are checked against.
     pub model: Model,
     ends: [E; 2],
     pipes: [Pipe; 2],
     now: Instant,
-    /// Whether an end may have lost patience and not have said so.
+    /// Whether an end may have timed out without reporting it yet.
     doomed: bool,
 }
 
 impl<E: End> Pair<E> {
-    /// Two ends that were just connected.
+    /// Creates two newly connected ends.
     pub fn new(limits: [Limits; 2]) -> Self {
         let now = Instant::ZERO + Duration::from_secs(1);
         let [first, second] = limits.map(Arc::new);
@@ -188,7 +190,7 @@ impl<E: End> Pair<E> {
         pair
     }
 
-    /// The user of `side` says something to its end.
+    /// Passes an input to the machine of `side` and checks the resulting actions.
     fn say(&mut self, side: usize, input: Input<u64>) {
         self.ends[side].say(self.now, input);
         self.listen(side);
@@ -198,7 +200,7 @@ impl<E: End> Pair<E> {
         self.say(side, Input::Say { stream: StreamId(id), word });
     }
 
-    /// Hears what the end of `side` tells.
+    /// Polls the machine of `side` and checks its actions against the model.
     fn listen(&mut self, side: usize) {
         while let Some(action) = self.ends[side].next() {
             self.model.told(side, self.now, action);
@@ -209,7 +211,7 @@ impl<E: End> Pair<E> {
         assert!(has >= open, "side {side} has {has} calls of {open}");
     }
 
-    /// The user of `side` calls. Returns the number.
+    /// Opens a call from `side` and returns its stream ID.
     pub fn open(&mut self, side: usize, head: &RequestHead, end: bool) -> u64 {
         let stream = self.ends[side].next_stream();
         let refusal = if self.model.sides[side].peer_drains {
@@ -225,7 +227,7 @@ impl<E: End> Pair<E> {
         stream.0
     }
 
-    /// The user of `side` answers a call, if it still can.
+    /// Sends response headers from `side`, if the call's state allows it.
     pub fn respond(&mut self, side: usize, id: u64, head: &ResponseHead, end: bool) {
         if self.next(side, id) == Next::Head {
             let refusal = (head.fields.len() > FIELDS_MAX).then_some(Reason::BadResponse);
@@ -234,7 +236,8 @@ impl<E: End> Pair<E> {
         }
     }
 
-    /// The user of `side` says up to `most` bytes, if it still can, and perhaps the end.
+    /// Sends up to `most` body bytes from `side`, if the call's state allows it. `end` ends the
+    /// body.
     pub fn data(&mut self, side: usize, id: u64, most: usize, end: bool) {
         if !matches!(self.next(side, id), Next::Body | Next::Raw) {
             return;
@@ -248,7 +251,7 @@ impl<E: End> Pair<E> {
         }
     }
 
-    /// The user of `side` ends its direction with trailers, if it still can.
+    /// Ends the body of `side` with trailers, if the call's state allows it.
     pub fn trailers(&mut self, side: usize, id: u64, fields: Fields) {
         if self.next(side, id) == Next::Body {
             let ours = self.model.calls[&id].caller == side;
@@ -259,7 +262,7 @@ impl<E: End> Pair<E> {
         }
     }
 
-    /// The user of `side` cuts a call short, if it is not over.
+    /// Resets a call from `side`, if it is still open.
     pub fn reset(&mut self, side: usize, id: u64, reset: Reset) {
         if self.model.open_calls(side).contains(&id) {
             self.model.reset(side, id, reset);
@@ -267,7 +270,7 @@ impl<E: End> Pair<E> {
         }
     }
 
-    /// The user of `side` takes up to `most` of the bytes that came.
+    /// Consumes up to `most` of the bytes that `side` has received.
     pub fn take(&mut self, side: usize, id: u64, most: usize) {
         let Some(call) = self.model.calls.get(&id) else { return };
         let count = call.untaken(side).min(most);
@@ -277,7 +280,7 @@ impl<E: End> Pair<E> {
         }
     }
 
-    /// The user of `side` names a call, if it is not over.
+    /// Assigns a tag to a call on `side`, if it is still open.
     fn tag(&mut self, side: usize, id: u64, tag: u64) {
         if self.model.open_calls(side).contains(&id) {
             self.model.tag(side, id, tag);
@@ -285,13 +288,13 @@ impl<E: End> Pair<E> {
         }
     }
 
-    /// The user of `side` wants no more calls.
+    /// Starts draining `side`.
     pub fn drain(&mut self, side: usize) {
         self.model.sides[side].drains = true;
         self.say(side, Input::Drain);
     }
 
-    /// The connection breaks, as `side` sees it.
+    /// Reports a connection failure to `side`, and checks that the machine releases all state.
     pub fn lose(&mut self, side: usize) {
         if !self.model.sides[side].closed {
             if !self.model.is_ending(side) {
@@ -304,7 +307,7 @@ impl<E: End> Pair<E> {
         assert_eq!(self.ends[side].deadline(), None, "it wants to be woken behind the end");
     }
 
-    /// `side` writes about so many bytes. Returns whether there were any.
+    /// Writes up to about `room` bytes from `side`. Returns whether any were written.
     pub fn write(&mut self, side: usize, room: usize) -> bool {
         let before = self.pipes[1 - side].len();
         self.ends[side].write(self.now, room, &mut self.pipes[1 - side]);
@@ -312,7 +315,7 @@ impl<E: End> Pair<E> {
         self.pipes[1 - side].len() > before
     }
 
-    /// `side` reads up to so many bytes. Returns whether anything was there.
+    /// Reads up to `most` bytes on `side`. Returns whether anything was read.
     pub fn read(&mut self, side: usize, most: usize) -> bool {
         let before = self.pipes[side].len();
         if before > 0 {
@@ -325,12 +328,12 @@ impl<E: End> Pair<E> {
         self.pipes[side].len() < before
     }
 
-    /// Whether anything is on its way to `side`.
+    /// Returns whether any bytes are in flight to `side`.
     pub fn has_mail(&self, side: usize) -> bool {
         !self.pipes[side].is_empty()
     }
 
-    /// Time passes; `sleeper` does not notice before it is over.
+    /// Advances time by `span`. The side `sleeper` is suspended, and is ticked only at the end.
     fn wait(&mut self, span: Duration, sleeper: Option<usize>) {
         let until = self.now + span;
         loop {
@@ -354,12 +357,12 @@ impl<E: End> Pair<E> {
         }
     }
 
-    /// Whether both sides still have their tunnel.
+    /// Returns whether the tunnel is still open on both sides.
     fn lives(&self) -> bool {
         !self.doomed && ![0, 1].into_iter().any(|side| self.model.is_ending(side))
     }
 
-    /// Lets everything arrive that is on its way, and looks whether that was everything.
+    /// Delivers all bytes in flight, then checks that nothing was lost.
     pub fn rest(&mut self) {
         loop {
             let moved =
@@ -377,8 +380,8 @@ impl<E: End> Pair<E> {
         }
     }
 
-    /// One side loses the connection, the other reads what was on its way, or some of it, and
-    /// loses it too.
+    /// Fails the connection on one side, lets the other side read some of the bytes in flight, and
+    /// then fails it there too.
     fn part(&mut self, choices: &mut Choices) {
         let first = choices.below(2);
         self.lose(first);
@@ -397,7 +400,7 @@ impl<E: End> Pair<E> {
     }
 }
 
-/// Plays what `data` stands for on two ends.
+/// Decodes a script from `data` and runs it on two connected ends.
 pub fn play<E: End>(data: &[u8]) {
     let mut choices = Choices::new(data);
     let limits = [limits(&mut choices), limits(&mut choices)];
@@ -414,7 +417,7 @@ pub fn play<E: End>(data: &[u8]) {
     pair.part(&mut choices);
 }
 
-/// One thing happens.
+/// Generates and performs one step of the script.
 fn step<E: End>(pair: &mut Pair<E>, choices: &mut Choices) {
     let kind = choices.below(32);
     let side = choices.below(2);
@@ -460,7 +463,7 @@ fn request(choices: &mut Choices) -> RequestHead {
     RequestHead::new(Method::POST, b"/call", fields(choices))
 }
 
-/// Now and then more than the other side takes.
+/// Generates headers, occasionally more than the peer accepts.
 fn fields(choices: &mut Choices) -> Fields {
     let count = if choices.chance(1, 32) { FIELDS_MAX + 1 } else { choices.below(3) };
     let mut fields = Fields::new();
@@ -470,7 +473,7 @@ fn fields(choices: &mut Choices) -> Fields {
     fields
 }
 
-/// Small, so that they are met.
+/// Generates limits that are small enough for short scripts to reach.
 fn limits(choices: &mut Choices) -> Limits {
     let streams = *choices.pick(&[4, 2, 1]);
     let window_bytes = *choices.pick(&[128, 1, 1000]);
@@ -485,15 +488,16 @@ fn limits(choices: &mut Choices) -> Limits {
         window_bytes,
         window_bytes_max,
         tunnel_bytes: first + *choices.pick(&[0, 100, 10_000]),
-        // A matter of sockets, of which the model knows nothing.
+        // Effectively disable the socket write timeout, which the model does not cover.
         tunnel_write_timeout: Duration::from_hours(24),
         ..Limits::default()
     }
 }
 
-/// Steps of one script.
+/// The maximum number of steps in a script.
 const STEPS_MAX: usize = 400;
 
-/// Fields that a side takes, of which so many are for those that nodes add.
+/// The number of headers that a side accepts, and how many of those are reserved for headers that
+/// nodes add.
 const FIELDS_MAX: usize = 20;
 const FIELDS_SPARE: usize = 16;
