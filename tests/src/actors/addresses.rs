@@ -1,4 +1,4 @@
-//! Which of the addresses behind a name a client tries, and for how long.
+//! Selects which resolved addresses a client tries, and the connect timeout for each.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -6,25 +6,26 @@ use pico_core::Instant;
 use pico_core::id::AskId;
 use std::collections::{BTreeMap, VecDeque};
 
-/// What a client remembers of addresses.
+/// A client's record of addresses that recently timed out.
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
-    /// Dials and questions so far.
+    /// Number of connection attempts and DNS lookups so far.
     dials: u64,
-    /// Those that did not answer, and when that was.
+    /// Addresses whose connection attempt timed out, with the time of the timeout.
     mute: BTreeMap<SocketAddr, Instant>,
 }
 
 impl Addresses {
-    /// The number of the next question for a name.
+    /// Returns the ID for the next DNS lookup.
     pub(super) const fn ask(&mut self) -> AskId {
         self.dials += 1;
         AskId(self.dials)
     }
 
-    /// The order in which to try them, which begins with another each time. Those that did not
-    /// answer of late come last, and only one of them if there are no others: as clients do that
-    /// are to go on where most of what they know is gone.
+    /// Returns the addresses in the order to try them, rotating the first address between calls.
+    ///
+    /// Addresses that recently timed out come last. If all of them did, only one is returned. This
+    /// models clients that must keep working when most of their known addresses are down.
     pub(super) fn order(&self, now: Instant, all: Vec<SocketAddr>) -> VecDeque<SocketAddr> {
         let mut left = VecDeque::from(all);
         let first = self.dials % (left.len().max(1) as u64);
@@ -36,31 +37,31 @@ impl Addresses {
         left
     }
 
-    /// One is dialled: says how long it has.
+    /// Counts a connection attempt to `to` and returns its connect timeout.
     pub(super) fn dial(&mut self, now: Instant, to: SocketAddr) -> Duration {
         self.dials += 1;
         if self.is_mute(now, to) { CONNECT_MUTE } else { CONNECT }
     }
 
-    /// Whether this address did not answer a while ago.
+    /// Returns whether a connection attempt to this address recently timed out.
     fn is_mute(&self, now: Instant, to: SocketAddr) -> bool {
         self.mute.get(&to).is_some_and(|since| now < *since + MUTE)
     }
 
-    /// It does not answer.
+    /// Records that a connection attempt to this address timed out.
     pub(super) fn mistrust(&mut self, now: Instant, to: SocketAddr) {
         self.mute.insert(to, now);
     }
 
-    /// It does.
+    /// Records that this address accepted a connection.
     pub(super) fn trust(&mut self, to: SocketAddr) {
         self.mute.remove(&to);
     }
 }
 
-/// For a name, and for one address.
+/// Timeout for a DNS lookup, and for a connection attempt to one address.
 pub(super) const CONNECT: Duration = Duration::from_secs(10);
 
-/// For one that did not answer the last time, and for how long that is remembered.
+/// Shorter connect timeout for an address that recently timed out, and how long that applies.
 const CONNECT_MUTE: Duration = Duration::from_secs(2);
 const MUTE: Duration = Duration::from_mins(1);

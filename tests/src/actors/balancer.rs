@@ -1,4 +1,4 @@
-//! The load balancer before the nodes, and a list of what it did.
+//! The simulated load balancer in front of the nodes, with a log of its connections.
 
 use super::record::Watch;
 use core::net::SocketAddr;
@@ -10,40 +10,40 @@ pub use pico_shell::balancer::Backend;
 use pico_shell::balancer::Balancer as Inner;
 use std::collections::BTreeMap;
 
-/// A load balancer of which all connections are written down.
+/// A load balancer that records every connection it accepts.
 #[derive(Debug)]
 pub struct Balancer {
     inner: Inner,
     watch: Watch,
     backends: Vec<Backend>,
     passages: Vec<Passage>,
-    /// Which passage a connection that is there belongs to.
+    /// Maps each accepted connection to its index in `passages`.
     fronts: BTreeMap<ConnId, usize>,
-    /// How it asks nodes whether they are ready.
+    /// Transport for readiness checks against the nodes.
     wire: Wire,
     now: Instant,
 }
 
-/// A connection that somebody made to the balancer.
+/// A record of one connection that the load balancer accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Passage {
-    /// Who made it.
+    /// Address of the client or agent that connected.
     pub peer: SocketAddr,
-    /// By which port.
+    /// The port that accepted the connection.
     pub port: Port,
-    /// When, by the world's time.
+    /// When the connection was accepted, in simulation time.
     pub at: Instant,
-    /// What the balancer calls it.
+    /// The load balancer's ID for the accepted connection.
     pub front: ConnId,
-    /// The nodes that were dialled for it, by number, and the connections; the last one may
-    /// carry it.
+    /// Backend connection attempts, as node index and connection ID. Only the last one can carry
+    /// the traffic.
     pub dials: Vec<(usize, ConnId)>,
-    /// Whether the last one does, or did.
+    /// Whether the last backend connection attempt succeeded.
     pub made: bool,
 }
 
 impl Balancer {
-    /// A balancer before these nodes, of which it knows nothing yet.
+    /// Creates a load balancer for `backends`, whose readiness is initially unknown.
     pub fn new(watch: Watch, backends: Vec<Backend>, retires_late: Duration) -> Self {
         let now = watch.local();
         let inner = Inner::new(now, backends.clone(), retires_late);
@@ -51,18 +51,18 @@ impl Balancer {
         Self { inner, watch, backends, passages, fronts, wire: Wire::Plain, now }
     }
 
-    /// The same, which speaks so with nodes when it asks whether they are ready.
+    /// Sets the transport used for readiness checks.
     #[must_use]
     pub fn asking(self, wire: Wire) -> Self {
         Self { wire, ..self }
     }
 
-    /// All connections that were made to it, in their order.
+    /// Returns all accepted connections, oldest first.
     pub fn passages(&self) -> &[Passage] {
         &self.passages
     }
 
-    /// Whether it sends connections to this node.
+    /// Returns whether the load balancer routes new connections to this node.
     pub fn uses(&self, node: usize) -> bool {
         self.inner.uses(node)
     }
@@ -132,7 +132,7 @@ impl Machine for Balancer {
         let mut action = self.inner.poll()?;
         if let Action::Dial { conn, to, wire } = &mut action {
             self.dialled(*conn, *to);
-            // Whatever else it dials it only passes on.
+            // Only readiness checks use this transport. Other connections are forwarded as raw TCP.
             if self.backends.iter().any(|node| node.admin == *to) {
                 *wire = self.wire;
             }

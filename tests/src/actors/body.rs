@@ -1,4 +1,4 @@
-//! A body on its way out of an actor.
+//! Generates the request or response body that an actor sends.
 
 use super::heads::TRAILER;
 use super::plan::Body;
@@ -7,45 +7,45 @@ use crate::draw::Draw as _;
 use core::time::Duration;
 use pico_core::Dice;
 
-/// How far a body was written.
+/// Progress of writing one body.
 #[derive(Debug)]
 pub(super) struct Writing {
     body: Body,
     at: usize,
-    /// Where the last pause was made.
+    /// Body offset of the last pause.
     rested: usize,
-    /// Where it breaks off instead of ending.
+    /// Body offset at which to abort instead of completing the body.
     cut: Option<usize>,
     trailer: String,
     ended: bool,
 }
 
-/// What comes next of a body.
+/// The next step in writing a body.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// These bytes.
+    /// Write these bytes.
     Bytes(Vec<u8>),
-    /// A pause.
+    /// Pause for this long.
     Rest(Duration),
-    /// It breaks off here.
+    /// Abort the body at this offset.
     Cut,
-    /// Nothing more.
+    /// The body is complete.
     Over,
 }
 
 impl Writing {
-    /// A body, with the value of its trailer if it has one.
+    /// Creates a writer for `body`. `trailer` is the trailer value, used if the body has one.
     pub(super) fn new(body: Body, trailer: String) -> Self {
         let ended = body.len == 0 && !body.chunked;
         Self { body, at: 0, rested: 0, cut: None, trailer, ended }
     }
 
-    /// Nothing, at all.
+    /// Creates a writer that sends no body and no framing.
     pub(super) fn empty(body: Body) -> Self {
         Self::new(Body { len: 0, chunked: false, ..body }, String::new())
     }
 
-    /// Breaks off after `at` bytes.
+    /// Makes the writer abort after `at` bytes.
     pub(super) fn cut(mut self, at: usize) -> Self {
         self.cut = Some(at);
         self.ended = false;
@@ -56,8 +56,8 @@ impl Writing {
         self.ended
     }
 
-    /// What comes next as it goes to the wire, of the bytes that `content` gives for a place and
-    /// a length.
+    /// Returns the next step, with bytes already framed for the wire. `content` supplies the body
+    /// bytes for a given offset and length.
     pub(super) fn step(
         &mut self,
         dice: &mut Dice,

@@ -1,4 +1,4 @@
-//! A client, whichever version of HTTP it speaks.
+//! A simulated client that uses either HTTP/1.1 or HTTP/2.
 
 use super::http1_client::Http1Client;
 use super::http2_client::Http2Client;
@@ -9,17 +9,17 @@ use pico_core::host::{Action, Host, Input};
 use pico_core::id::ConnId;
 use pico_core::{Instant, Machine, Outbox, Seed};
 
-/// A client with several requests under way.
+/// A simulated client that can have several requests in flight.
 #[derive(Debug)]
 pub enum Client {
-    /// Each of them has a connection, or stands in line there.
+    /// An HTTP/1.1 client: each request has its own connection or is pipelined on one.
     Http1(Box<Http1Client>),
-    /// They share connections.
+    /// An HTTP/2 client: requests are multiplexed on shared connections.
     Http2(Box<Http2Client>),
 }
 
 impl Client {
-    /// A client that does as it is told.
+    /// Creates a client that makes the requests in `orders`.
     pub fn new(watch: Watch, seed: &Seed, orders: Orders) -> Self {
         if orders.http2 {
             Self::Http2(Box::new(Http2Client::new(watch, seed, orders)))
@@ -28,7 +28,7 @@ impl Client {
         }
     }
 
-    /// What became of the requests that are over.
+    /// Returns the records of all finished requests.
     pub fn records(&self) -> &[Record] {
         match self {
             Self::Http1(client) => client.records(),
@@ -36,7 +36,7 @@ impl Client {
         }
     }
 
-    /// What came that nobody had asked for.
+    /// Returns the unsolicited data that the client received.
     pub fn strays(&self) -> &[Stray] {
         match self {
             Self::Http1(client) => client.strays(),
@@ -44,7 +44,7 @@ impl Client {
         }
     }
 
-    /// Whether all requests are over.
+    /// Returns whether all requests have finished.
     pub fn is_over(&self) -> bool {
         match self {
             Self::Http1(client) => client.is_over(),
@@ -104,5 +104,5 @@ impl Host for Client {
     }
 }
 
-/// Silence for longer than anything may take.
+/// How long a client waits without progress before it gives up. Exceeds every timeout in Pico.
 pub const GIVE_UP: Duration = Duration::from_secs(150);

@@ -1,4 +1,4 @@
-//! One request of a client, and what comes back.
+//! Writes one client request and verifies its response.
 
 use super::body::{Step, Writing};
 use super::heads::{PROTOCOL, TRAILER, leaked};
@@ -15,7 +15,7 @@ use pico_core::id::ConnId;
 use pico_core::{Dice, Instant};
 use std::rc::Rc;
 
-/// One request under way. Its times are of the client's clock.
+/// One request in flight. All times use the client's clock.
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub(super) plan: Rc<Plan>,
@@ -25,20 +25,20 @@ pub(super) struct Exchange {
     pub(super) before: usize,
     pub(super) behind: Option<u64>,
     pub(super) shared: bool,
-    /// Whether the head was put before the socket.
+    /// Whether the request head has been queued for sending.
     pub(super) asked: bool,
     writing: Writing,
-    /// Bytes that were put before the socket, and those that it took.
+    /// Request bytes queued for sending (`put`) and accepted by the socket (`sent`).
     put: u64,
     sent: u64,
-    /// The service has said `100 Continue`.
+    /// Whether the service has sent `100 Continue`.
     continued: bool,
     answered: Option<Instant>,
     final_at: Option<Instant>,
     head: Option<Head>,
     interim: usize,
     flow: Flow,
-    /// How much was read until the last pause of the client's own.
+    /// Response body bytes received when the client last paused reading.
     rested: usize,
     paused: Duration,
     leaked: Vec<String>,
@@ -46,7 +46,7 @@ pub(super) struct Exchange {
     wrong: Option<String>,
 }
 
-/// Where a request was made.
+/// The connection and address that a request used.
 #[derive(Clone, Debug)]
 pub(super) struct Where {
     pub(super) conn: ConnId,
@@ -83,13 +83,13 @@ impl Exchange {
         }
     }
 
-    /// The same by HTTP/2, which delimits a body by itself.
+    /// Switches to HTTP/2, which frames the body itself and has no chunked encoding.
     pub(super) fn by_http2(mut self) -> Self {
         self.writing = Writing::new(Body { chunked: false, ..self.plan.request }, String::new());
         self
     }
 
-    /// The head for HTTP/2. What concerns one hop of HTTP/1 is left to whoever sends it.
+    /// Returns the request head for HTTP/2. The HTTP/2 layer removes HTTP/1 hop-by-hop headers.
     pub(super) fn ask_by_http2(
         &mut self,
         endpoint: &str,
@@ -105,7 +105,7 @@ impl Exchange {
         RequestHead::new(method, head.target.as_bytes(), fields)
     }
 
-    /// The trailers that HTTP/2 sends behind the body, if there are any.
+    /// Returns the trailers to send after an HTTP/2 request body, if any.
     pub(super) fn trailers(&self) -> Option<Fields> {
         let Body { chunked, trailer, .. } = self.plan.request;
         (chunked && trailer).then(|| {
@@ -115,12 +115,12 @@ impl Exchange {
         })
     }
 
-    /// Bytes that the socket has yet to take.
+    /// Returns the number of queued bytes that the socket has not yet accepted.
     pub(super) const fn waits(&self) -> u64 {
         self.put - self.sent
     }
 
-    /// The head, to be put before the socket.
+    /// Returns the HTTP/1.1 request head and counts it as queued.
     pub(super) fn ask(&mut self, endpoint: &str, credentials: &Credentials) -> String {
         let head = self.plan.request_head(endpoint, credentials);
         self.asked = true;
@@ -128,7 +128,7 @@ impl Exchange {
         head
     }
 
-    /// What comes next of the request's body.
+    /// Returns the next step in writing the request body.
     pub(super) fn step(&mut self) -> Step {
         let plan = &self.plan;
         let step = self.writing.step(&mut self.dice, |at, len| plan.request_bytes(at, len));
@@ -138,34 +138,34 @@ impl Exchange {
         step
     }
 
-    /// Whether the body must wait for a word of the service.
+    /// Returns whether the request body must wait for a 100 or 101 response.
     pub(super) fn must_wait(&self) -> bool {
         let expects = self.plan.is(Kind::Expects) && !self.continued;
         let offers = self.plan.is_upgrade() && !self.plan.eager && !self.talks();
         expects || offers
     }
 
-    /// Whether all of the request was put before the socket.
+    /// Returns whether the whole request has been queued for sending.
     pub(super) fn is_written(&self) -> bool {
         self.asked && self.writing.is_ended()
     }
 
-    /// Whether FIN belongs behind the request.
+    /// Returns whether the client should now half-close the connection with a FIN.
     pub(super) fn is_finished(&self) -> bool {
         self.is_written() && (self.plan.is_half_closed() || self.talks())
     }
 
-    /// Whether the request became a tunnel.
+    /// Returns whether the connection was upgraded by a 101 response.
     pub(super) fn talks(&self) -> bool {
         self.head.as_ref().is_some_and(|head| head.status == 101)
     }
 
-    /// The final head has come.
+    /// Returns whether the final response head has arrived.
     pub(super) fn has_begun(&self) -> bool {
         self.head.is_some()
     }
 
-    /// The socket took up to `count` bytes of this request; says how many.
+    /// Attributes up to `count` sent bytes to this request and returns the number attributed.
     pub(super) fn took(&mut self, count: usize) -> usize {
         let of_this = (self.put - self.sent).min(count as u64);
         self.sent += of_this;
@@ -216,12 +216,12 @@ impl Exchange {
         self.flow.moved(now, bytes.len(), &self.plan.response.pace);
     }
 
-    /// Whether the client gives up here, as planned.
+    /// Returns whether the client has received enough of the response for its planned abort.
     pub(super) fn is_enough(&self) -> bool {
         self.has_begun() && self.plan.abort.is_some_and(|abort| self.flow.got >= abort.bytes)
     }
 
-    /// Whether the client pauses here, and for how long.
+    /// Returns how long a slow reader pauses at the current offset, if a pause is due.
     pub(super) fn rest(&mut self) -> Option<Duration> {
         let reads = self.plan.reads;
         let due = reads.every > 0 && self.flow.got >= self.rested + reads.every;
@@ -233,18 +233,18 @@ impl Exchange {
         Some(reads.pause)
     }
 
-    /// The client reads again.
+    /// Restarts the gap measurement when the client resumes reading.
     pub(super) fn wake(&mut self, now: Instant) {
         if self.has_begun() {
             self.flow.wait(now);
         }
     }
 
-    /// What becomes of the connection behind a complete response.
+    /// Returns whether the connection can be reused after a complete response.
     pub(super) fn keeps(&self) -> bool {
         let closes = self.head.as_ref().and_then(|head| head.field("connection"));
         let closes = closes.is_some_and(|value| value.to_ascii_lowercase().contains("close"));
-        // Who answers early may have closed, whether we know it or not.
+        // A service that responds early may have closed the connection without announcing it.
         let early = self.plan.is(Kind::Early) && self.plan.request.len > 0;
         let another = self.plan.is(Kind::Upgrade) || early;
         self.is_written() && !closes && !another && self.plan.parting == Parting::Keep
@@ -265,7 +265,8 @@ impl Exchange {
         }
     }
 
-    /// The response ended as a whole one does: with a trailer section, or by FIN of a tunnel.
+    /// Verifies a response that ended cleanly (by its framing, or by FIN after an upgrade) and
+    /// returns the outcome.
     pub(super) fn outcome(&mut self, trailers: &[(String, String)]) -> Outcome {
         self.leaked.extend(leaked(trailers, false));
         let Some(head) = self.head.clone() else { return Outcome::Wrong("no head".into()) };
@@ -290,7 +291,7 @@ impl Exchange {
         }
     }
 
-    /// A complete response that is not a service's.
+    /// Returns the outcome for a complete response that Pico generated instead of a service.
     fn error(&self, head: &Head) -> Outcome {
         if let Some(wrong) = &self.wrong {
             return Outcome::Wrong(wrong.clone());
@@ -306,7 +307,7 @@ impl Exchange {
         }
     }
 
-    /// The response did not end as a whole one does.
+    /// Returns the outcome for a response that was missing or truncated.
     pub(super) fn broken(&self) -> Outcome {
         match &self.wrong {
             Some(wrong) => Outcome::Wrong(wrong.clone()),
@@ -314,7 +315,7 @@ impl Exchange {
         }
     }
 
-    /// Writes down what became of it.
+    /// Builds the request's final record. `world` converts client time to simulation time.
     pub(super) fn record(
         self,
         place: Where,

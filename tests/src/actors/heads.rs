@@ -1,4 +1,4 @@
-//! Heads as the actors write them.
+//! Builds the HTTP request and response heads that actors send.
 
 use super::plan::{Parting, Plan};
 use super::record::Served;
@@ -6,14 +6,14 @@ use crate::case::Kind;
 use crate::run::Credentials;
 use core::fmt::{Arguments, Write as _};
 
-/// What tunnels of actors are called.
+/// The protocol name that actors use in the `Upgrade` header.
 pub(super) const PROTOCOL: &str = "pico-sim-talk";
 
-/// What must not pass a hop, beside `Connection`.
+/// Headers that a proxy must not forward, in addition to `Connection`.
 const HOP: &str = "X-Hop: secret\r\nKeep-Alive: timeout=77\r\nX-Pico-Leak: secret\r\n";
 
 impl Plan {
-    /// The head that the client sends.
+    /// Returns the request head that the client sends.
     pub fn request_head(&self, endpoint: &str, credentials: &Credentials) -> String {
         let Self { method, id, .. } = self;
         let mut head = format!("{method} /r/{id}?x=%20y HTTP/1.1\r\n");
@@ -48,16 +48,16 @@ impl Plan {
         head
     }
 
-    /// What the client shows for itself.
+    /// Returns the bearer token that the client presents, if any.
     fn token<'a>(&self, Credentials { valid, vain }: &'a Credentials) -> Option<&'a String> {
         if !self.is(Kind::Unauthorized) {
             return valid.as_ref();
         }
-        // One in so many requests has none at all.
+        // Cycle through the invalid tokens. The index past the end sends no token at all.
         usize::try_from(self.id).ok().and_then(|id| vain.get(id % (vain.len() + 1)))
     }
 
-    /// The interim and final heads that the service sends.
+    /// Returns the interim and final response heads that the service sends.
     pub fn response_head(&self, served: &Served) -> String {
         let Self { id, status, .. } = self;
         let mut head = String::new();
@@ -82,31 +82,32 @@ impl Plan {
         head + "\r\n"
     }
 
-    /// Whether the service ends its connection behind the answer, and says so in it.
+    /// Returns whether the service sends `Connection: close` and closes after the response.
     pub(super) fn service_leaves(&self) -> bool {
         self.last || (self.refuses && self.is(Kind::Expects))
     }
 
-    /// The ID that the client gives its request, if it gives one.
+    /// Returns the `X-Request-Id` value that the client sends if `own_id` is set.
     pub fn request_id(&self) -> String {
         format!("sim-{}", self.id)
     }
 
-    /// The value of the trailer of both directions.
+    /// Returns the trailer value for both the request and the response.
     pub(super) fn trailer(&self) -> String {
         format!("end-of-{}", self.id)
     }
 }
 
-/// The name of the trailer field.
+/// The name of the trailer that actors send.
 pub(super) const TRAILER: &str = "x-trail";
 
-/// Appends what `text` says.
+/// Appends formatted text to `head`.
 fn put(head: &mut String, text: Arguments) {
     head.write_fmt(text).expect("a string takes any text");
 }
 
-/// The fields of a received head or trailer section that concern one hop, or Pico's parts, only.
+/// Returns the received headers or trailers that a proxy should have removed: hop-by-hop headers
+/// and Pico's internal `x-pico-*` headers.
 pub(super) fn leaked(fields: &[(String, String)], upgrade: bool) -> Vec<String> {
     let leaks = |name: &str, value: &str| match name {
         "connection" => value.to_ascii_lowercase().contains("x-hop"),

@@ -1,11 +1,11 @@
-//! Scripted hosts: the clients and the services between which Pico stands, and what stands
-//! before it.
+//! Scripted hosts that surround Pico in a simulation: clients, services, the load balancer and the
+//! operator.
 //!
-//! They write and check every byte themselves, with a codec of their own, so that an error of
-//! Pico's cannot hide behind the same error in its tests.
+//! Clients and services write and verify every byte with their own HTTP/1.1 codec, so that a bug in
+//! Pico cannot be masked by the same bug in its tests.
 //!
-//! Whoever means a good end sends FIN (`Action::Finish`) and
-//! closes when the peer's has come, or after a moment; whoever means a cut just closes.
+//! To close gracefully, an actor sends a FIN (`Action::Finish`), then closes when the peer's FIN
+//! arrives or after a short timeout. To abort, it closes immediately.
 
 mod addresses;
 mod balancer;

@@ -1,4 +1,4 @@
-//! An operator, who asks the admin ports of nodes, and nodes about each other.
+//! A simulated operator that queries the nodes' admin ports, also about other nodes.
 
 use super::record::Watch;
 use super::wire::{Event, Reader};
@@ -10,61 +10,62 @@ use pico_core::id::ConnId;
 use pico_core::{Dice, Instant, Outbox, Seed};
 use serde_json::Value;
 
-/// An operator: one question after the other, whether or not answers come.
+/// An operator that sends admin API requests at a fixed interval, without waiting for responses.
 #[derive(Debug)]
 pub struct Operator {
     watch: Watch,
     dice: Dice,
-    /// Whom to ask, and what they are called.
+    /// Admin address and name of each node.
     nodes: Vec<(SocketAddr, String)>,
-    /// How to speak with them.
+    /// Transport for connections to the admin ports.
     wire: Wire,
-    /// What is shown to them.
+    /// Bearer token that the operator presents.
     token: Option<String>,
     every: Duration,
-    /// Nothing is asked from then on, by the actor's clock.
+    /// When to stop sending requests, on the operator's clock.
     until: Instant,
     questions: Vec<Question>,
     io: Io<Self>,
 }
 
-/// A question, and what came of it. All times are the world's.
+/// A record of one admin API request and its result. All times are simulation time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Question {
-    /// The connection.
+    /// The connection that carried the request.
     pub conn: ConnId,
-    /// Which node was asked, by number.
+    /// Index of the node that received the request.
     pub to: usize,
-    /// About which node, if about another one: a number that no node has is a name that none has.
+    /// Index of the node named by the `node` query parameter, if any. An index past the last node
+    /// stands for an unknown node name.
     pub about: Option<usize>,
-    /// What.
+    /// The request path, including the query string.
     pub path: String,
-    /// When it began.
+    /// When the request started.
     pub began: Instant,
-    /// When the connection was there.
+    /// When the connection was established.
     pub connected: Option<Instant>,
-    /// When the answer's head was there. How long the rest takes is the network's affair.
+    /// When the response head arrived. The time taken by the body depends only on the network.
     pub head: Option<Instant>,
-    /// When it ended.
+    /// When the request finished.
     pub ended: Option<Instant>,
-    /// What was said.
+    /// The result of the request.
     pub answer: Answer,
 }
 
-/// What became of a question.
+/// The result of an admin API request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
-    /// Nothing yet.
+    /// The request is still in flight.
     Open,
-    /// All of an answer, with its status and, if it is an error, its code.
+    /// A complete response, with its status and its error code (empty if it is not an error).
     Said(u16, String),
-    /// Nobody is there.
+    /// The connection attempt failed.
     Unreachable,
-    /// The connection broke before all was said.
+    /// The connection broke before the response was complete.
     Broken,
-    /// For longer than anything may take nothing was said.
+    /// No complete response arrived before the operator's timeout.
     Silence,
-    /// What was said is no answer.
+    /// The response was not valid HTTP.
     Wrong(String),
 }
 
@@ -74,7 +75,7 @@ pub struct Visit {
     reader: Reader,
     status: u16,
     body: Vec<u8>,
-    /// Nothing more is expected but the peer's FIN.
+    /// The response has ended and only the peer's FIN is expected.
     leaving: bool,
 }
 
@@ -85,7 +86,7 @@ pub enum Key {
 }
 
 impl Operator {
-    /// An operator of these nodes, who speaks so with them, asks so often, and until then.
+    /// Creates an operator that queries `nodes` over `wire`, once per `every`, until `until`.
     pub fn new(
         watch: Watch,
         seed: &Seed,
@@ -108,13 +109,13 @@ impl Operator {
         }
     }
 
-    /// The same, who shows this token.
+    /// Sets the bearer token that the operator presents.
     #[must_use]
     pub fn showing(self, token: Option<String>) -> Self {
         Self { token, ..self }
     }
 
-    /// All questions, in the order in which they began.
+    /// Returns all admin API requests, oldest first.
     pub fn questions(&self) -> &[Question] {
         &self.questions
     }
@@ -165,7 +166,7 @@ impl Operator {
         self.io.timers.set(Key::GiveUp(conn), now + GIVE_UP);
     }
 
-    /// Notes what became of the question of a connection.
+    /// Records the result of a connection's request, unless it already has one.
     fn note(&mut self, conn: ConnId, answer: Answer) {
         let at = self.watch.read(self.io.clock.now());
         let question = self.io.conns.get(conn).map(|visit| visit.question);
@@ -203,14 +204,14 @@ impl Operator {
         }
     }
 
-    /// Nothing more comes of the question of a connection.
+    /// Records the result of a connection's request and cancels its timeout.
     fn end(&mut self, conn: ConnId, answer: Answer) {
         self.note(conn, answer);
         self.io.timers.clear(Key::GiveUp(conn));
     }
 }
 
-/// What an answer says.
+/// Builds the result for a complete response, extracting the error code from its JSON body.
 fn said(status: u16, body: &[u8]) -> Answer {
     let value = serde_json::from_slice::<Value>(body).ok();
     let code = value.as_ref().and_then(|value| value.get("code")).and_then(Value::as_str);
@@ -269,7 +270,7 @@ impl App for Operator {
     }
 }
 
-/// What is asked.
+/// The admin API paths that the operator picks from at random.
 const PATHS: [&str; 9] = [
     "/metrics",
     "/ready",
@@ -281,7 +282,7 @@ const PATHS: [&str; 9] = [
     "/status/tunnels?limit=1",
     "/status/gossip",
 ];
-/// Longer than a dial and an answer may take.
+/// Request timeout, longer than connecting and responding may take together.
 const GIVE_UP: Duration = Duration::from_secs(30);
-/// How long the peer has to send its FIN behind ours.
+/// How long the operator waits for the peer's FIN after sending its own.
 const LEAVE: Duration = Duration::from_secs(2);

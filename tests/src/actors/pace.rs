@@ -1,56 +1,56 @@
-//! The rhythm in which bytes are sent, as both ends know it.
+//! Planned pauses in a byte stream, and measurement of unplanned delays at the receiver.
 
 use core::time::Duration;
 use pico_core::Instant;
 
-/// Pauses in a stream of bytes.
+/// A schedule of pauses in a byte stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pace {
-    /// There is a pause behind each so many bytes, but not behind the last; at 0 there is none.
+    /// Number of bytes between pauses, or 0 for no pauses. No pause follows the last byte.
     pub every: usize,
-    /// How long it is.
+    /// Length of each pause.
     pub pause: Duration,
 }
 
 impl Pace {
-    /// Without a pause.
+    /// A schedule with no pauses.
     pub const STEADY: Self = Self { every: 0, pause: Duration::ZERO };
 
-    /// Pauses `pause` behind each `every` bytes.
+    /// Creates a schedule that pauses for `pause` after each `every` bytes.
     pub const fn new(every: usize, pause: Duration) -> Self {
         Self { every, pause }
     }
 
-    /// The pause that belongs behind the first `at` bytes.
+    /// Returns the pause that follows the first `at` bytes, which may be zero.
     pub const fn pause_at(&self, at: usize) -> Duration {
         let due = at > 0 && self.every > 0 && at.is_multiple_of(self.every);
         if due { self.pause } else { Duration::ZERO }
     }
 
-    /// How many bytes there are from `at` to the next pause.
+    /// Returns the number of bytes from offset `at` to the next pause.
     pub const fn until_pause(&self, at: usize) -> usize {
         if self.every == 0 { usize::MAX } else { self.every - at % self.every }
     }
 }
 
-/// How a stream of bytes came in.
+/// Arrival statistics for one received byte stream.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Flow {
-    /// How many bytes came.
+    /// Number of bytes received.
     pub(super) got: usize,
-    /// The longest wait between two of them, less the pause that was planned there.
+    /// Longest delay between two reads, minus the pause planned at that offset.
     pub(super) gap: Duration,
-    /// Since when more was waited for.
+    /// When the receiver started waiting for more bytes.
     since: Option<Instant>,
 }
 
 impl Flow {
-    /// From now on bytes are waited for.
+    /// Starts timing the wait for the next bytes.
     pub(super) fn wait(&mut self, now: Instant) {
         self.since = Some(now);
     }
 
-    /// `count` bytes came, sent in the rhythm of `pace`.
+    /// Records the arrival of `count` bytes that were sent on the schedule `pace`.
     pub(super) fn moved(&mut self, now: Instant, count: usize, pace: &Pace) {
         if let Some(since) = self.since {
             let planned = pace.pause_at(self.got);

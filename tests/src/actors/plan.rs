@@ -1,4 +1,4 @@
-//! What each request is to be, as both ends know it without telling each other.
+//! Deterministic request plans, which client and service derive independently from the same seed.
 
 use super::pace::Pace;
 use crate::case::{Kind, Load};
@@ -8,91 +8,91 @@ use core::time::Duration;
 use pico_core::{Dice, Seed};
 use std::collections::BTreeSet;
 
-/// One request and its response: a function of the workload's seed and load, and of the
-/// request's number.
+/// The script for one request and its response, derived from the workload's seed, its load and the
+/// request ID.
 ///
-/// Every concern is drawn from a seed of its own, and kinds that exclude each other are sorted
-/// out before those that the load does not have are dropped: so a request without one of its
-/// kinds is the same one otherwise, and all others stay as they are.
+/// Each aspect uses its own forked seed, and conflicts between kinds are resolved before the kinds
+/// that the load disables are removed. Disabling one kind therefore changes nothing else about this
+/// request, and leaves requests without that kind unchanged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a property of its own")]
 pub struct Plan {
-    /// The request's number.
+    /// The request ID.
     pub id: u64,
-    /// Which of the endpoints, by number.
+    /// Index of the target endpoint.
     pub endpoint: usize,
-    /// Whether the endpoint is named by `x-pico-endpoint` and not by `Host`.
+    /// Whether the `x-pico-endpoint` header selects the endpoint instead of `Host`.
     pub by_header: bool,
-    /// Whether the client gives the request an ID of its own.
+    /// Whether the client sends its own `X-Request-Id`.
     pub own_id: bool,
-    /// What the request is beside plain.
+    /// The special behaviors of this request. Empty for a plain request.
     pub kinds: BTreeSet<Kind>,
-    /// The method.
+    /// The HTTP method.
     pub method: &'static str,
-    /// The request's body; behind an upgrade what the client says.
+    /// The request body, or the data that the client sends after an upgrade.
     pub request: Body,
-    /// The status of the response.
+    /// The response status code.
     pub status: u16,
-    /// The response's body, as a GET would give; behind an upgrade what the service says.
+    /// The response body (as for a GET), or the data that the service sends after an upgrade.
     pub response: Body,
-    /// How long the service thinks.
+    /// How long the service waits before responding.
     pub think: Duration,
-    /// In which rhythm the client reads.
+    /// The pauses that the client makes while reading the response.
     pub reads: Pace,
-    /// How many of the next requests the client sends behind this one.
+    /// Number of later requests that the client pipelines after this one.
     pub follow: usize,
-    /// How many interim responses come first.
+    /// Number of `103 Early Hints` responses before the final response.
     pub interim: usize,
-    /// Whether the service refuses what was expected or offered, by a final response.
+    /// Whether the service declines `Expect: 100-continue` or the upgrade with a final response.
     pub refuses: bool,
-    /// Whether the client speaks before the service has agreed to the upgrade.
+    /// Whether the client sends data before the service accepts the upgrade.
     pub eager: bool,
-    /// When the client gives up.
+    /// When the client aborts the request, if it does.
     pub abort: Option<Abort>,
-    /// Behind how many bytes of its body or talk the service breaks off.
+    /// Number of response bytes after which the service aborts, if it does.
     pub cut: Option<usize>,
-    /// Whether whoever breaks off does it by a reset; otherwise by FIN.
+    /// Whether an abort by either side uses a reset instead of a FIN.
     pub rude: bool,
-    /// What becomes of the client's connection afterwards.
+    /// What the client does with its connection after the response.
     pub parting: Parting,
-    /// Whether the service closes its connection behind the answer, as it says.
+    /// Whether the service sends `Connection: close` and closes after the response.
     pub last: bool,
 }
 
-/// One direction's bytes.
+/// The size, framing and pacing of a request or response body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Body {
-    /// How many.
+    /// Length of the body in bytes.
     pub len: usize,
-    /// Whether they are sent in chunks.
+    /// Whether the body uses chunked encoding.
     pub chunked: bool,
-    /// Whether a trailer follows, if they are.
+    /// Whether a trailer follows the body. Applies only to chunked bodies.
     pub trailer: bool,
-    /// In which rhythm they are sent.
+    /// The pauses that the sender makes within the body.
     pub pace: Pace,
 }
 
-/// How a client gives up.
+/// The conditions under which a client aborts a request. The first one met applies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Abort {
-    /// So long after it has begun, at the latest.
+    /// Abort this long after the request started.
     pub after: Duration,
-    /// As soon as so many bytes of the response's body came.
+    /// Abort once this many bytes of the response body have arrived.
     pub bytes: usize,
 }
 
-/// What becomes of a client's connection behind an answer.
+/// What a client does with its connection after a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Parting {
-    /// It carries the next request.
+    /// The client reuses the connection for the next request.
     Keep,
-    /// The client ends it.
+    /// The client closes the connection without announcing it.
     Leave,
-    /// The client ends it, and has said so in the request.
+    /// The client sends `Connection: close` in the request and closes after the response.
     Announce,
 }
 
-/// Of two kinds that do not go together, the first prevails.
+/// Incompatible request kinds. The first kind of each entry removes the kinds listed after it.
 const EXCLUDES: [(Kind, &[Kind]); 9] = [
     (Kind::Upgrade, &[Kind::Pipelined, Kind::HalfClose, Kind::Expects, Kind::Events, Kind::Early]),
     (Kind::Events, &[Kind::Pipelined, Kind::HalfClose, Kind::Expects]),
@@ -103,13 +103,14 @@ const EXCLUDES: [(Kind, &[Kind]); 9] = [
     ),
     (Kind::ServiceCuts, &[Kind::ServiceCloses, Kind::ServiceBabbles]),
     (Kind::ServiceCloses, &[Kind::ServiceBabbles]),
-    // Silence of the response for a second cuts it, and so do pauses of its reader.
+    // After a half-close, Pico aborts a response that stalls for a second, which a slow reader can
+    // cause.
     (Kind::HalfClose, &[Kind::Pipelined, Kind::ClientAborts, Kind::SlowReader]),
     (Kind::ClientAborts, &[Kind::Pipelined]),
     (Kind::Early, &[Kind::Pipelined]),
 ];
 
-/// One request in so many is of a kind.
+/// Returns `n` such that one in `n` requests has this kind.
 const fn rarity(kind: Kind) -> u64 {
     match kind {
         Kind::ClientAborts | Kind::Events => 25,
@@ -123,11 +124,11 @@ const fn rarity(kind: Kind) -> u64 {
 }
 
 impl Plan {
-    /// The plan of request `id` under `seed`, for one of so many endpoints.
+    /// Derives the plan for request `id` from `seed`, targeting one of `endpoints` endpoints.
     pub fn of(seed: &Seed, id: u64, load: &Load, endpoints: usize) -> Self {
         let seed = seed.fork_at("plan", id);
         let mut plan = Self::plain(&seed, id, load.body_bytes, endpoints);
-        // Kinds that the load does not have matter only to those that it has.
+        // Disabled kinds only matter for excluding enabled ones, so skip this if none is enabled.
         if load.kinds.is_empty() {
             return plan;
         }
@@ -142,7 +143,7 @@ impl Plan {
             kinds.remove(&Kind::Pipelined);
         }
         kinds.retain(|kind| load.kinds.contains(kind));
-        // Upgrades and events say what there is to be sent; the rest is about how.
+        // First apply the kinds that determine what is sent, then those that determine how.
         let first = |kind: &Kind| matches!(kind, Kind::Upgrade | Kind::Events | Kind::Expects);
         let (first, then): (Vec<Kind>, Vec<Kind>) = kinds.iter().partition(|kind| first(kind));
         plan.kinds = kinds;
@@ -190,7 +191,7 @@ impl Plan {
         }
     }
 
-    /// Makes the request one of `kind` too.
+    /// Adjusts the plan to add the behavior of `kind`.
     fn become_one(&mut self, kind: Kind, dice: &mut Dice, most: usize) {
         match kind {
             Kind::ClientAborts => {
@@ -247,9 +248,9 @@ impl Plan {
         (self.request, self.response) = (Body::talk(dice, most), Body::talk(dice, most));
         self.status = 101;
         self.eager = dice.chance(1, 4);
-        // In a tunnel nothing but a reset tells a cut from an end.
+        // After an upgrade, only a reset distinguishes an abort from a normal end.
         self.rude = true;
-        // Some talk for long, with pauses of seconds: a drain finds them under way.
+        // Make some upgraded streams last for seconds, so that a drain finds them still open.
         if dice.chance(1, 4) {
             let (parts, pause) = (2 + dice.index(7), Duration::from_millis(500));
             let pause = dice.span(pause, Duration::from_secs(6));
@@ -258,7 +259,7 @@ impl Plan {
         }
     }
 
-    /// The response has a body.
+    /// Adjusts the method and status so that the response can have a body.
     fn must_answer(&mut self) {
         if self.method == "HEAD" {
             self.method = "GET";
@@ -268,33 +269,33 @@ impl Plan {
         }
     }
 
-    /// Whether it is of this kind.
+    /// Returns whether the request has this kind.
     pub fn is(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
     }
 
-    /// Whether the service agrees to an upgrade.
+    /// Returns whether the service accepts an upgrade.
     pub fn is_upgrade(&self) -> bool {
         self.status == 101
     }
 
-    /// Whether the client sends FIN behind its request.
+    /// Returns whether the client sends a FIN after its request.
     pub fn is_half_closed(&self) -> bool {
         self.is(Kind::HalfClose)
     }
 
-    /// Whether the request may run twice.
+    /// Returns whether the request is idempotent and may therefore run twice.
     pub fn is_idempotent(&self) -> bool {
         self.method != "POST"
     }
 
-    /// Whether the service is to fail it.
+    /// Returns whether the service fails this request on purpose.
     pub fn is_failed(&self) -> bool {
         self.kinds.iter().any(|kind| kind.is_failure() && *kind != Kind::ClientAborts)
     }
 
-    /// Whether it may be sent behind another, and others behind it: nothing keeps the connection
-    /// from being used further.
+    /// Returns whether the request can be pipelined: nothing in its plan prevents reuse of the
+    /// connection.
     pub fn is_tame(&self) -> bool {
         let alone = |kind: &Kind| {
             kind.is_failure()
@@ -311,17 +312,17 @@ impl Plan {
         self.parting == Parting::Keep && !self.last && !self.kinds.iter().any(alone)
     }
 
-    /// Bytes of the response's body that the client must see.
+    /// Returns the number of response body bytes that the client must receive.
     pub fn body_len(&self) -> usize {
         if self.method == "HEAD" || self.status == 204 { 0 } else { self.response.len }
     }
 
-    /// Bytes `from..from + len` of what the client sends.
+    /// Returns bytes `from..from + len` of the request body.
     pub fn request_bytes(&self, from: usize, len: usize) -> Vec<u8> {
         keyed(self.id * 2 + 1, from as u64, len.min(self.request.len.saturating_sub(from)))
     }
 
-    /// Bytes `from..from + len` of what the service sends.
+    /// Returns bytes `from..from + len` of the response body.
     pub fn response_bytes(&self, from: usize, len: usize) -> Vec<u8> {
         keyed(self.id * 2 + 2, from as u64, len.min(self.response.len.saturating_sub(from)))
     }
@@ -334,7 +335,7 @@ impl Body {
         Self { len, chunked, trailer, pace: Pace::STEADY }
     }
 
-    /// What one side says in a tunnel.
+    /// Generates the data that one side sends after an upgrade.
     fn talk(dice: &mut Dice, most: usize) -> Self {
         let Self { len, .. } = Self::draw(dice, most);
         let pace = if dice.chance(1, 2) { slow(dice, len) } else { Pace::STEADY };
@@ -343,7 +344,7 @@ impl Body {
 }
 
 impl Kind {
-    /// Whether it ends a request otherwise than by its response.
+    /// Returns whether this kind ends a request without a complete response.
     fn is_failure(self) -> bool {
         match self {
             Self::ClientAborts
@@ -365,7 +366,7 @@ impl Kind {
     }
 }
 
-/// Up to twenty pauses within `len` bytes.
+/// Generates a schedule with up to about twenty pauses within `len` bytes.
 fn slow(dice: &mut Dice, len: usize) -> Pace {
     let most = *dice.pick(&[5, 50, 1000]);
     let pause = dice.span(Duration::ZERO, Duration::from_millis(most));

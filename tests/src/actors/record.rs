@@ -1,4 +1,4 @@
-//! What actors write down: who asked what when, what came of it, and what they saw.
+//! The records that clients and services keep of each request, for the invariant checkers.
 
 use core::fmt;
 use core::net::SocketAddr;
@@ -7,7 +7,7 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::id::ConnId;
 
-/// Reads an actor's clock as the world's time, in which everything is written down.
+/// Converts an actor's local clock to simulation time, which all records use.
 #[derive(Clone, Copy, Debug)]
 pub struct Watch {
     local: Instant,
@@ -15,28 +15,28 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// The actor's clock shows `local` when it is `world` in the world.
+    /// Creates a converter for an actor whose clock reads `local` at simulation time `world`.
     pub const fn new(local: Instant, world: Instant) -> Self {
         Self { local, world }
     }
 
-    /// What the actor's clock showed at first.
+    /// Returns the actor's local time at its start.
     pub const fn local(&self) -> Instant {
         self.local
     }
 
-    /// The world's time when the actor's clock shows `local`.
+    /// Converts the actor's local time to simulation time.
     pub fn read(&self, local: Instant) -> Instant {
         self.world + local.since(self.local)
     }
 }
 
-/// A life of a service: its name, and how manyeth time it runs, from 0.
+/// Identifies one instance of a service process by its name and restart count.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Served {
-    /// Its name.
+    /// The name of the service.
     pub name: String,
-    /// Which of its lives.
+    /// Number of times the service was restarted before this instance.
     pub life: u32,
 }
 
@@ -55,154 +55,154 @@ impl FromStr for Served {
     }
 }
 
-/// What became of one request. All times are the world's.
+/// A client's record of one finished request. All times are simulation time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// The request.
+    /// The request ID.
     pub id: u64,
-    /// The connection on which it was made, or tried last.
+    /// The connection that carried the request, or the last one attempted.
     pub conn: ConnId,
-    /// Those that were dialled for it in vain before.
+    /// Earlier connection attempts for this request that failed.
     pub tried: Vec<ConnId>,
-    /// Whom that connection was to reach; nobody if no address was found.
+    /// The remote address of the connection, or `None` if no address was resolved.
     pub to: Option<SocketAddr>,
-    /// How many requests were made on the connection before it.
+    /// Number of earlier requests on the same connection.
     pub before: usize,
-    /// The last of those, if it was unanswered when this one was sent: whatever ends that one's
-    /// connection leaves this one without an answer.
+    /// The ID of the unanswered request that this one was pipelined after, if any. If that
+    /// request's connection closes, this request gets no response either.
     pub behind: Option<u64>,
-    /// Whether others were under way on the connection when it was answered.
+    /// Whether other HTTP/2 requests were in flight on the connection when this one finished.
     pub shared: bool,
-    /// When it was to begin.
+    /// When the request was scheduled to start.
     pub due: Instant,
-    /// When it began: all connections may have been in use before.
+    /// When the request started, which is after `due` if all connections were busy.
     pub began: Instant,
-    /// When the first byte of a head came, an interim one too.
+    /// When the first response head arrived, including interim responses.
     pub answered: Option<Instant>,
-    /// When the final head came.
+    /// When the final response head arrived.
     pub head: Option<Instant>,
-    /// When it was over.
+    /// When the request finished.
     pub ended: Instant,
-    /// Bytes of it that the socket took, its head among them.
+    /// Number of request bytes that the socket accepted, including the HTTP/1.1 head.
     pub sent: u64,
-    /// Bytes of the response's body, or talk, that came.
+    /// Number of response body bytes received, or bytes received after an upgrade.
     pub received: usize,
-    /// The longest wait between the final head or a byte of the body and the next byte, less the
-    /// pause that the service makes there, and without those that the client makes.
+    /// Longest wait for the next body byte after the final response head, excluding the planned
+    /// pauses of the service and the client.
     pub gap: Duration,
-    /// How long the client paused its reading.
+    /// Total time that the client paused reading.
     pub paused: Duration,
-    /// How many interim responses came.
+    /// Number of `103 Early Hints` responses received.
     pub interim: usize,
-    /// The status of the final response.
+    /// The status code of the final response.
     pub status: Option<u16>,
-    /// All that `Via` says in the final response.
+    /// The entries of the `Via` header in the final response.
     pub via: Vec<String>,
-    /// Fields that came through though they concern one hop, or Pico's parts, only.
+    /// Hop-by-hop or Pico-internal headers that wrongly reached the client.
     pub leaked: Vec<String>,
-    /// How it ended.
+    /// How the request ended.
     pub outcome: Outcome,
 }
 
-/// How a request ended, as its client sees it.
+/// How a request ended, as observed by the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// The response of a service, complete and right.
+    /// A complete and correct response from a service.
     Complete {
-        /// Which service.
+        /// The service instance that responded.
         service: Served,
     },
-    /// A complete response that says why there is none.
+    /// A complete error response generated by Pico.
     Error {
-        /// The status code.
+        /// The HTTP status code.
         status: u16,
-        /// The stable error code; empty if there was no body to hold it.
+        /// Pico's stable error code. Empty for a response to HEAD, which has no body.
         code: String,
     },
-    /// The connection ended before the response did.
+    /// The connection closed before the response was complete.
     Broken {
-        /// Whether its final head had come.
+        /// Whether the final response head had arrived.
         begun: bool,
-        /// Whether the connection had carried a request before.
+        /// Whether the connection had carried an earlier request.
         reused: bool,
     },
-    /// Nobody could be connected to.
+    /// The DNS lookup or all connection attempts failed.
     Unreachable,
-    /// The client itself gave up, as planned.
+    /// The client aborted the request, as planned.
     Aborted,
-    /// Nothing moved for longer than anything may take, and the client gave up.
+    /// The client gave up after its inactivity timeout.
     Silence,
-    /// What came is not what it must be.
+    /// The response was malformed or differed from the plan. Contains the reason.
     Wrong(String),
 }
 
-/// Something that a client got without having asked. All times are the world's.
+/// Unsolicited data that a client received. All times are simulation time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stray {
-    /// On which connection.
+    /// The connection on which the data arrived.
     pub conn: ConnId,
-    /// The last request that was answered there.
+    /// The ID of the last request that finished on that connection.
     pub behind: Option<u64>,
-    /// When.
+    /// When the data arrived.
     pub at: Instant,
-    /// How it began.
+    /// The beginning of the data, as text.
     pub what: String,
 }
 
-/// One request that reached a service. All times are the world's.
+/// A service's record of one request that it received. All times are simulation time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Arrival {
-    /// Which request.
+    /// The request ID.
     pub id: u64,
-    /// On which connection.
+    /// The connection on which the request arrived.
     pub conn: ConnId,
-    /// How many requests came on the connection before it.
+    /// Number of earlier requests on the same connection.
     pub before: usize,
-    /// When its head had come.
+    /// When the request head arrived.
     pub began: Instant,
-    /// When all of it had come; behind an upgrade, when FIN had come in its place.
+    /// When the whole request had arrived. After an upgrade, when the client's FIN arrived.
     pub complete: Option<Instant>,
-    /// When the answer began.
+    /// When the service started its response.
     pub head: Option<Instant>,
-    /// When it was over.
+    /// When the request finished.
     pub ended: Option<Instant>,
-    /// How it was over.
+    /// How the request ended.
     pub end: End,
-    /// Bytes of its body, or talk, that came.
+    /// Number of request body bytes received, or bytes received after an upgrade.
     pub received: usize,
-    /// Bytes of the answer that the socket took, its heads among them.
+    /// Number of response bytes that the socket accepted, including response heads.
     pub sent: u64,
-    /// The longest wait between the head or a byte of the body and the next byte, less the pause
-    /// that the client makes there.
+    /// Longest wait for the next body byte after the request head, excluding the client's planned
+    /// pauses.
     pub gap: Duration,
-    /// All that `Via` says.
+    /// The entries of the request's `Via` header.
     pub via: Vec<String>,
-    /// What `X-Forwarded-For` says.
+    /// The value of the `X-Forwarded-For` header.
     pub forwarded_for: Option<String>,
-    /// What `X-Request-Id` says.
+    /// The value of the `X-Request-Id` header.
     pub request_id: Option<String>,
-    /// What is not as it must be, if anything.
+    /// The first difference found between the request and its plan, if any.
     pub wrong: Option<String>,
-    /// Fields that came through though they concern one hop, or Pico's parts, only.
+    /// Hop-by-hop or Pico-internal headers that wrongly reached the service.
     pub leaked: Vec<String>,
 }
 
-/// How a request was over, as its service sees it.
+/// How a request ended, as observed by the service.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum End {
-    /// It is not.
+    /// The request is still in flight.
     Open,
-    /// The whole answer went into the socket.
+    /// The socket accepted the whole response.
     Answered,
-    /// The client's side sent FIN too early.
+    /// The peer sent a FIN before the exchange was complete.
     Fin,
     /// The connection broke.
     Lost,
-    /// The service broke off, as planned.
+    /// The service aborted, either as planned or because the request was malformed.
     Broke,
 }
 
-/// All values of fields called `name`, split at commas.
+/// Returns the comma-separated values of all headers called `name`.
 pub(super) fn list(fields: &[(String, String)], name: &str) -> Vec<String> {
     let values = fields.iter().filter(|(n, _)| n == name).flat_map(|(_, value)| value.split(','));
     values.map(|value| value.trim().to_owned()).collect()

@@ -1,41 +1,41 @@
-//! A plain HTTP/1.1 reader, as different from Pico's as it can be: it looks at all it has each
-//! time, and trusts nobody.
+//! A simple, strict HTTP/1.1 parser, deliberately unlike Pico's: it reparses its whole buffer on
+//! each call.
 
 use httparse::{EMPTY_HEADER, Request, Response, Status};
 
-/// What a reader found.
+/// An event produced by the HTTP/1.1 parser.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// A head, interim ones too.
+    /// A request head or a response head, including interim responses.
     Head(Head),
-    /// Some of a body.
+    /// A part of the message body.
     Body(Vec<u8>),
-    /// The message is complete; with its trailers.
+    /// The end of the message, with its trailers.
     End(Vec<(String, String)>),
-    /// What came is not HTTP, or ended in the middle.
+    /// The input is not valid HTTP. Contains the reason.
     Bad(String),
 }
 
-/// A head.
+/// A parsed request head or response head.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Head {
-    /// Of a request, or empty.
+    /// The request method. Empty for a response.
     pub method: String,
-    /// Of a request, or empty.
+    /// The request target. Empty for a response.
     pub target: String,
-    /// Of a response, or 0.
+    /// The response status code, or 0 for a request.
     pub status: u16,
-    /// All fields, names in lower case.
+    /// All headers, with lowercase names.
     pub fields: Vec<(String, String)>,
 }
 
-/// Reads the messages of one direction of one connection.
+/// Parses the HTTP/1.1 messages in one direction of a connection.
 #[derive(Debug)]
 pub struct Reader {
     requests: bool,
     buffer: Vec<u8>,
     state: State,
-    /// The next final response has no body, whatever its head says.
+    /// The next final response has no body, regardless of its headers.
     bodiless: bool,
 }
 
@@ -48,56 +48,56 @@ enum State {
     ChunkEnd,
     Trailers,
     End,
-    /// Behind an upgrade.
+    /// The connection was upgraded, and all further bytes are opaque data.
     Raw,
     Over,
 }
 
 impl Head {
-    /// The first field called `name`.
+    /// Returns the value of the first header called `name`.
     pub fn field(&self, name: &str) -> Option<&str> {
         self.fields.iter().find(|(n, _)| n == name).map(|(_, v)| v.as_str())
     }
 }
 
 impl Reader {
-    /// Reads what a client sends.
+    /// Creates a parser for requests.
     pub const fn requests() -> Self {
         Self { requests: true, buffer: Vec::new(), state: State::Head, bodiless: false }
     }
 
-    /// Reads what a server sends.
+    /// Creates a parser for responses.
     pub fn responses() -> Self {
         Self { requests: false, ..Self::requests() }
     }
 
-    /// The next response answers a HEAD.
+    /// Sets whether the next response is to a HEAD request and so has no body.
     pub fn expect_no_body(&mut self, bodiless: bool) {
         self.bodiless = bodiless;
     }
 
-    /// From here on come bytes of another protocol: each is a [`Event::Body`], and there is no
-    /// end but FIN. What answers a request does this by itself behind a 101.
+    /// Switches to an upgraded protocol: all further bytes are returned as [`Event::Body`], and
+    /// only a FIN ends the stream. A response parser switches automatically after a 101.
     pub fn upgrade(&mut self) {
         self.state = State::Raw;
     }
 
-    /// Takes bytes.
+    /// Appends received bytes to the buffer.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// What it has not read yet.
+    /// Returns the buffered bytes that have not been parsed yet.
     pub fn rest(&self) -> &[u8] {
         &self.buffer
     }
 
-    /// Whether it is between two messages.
+    /// Returns whether the parser is between messages, with an empty buffer.
     pub fn is_between(&self) -> bool {
         self.state == State::Head && self.buffer.is_empty()
     }
 
-    /// The next find, or `None` until there is more.
+    /// Returns the next event, or `None` if more input is needed.
     pub fn find(&mut self) -> Option<Event> {
         loop {
             match self.state {
@@ -168,7 +168,7 @@ impl Reader {
         Some(Event::Head(head))
     }
 
-    /// How the body behind `head` is delimited.
+    /// Determines how the body that follows `head` is framed.
     fn framing(&self, head: &Head) -> Result<State, String> {
         if head.status == 101 {
             return Ok(State::Raw);
@@ -254,7 +254,7 @@ fn copied(fields: &[httparse::Header]) -> Vec<(String, String)> {
     fields.iter().map(|f| (f.name.to_ascii_lowercase(), text(f.value))).collect()
 }
 
-/// A chunk around `bytes`, of which there must be some.
+/// Encodes `bytes`, which must not be empty, as one HTTP/1.1 chunk.
 pub fn chunk(bytes: &[u8]) -> Vec<u8> {
     let mut chunk = format!("{:x}\r\n", bytes.len()).into_bytes();
     chunk.extend_from_slice(bytes);

@@ -1,4 +1,4 @@
-//! Where plans come from, and who makes which requests.
+//! The source of request plans, and the assignment of requests to clients.
 
 use super::plan::Plan;
 use crate::case::Load;
@@ -11,82 +11,85 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Where plans come from.
+/// The source of request plans, shared by clients, services and invariant checkers.
 #[derive(Clone, Debug)]
 pub struct Workload {
-    /// Of the plans.
+    /// The seed from which all plans are derived.
     pub seed: Seed,
-    /// The endpoints' names.
+    /// The names of the endpoints.
     pub endpoints: Arc<[String]>,
-    /// What clients ask for.
+    /// The number, rate and kinds of requests.
     pub load: Arc<Load>,
-    /// Those that somebody asked for: both ends and most judges do, and drawing one costs.
+    /// Cache of plans. Client, service and most invariant checkers need each plan, and generating
+    /// one is expensive.
     plans: Rc<RefCell<BTreeMap<u64, Rc<Plan>>>>,
 }
 
 impl Workload {
-    /// Requests of this load for these endpoints, of which there must be one.
+    /// Creates a workload of `load` for `endpoints`, which must not be empty.
     pub fn new(seed: Seed, endpoints: Vec<String>, load: Load) -> Self {
         Self { seed, endpoints: endpoints.into(), load: Arc::new(load), plans: Rc::default() }
     }
 
-    /// The plan of request `id`.
+    /// Returns the plan for request `id`.
     pub fn plan(&self, id: u64) -> Rc<Plan> {
         let draw = || Rc::new(Plan::of(&self.seed, id, &self.load, self.endpoints.len()));
         Rc::clone(self.plans.borrow_mut().entry(id).or_insert_with(draw))
     }
 
-    /// The name of the endpoint that `plan` asks for.
+    /// Returns the name of the endpoint that `plan` targets.
     pub(super) fn endpoint(&self, plan: &Plan) -> &str {
         &self.endpoints[plan.endpoint]
     }
 }
 
-/// What one client is to do.
+/// The requests that one client makes, and how it connects.
 #[derive(Clone, Debug)]
 pub struct Orders {
-    /// Where plans come from. If its load says `every`, requests begin at their times; otherwise
-    /// each connection makes its next request when the last one is answered.
+    /// The source of plans. If the load sets `every`, requests start on schedule (open loop).
+    /// Otherwise each connection starts its next request after the previous response.
     pub work: Workload,
-    /// The requests to make, in rising order: those of the load whose number is `share` modulo
+    /// The IDs of this client's requests in ascending order: those equal to `share` modulo
     /// `shares`.
     pub ids: Vec<u64>,
-    /// Which of so many clients this is, from 0.
+    /// This client's index among all clients.
     pub share: u64,
-    /// How many clients share the load.
+    /// Number of clients that share the load.
     pub shares: u64,
-    /// The first request of this part of the load.
+    /// The first request ID of this phase of the load.
     pub first: u64,
-    /// How many connections it uses at once.
+    /// Number of connections that the client uses concurrently.
     pub lanes: usize,
-    /// Where it connects to.
+    /// The host name or addresses that the client connects to.
     pub to: Target,
-    /// Whether it speaks HTTP/2.
+    /// Whether the client uses HTTP/2.
     pub http2: bool,
-    /// How it speaks there.
+    /// The transport that the client uses: plain TCP or TLS.
     pub wire: Wire,
-    /// What it shows there.
+    /// The tokens that the client presents.
     pub credentials: Credentials,
 }
 
-/// Where a client connects to.
+/// The destination of a client's connections.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Target {
-    /// One of these addresses, in turn; if it fails, the next.
+    /// A fixed list of addresses, used in rotation, with failover to the next.
     Addresses(Vec<SocketAddr>),
-    /// What this name stands for, asked anew for each connection.
+    /// A host name, resolved again for each connection.
     Name {
-        /// The host name.
+        /// The host name to resolve.
         host: String,
-        /// The port.
+        /// The TCP port to connect to.
         port: u16,
     },
 }
 
 impl Orders {
-    /// The orders of client `share` of `shares`: for the requests that are made while things go
-    /// wrong, or for the late ones. Requests are dealt by number, so that without one of them the
-    /// others are made by whom and where they were.
+    /// Creates the orders for client `share` of `shares`. `late` selects the requests made after
+    /// recovery instead of those made during the fault phase.
+    ///
+    /// Requests are assigned by ID, so removing one does not move the others to a different client
+    /// or connection.
     pub fn new(
         work: Workload,
         late: bool,
@@ -111,7 +114,7 @@ impl Orders {
         }
     }
 
-    /// The place of a request among all those of its client that the load could have.
+    /// Returns a request's position in this client's sequence, counting requests that were removed.
     pub(super) fn place(&self, id: u64) -> u64 {
         (id - self.first) / self.shares
     }

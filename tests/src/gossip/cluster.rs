@@ -1,4 +1,4 @@
-//! Many peers in one world.
+//! A simulated cluster of gossip-only nodes.
 
 use super::peer::{HEADERS, Order, Peer, Told};
 use crate::case::{Case, Member, Role};
@@ -11,29 +11,29 @@ use pico_core::id::Boot;
 use pico_core::routing::EndpointId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A world of peers.
+/// A simulated cluster of gossip-only nodes ([`Peer`]s).
 pub struct Cluster {
-    /// The world.
+    /// The simulated world that the peers run in.
     pub world: World,
-    /// The peers' machines, by number; of each the last that it had.
+    /// The seat of each peer's latest instance, by peer index.
     pub seats: BTreeMap<usize, SeatId>,
-    /// What a peer serves, as it was told to.
+    /// The ground truth: the endpoints and weights that each instance was configured to serve.
     pub truth: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
     pace: Pace,
-    /// The keys of those that start from now on.
+    /// The cluster keys given to peers that start from now on.
     pub keys: gossip::Ring,
     lives: u64,
 }
 
 impl Cluster {
-    /// A world without anybody, for as many peers as the case has nodes.
+    /// Creates a cluster for `case` with no peers started.
     pub fn new(case: &Case, pace: Pace) -> Self {
         let world = World::new(case, Trace::default());
         let (seats, truth, keys) = (BTreeMap::new(), BTreeMap::new(), gossip::Ring::default());
         Self { world, seats, truth, pace, keys, lives: 0 }
     }
 
-    /// The same, with everybody up, each told of the first three, and all of them found.
+    /// Starts all peers with the first three as seeds, and runs until membership converges.
     pub fn whole(case: &Case, pace: Pace) -> Self {
         let mut cluster = Self::new(case, pace);
         let seeds: Vec<usize> = (0..case.shape.nodes.min(3)).collect();
@@ -45,12 +45,12 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a peer, or starts it anew after its process has ended.
+    /// Starts peer `at`, or restarts it after its process has exited.
     pub fn start(&mut self, at: usize, seeds: &[usize]) -> Boot {
         self.start_as(at, &format!("node-{at}"), seeds, GENERATION + self.millis())
     }
 
-    /// The same, with this name and generation.
+    /// Starts or restarts peer `at` with the given node ID and generation.
     pub fn start_as(&mut self, at: usize, id: &str, seeds: &[usize], generation: u64) -> Boot {
         let member = Member { role: Role::Node, at };
         let process = self.world.process(member);
@@ -83,7 +83,7 @@ impl Cluster {
         boot
     }
 
-    /// Has a peer serve an endpoint by so many upstreams.
+    /// Sets the number of upstreams that a peer has for an endpoint.
     pub fn serve(&mut self, at: usize, endpoint: &str, upstreams: u32) {
         let endpoint = EndpointId::parse(endpoint.as_bytes()).expect("a fine name");
         let truth = self.truth.entry(self.boot(at)).or_default();
@@ -94,40 +94,40 @@ impl Cluster {
         self.order(at, Order::Serve(endpoint, upstreams));
     }
 
-    /// Tells a peer to do something.
+    /// Sends a command to a peer.
     pub fn order(&mut self, at: usize, order: Order) {
         self.world.tell(self.seats[&at], order);
     }
 
-    /// A peer's process ends without a word.
+    /// Crashes a peer's process, so that it does not announce its departure.
     pub fn crash(&mut self, at: usize) {
         let process = self.world.process(Member { role: Role::Node, at });
         self.world.crash(process);
     }
 
-    /// A peer.
+    /// Returns the peer with index `at`.
     pub fn peer(&self, at: usize) -> &Peer {
         self.world.host(self.seats[&at])
     }
 
-    /// The boot of a peer.
+    /// Returns a peer's instance ID.
     pub fn boot(&self, at: usize) -> Boot {
         self.peer(at).gossip.me().boot
     }
 
-    /// Those whose processes run.
+    /// Returns the indexes of the running peers.
     pub fn up(&self) -> Vec<usize> {
         let up = |at: &&usize| !self.world.is_done(self.seats[*at]);
         self.seats.keys().filter(up).copied().collect()
     }
 
-    /// Lets time pass.
+    /// Runs the simulation for `span`.
     pub fn pass(&mut self, span: Duration) {
         self.world.run(self.world.now() + span, |_| false);
     }
 
-    /// Lets time pass until this holds, and says how much it was; `None` if it does not within
-    /// `most`. Looks every 5 ms.
+    /// Runs the simulation until `holds` is true, checking every 5 ms. Returns the elapsed time, or
+    /// `None` if `most` passes first.
     pub fn until(&mut self, most: Duration, holds: impl Fn(&Self) -> bool) -> Option<Duration> {
         let begun = self.world.now();
         while !holds(self) {
@@ -139,13 +139,13 @@ impl Cluster {
         Some(self.world.now().since(begun))
     }
 
-    /// Whether all that are up hold exactly those that are up for live, and know what each
-    /// serves, in their directories and as they were told.
+    /// Returns whether the cluster has converged: every running peer considers exactly the running
+    /// peers live, and both its directories and its reported routes match what they serve.
     pub fn agrees(&self) -> bool {
         self.differs().is_none()
     }
 
-    /// What somebody holds otherwise than it is.
+    /// Describes the first difference between a peer's view and the ground truth, if any.
     pub fn differs(&self) -> Option<String> {
         let up = self.up();
         let boots: BTreeSet<Boot> = up.iter().map(|at| self.boot(*at)).collect();
@@ -184,14 +184,14 @@ impl Cluster {
         None
     }
 
-    /// Whether nobody suspects anybody.
+    /// Returns whether no running peer suspects another member.
     pub fn trusts(&self) -> bool {
         self.up()
             .into_iter()
             .all(|at| self.peer(at).gossip.members().all(|member| member.state != State::Suspect))
     }
 
-    /// How often anybody said that somebody is dead who was not.
+    /// Returns how many times a peer declared a running peer dead.
     pub fn false_deaths(&self) -> usize {
         let up: BTreeSet<Boot> = self.up().iter().map(|at| self.boot(*at)).collect();
         let wrong =
@@ -200,7 +200,7 @@ impl Cluster {
         self.up().into_iter().map(of).sum()
     }
 
-    /// Of how many endpoints the first peer that is up knows.
+    /// Returns the total number of endpoints in the directories of the first running peer.
     pub fn endpoints(&self) -> usize {
         let up = self.up();
         let Some(peer) = up.first().map(|at| self.peer(*at)) else { return 0 };
@@ -211,7 +211,7 @@ impl Cluster {
             .sum()
     }
 
-    /// Bytes that a peer has sent, with the headers of IP and UDP, per node.
+    /// Returns the average datagram bytes sent per running peer, including IP and UDP headers.
     pub fn bytes_each(&self) -> u64 {
         let up = self.up();
         let of = |at: &usize| {
@@ -226,12 +226,12 @@ impl Cluster {
     }
 }
 
-/// Where a peer gossips.
+/// Returns the gossip address of peer `at`.
 pub fn door(at: usize) -> SocketAddr {
     SocketAddr::new(Member { role: Role::Node, at }.ip(), 8004)
 }
 
-/// When the worlds of simulations begin, in milliseconds since 1970.
+/// The gossip generation at the start of a simulation, in milliseconds since the Unix epoch.
 pub const GENERATION: u64 = 1_700_000_000_000;
-/// How often it is looked whether something holds.
+/// How often `Cluster::until` evaluates its condition.
 const LOOK: Duration = Duration::from_millis(5);

@@ -1,4 +1,4 @@
-//! How fast news travels, and what it costs.
+//! Gossip benchmarks: propagation latency, failure detection time and bandwidth.
 
 use super::Told;
 use super::cluster::Cluster;
@@ -8,40 +8,40 @@ use pico_core::gossip::{Pace, State};
 use pico_core::{Instant, Seed};
 use std::collections::BTreeSet;
 
-/// What is measured.
+/// The quantity that a gossip benchmark measures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Subject {
-    /// How long until every node knows of a change at one of them.
+    /// Time until a change at one node has reached every node.
     Convergence,
-    /// How long until every node holds one dead that has crashed.
+    /// Time until every node has declared a crashed node dead.
     Detection,
-    /// How long until the first one suspects it.
+    /// Time until the first node suspects a crashed node.
     Suspicion,
-    /// How long until all is as it was, after the cluster was cut in two for this long.
+    /// Time until the cluster converges again after a partition of this duration.
     Heal(Duration),
-    /// How long a node takes to be ready in a cluster of so many endpoints a node, and what it
-    /// has sent and received by the time at which everybody knows everything.
+    /// Time until a new node is ready in a cluster with this many endpoints per node, and the bytes
+    /// that it transfers until the cluster converges.
     Join(usize, Names),
-    /// How long changes take while many are made, all over the cluster.
+    /// Propagation latency of changes while all nodes make changes continuously.
     Churn {
-        /// So many every second.
+        /// Changes per second in the whole cluster.
         rate: u64,
-        /// Endpoints that each node serves beside those that come and go.
+        /// Number of stable endpoints per node, in addition to those that change.
         endpoints: usize,
     },
 }
 
-/// What endpoints are called, in 20 bytes.
+/// How the 20-byte endpoint names of a benchmark are generated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Names {
-    /// By numbers, so that most of a name is that of the one before.
+    /// Sequential names, which share a long prefix with their neighbors.
     Numbered,
-    /// By chance, so that they have hardly anything in common.
+    /// Random names, which share almost no prefix.
     Drawn,
 }
 
 impl Names {
-    /// The name of an endpoint of a node.
+    /// Returns the name of endpoint `number` of node `node`.
     pub(super) fn of(self, node: usize, number: usize) -> String {
         match self {
             Self::Numbered => format!("endpoint-{node:04}-{number:06}"),
@@ -56,21 +56,21 @@ impl Names {
     }
 }
 
-/// The cluster that is measured.
+/// The parameters of the cluster under measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
-    /// Nodes.
+    /// Number of nodes.
     pub nodes: usize,
-    /// Datagrams that are lost, and segments of streams that are late.
+    /// Packet loss rate. Lost datagrams are dropped, and lost TCP segments are retransmitted.
     pub loss: Chance,
-    /// What a packet takes from node to node.
+    /// One-way latency between nodes.
     pub latency: Span,
-    /// From which everything random is drawn.
+    /// The seed for all randomness.
     pub seed: u64,
 }
 
 impl Setting {
-    /// A world in which nothing goes wrong but what is measured.
+    /// Returns a simulation case with these parameters and no faults.
     pub fn case(&self) -> Case {
         let link = Link {
             latency: self.latency,
@@ -83,23 +83,23 @@ impl Setting {
     }
 }
 
-/// What came of one measurement: spans of time, of which the longest that matter are told.
+/// The result of one measurement.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Sample {
-    /// One, or one for each change.
+    /// The measured durations: a single one, or one per tracked change for churn.
     pub spans: Vec<Duration>,
-    /// Bytes that each node sent in a second meanwhile, headers of IP and UDP included.
+    /// Bytes sent per node per second during the measurement, including IP and UDP headers.
     pub bytes_s: u64,
-    /// Bytes that a node which joined has sent and received until it was ready, and until
-    /// everybody knew everything, all headers included.
+    /// Bytes that a joining node sent and received, including all headers: until it was ready, and
+    /// until the cluster converged.
     pub joined: [u64; 2],
-    /// Members who were said to be dead and were not.
+    /// Number of times a running node was declared dead.
     pub false_deaths: usize,
-    /// Endpoints of which a node knew in the end.
+    /// Number of endpoints in one node's directories at the end.
     pub endpoints: usize,
 }
 
-/// Measures once; `None` if it did not come to an end.
+/// Runs one measurement. Returns `None` if it did not complete.
 pub fn measure(subject: Subject, setting: &Setting) -> Option<Sample> {
     match subject {
         Subject::Convergence => converge(setting),
@@ -111,14 +111,14 @@ pub fn measure(subject: Subject, setting: &Setting) -> Option<Sample> {
     }
 }
 
-/// How many times anybody was held dead in so long who was not.
+/// Returns how many times a running node is declared dead within `lasts`.
 pub fn false_deaths(setting: &Setting, lasts: Duration) -> usize {
     let mut cluster = Cluster::whole(&setting.case(), Pace::default());
     cluster.pass(lasts);
     cluster.false_deaths()
 }
 
-/// Bytes a second that each node of a cluster sends in which nothing happens.
+/// Returns the bytes per second that each node of an idle cluster sends.
 pub fn idle(setting: &Setting, lasts: Duration) -> u64 {
     let mut cluster = Cluster::whole(&setting.case(), Pace::default());
     cluster.pass(SETTLE);
@@ -127,14 +127,14 @@ pub fn idle(setting: &Setting, lasts: Duration) -> u64 {
     (cluster.bytes_each() - before) / lasts.as_secs().max(1)
 }
 
-/// Healthy nodes that healthy nodes said to be dead, while so many get a processor only now and
-/// then (Lifeguard, section V-B).
+/// Returns how many times a healthy node declares another healthy node dead while `slow` nodes are
+/// paused repeatedly (Lifeguard, section V-B).
 pub fn slow_nodes(setting: &Setting, slow: usize, lasts: Duration) -> usize {
     let mut case = setting.case();
     let mut at = Duration::from_secs(30);
     while at < lasts {
         for node in 0..slow {
-            // Each sleeps for a while of its own, and wakes for another.
+            // Give each slow node a different pause start and duration.
             let node_at = Span(at + Duration::from_millis(137 * node as u64));
             let sleeps = Duration::from_millis(1_024 + 977 * (node as u64 % 8));
             let (who, lasts) = (format!("node-{node}"), Span(sleeps));
@@ -219,7 +219,7 @@ fn join(setting: &Setting, endpoints: usize, names: Names) -> Option<Sample> {
     let smaller = Setting { nodes: last, ..*setting };
     let mut cluster = Cluster::whole(&smaller.case(), Pace::default());
     furnish(&mut cluster, last, endpoints, names)?;
-    // Who has just started itself cannot tell another how far logs go.
+    // Wait first: a node that has just started cannot report log positions to a joining node.
     cluster.pass(SETTLE);
     cluster.start(last, &[0, 1, 2]);
     let took = cluster.until(PATIENCE, |cluster| cluster.peer(last).gossip.is_ready())?;
@@ -231,7 +231,7 @@ fn join(setting: &Setting, endpoints: usize, names: Names) -> Option<Sample> {
     Some(Sample { joined, ..sample(vec![took], &cluster) })
 }
 
-/// Has so many nodes serve so many endpoints each, and waits until all know all of them.
+/// Gives each of the first `nodes` nodes `endpoints` endpoints, and runs until they converge.
 fn furnish(
     cluster: &mut Cluster,
     nodes: usize,
@@ -242,7 +242,7 @@ fn furnish(
         for number in 0..endpoints {
             cluster.serve(at, &names.of(at, number), 1);
             if number % 10_000 == 9_999 {
-                // Nobody has as many connections at one moment.
+                // Spread large batches over time: no real node gets this many connections at once.
                 cluster.pass(TICK);
             }
         }
@@ -256,7 +256,7 @@ fn churn(setting: &Setting, rate: u64, endpoints: usize) -> Option<Sample> {
     cluster.pass(SETTLE);
     let before = cluster.bytes_each();
     let (mut made, mut spans) = (0, Vec::new());
-    // One change in so many is followed until every node knows of it.
+    // Track a sample of the changes until they reach every node.
     let mut followed: Vec<Followed> = Vec::new();
     let begun = cluster.world.now();
     while cluster.world.now() < begun + CHURN {
@@ -264,7 +264,7 @@ fn churn(setting: &Setting, rate: u64, endpoints: usize) -> Option<Sample> {
         let due = rate * millis(now.since(begun)) / 1_000;
         while made < due {
             let at = narrow(made * 7) % setting.nodes;
-            // Each adds its names and takes them away again: every change is one.
+            // Each node adds all its names and then removes them, so that no update is a no-op.
             let turn = made / setting.nodes as u64;
             let upstreams = u32::from((turn / NAMES).is_multiple_of(2));
             if followed.len() < FOLLOWED {
@@ -283,24 +283,24 @@ fn churn(setting: &Setting, rate: u64, endpoints: usize) -> Option<Sample> {
             !known
         });
     }
-    // What nobody has learned yet has taken so long at least.
+    // For changes that are still propagating, the elapsed time is a lower bound.
     spans.extend(followed.iter().map(|change| cluster.world.now().since(change.since)));
     let bytes_s = (cluster.bytes_each() - before) / CHURN.as_secs();
     Some(Sample { bytes_s, ..sample(spans, &cluster) })
 }
 
-/// A change that is followed.
+/// A change whose propagation is being timed.
 struct Followed {
     since: Instant,
-    /// Whose it is.
+    /// Index of the node that made the change.
     at: usize,
-    /// How far its log went before; once it has the change, how far it goes then.
+    /// That node's log position: before the change at first, and after it once committed.
     head: u64,
     committed: bool,
 }
 
 impl Followed {
-    /// Whether every node knows of it.
+    /// Returns whether the change has reached every running node.
     fn is_known(&mut self, cluster: &Cluster) -> bool {
         let boot = cluster.boot(self.at);
         let head = |at| {
@@ -318,8 +318,8 @@ impl Followed {
     }
 }
 
-/// Until each has probed each, too: whom a node has not probed yet may be far away for all that it
-/// knows, and so it waits 200 ms longer for its answers.
+/// Returns the warm-up time for every node to probe every other. Without an RTT sample, a node
+/// assumes a high-latency link and waits 200 ms longer for acknowledgments.
 fn acquainted(nodes: usize) -> Duration {
     let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
     SETTLE.max(Pace::default().period * nodes + Duration::from_secs(5))
@@ -342,13 +342,13 @@ fn sample(spans: Vec<Duration>, cluster: &Cluster) -> Sample {
     Sample { spans, bytes_s: 0, joined: [0; 2], false_deaths, endpoints: cluster.endpoints() }
 }
 
-/// Until what came with the start has died down.
+/// Time for the gossip traffic caused by startup to subside.
 pub const SETTLE: Duration = Duration::from_secs(20);
 const PATIENCE: Duration = Duration::from_mins(10);
-/// How long changes are made, and how often it is looked what is known.
+/// Duration of the churn benchmark, and the interval at which it checks propagation.
 const CHURN: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_millis(10);
-/// Names of one node that come and go.
+/// Number of endpoint names that each node adds and removes in the churn benchmark.
 const NAMES: u64 = 100;
-/// Changes that are followed at once.
+/// Maximum number of changes tracked concurrently.
 const FOLLOWED: usize = 8;

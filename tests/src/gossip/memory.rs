@@ -1,4 +1,4 @@
-//! What it takes in memory to know who serves what.
+//! Measures the memory that a node needs for the endpoints of other nodes.
 
 use super::measure::Names;
 use pico_core::gossip::directory::{Fetch, FetchLimits, Op, Page, Replica, RingLimits, Step};
@@ -6,22 +6,22 @@ use pico_core::id::Boot;
 use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
 use std::fs;
 
-/// What an endpoint of another node takes.
+/// Memory used per remote endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Memory {
-    /// Bytes in the directory of its node, its name included.
+    /// Bytes in the replicated directory, including the endpoint name.
     pub directory: u64,
-    /// Bytes in the routes beside that: the name is shared.
+    /// Additional bytes in the routing table, which shares the name with the directory.
     pub routes: u64,
 }
 
-/// Has one node fetch the directories of so many others, of so many endpoints each, and says how
-/// much memory this process has more than before, for each of them; `None` where the system does
-/// not say, or if none are to be fetched.
+/// Fetches the directories of `nodes` nodes with `endpoints` endpoints each, and returns the growth
+/// in resident memory per endpoint.
 ///
-/// This is what an operator sees: what the allocator adds is in it.
+/// Returns `None` if the operating system does not report resident memory, or if there are no
+/// endpoints. The result includes allocator overhead, so it matches what an operator observes.
 pub fn memory(nodes: usize, endpoints: usize, names: Names) -> Option<Memory> {
-    // They stay, so that nothing that is measured takes their place.
+    // Keep the sources alive, so that the measured allocations cannot reuse their memory.
     let sources: Vec<Replica> = (0..nodes).map(|node| source(node, endpoints, names)).collect();
     let total = u64::try_from(nodes * endpoints).ok().filter(|total| *total > 0)?;
     let before = resident()?;
@@ -40,7 +40,7 @@ pub fn memory(nodes: usize, endpoints: usize, names: Names) -> Option<Memory> {
     Some(Memory { directory: each(before, held), routes: each(held, routed) })
 }
 
-/// What a node serves.
+/// Builds a node's own endpoint directory.
 fn source(node: usize, endpoints: usize, names: Names) -> Replica {
     let mut replica = Replica::new(RingLimits { bytes: 0, ops: 0 });
     let op = |number| Op { endpoint: named(names.of(node, number).as_bytes()), weight: 1 };
@@ -52,7 +52,7 @@ fn source(node: usize, endpoints: usize, names: Names) -> Replica {
     replica
 }
 
-/// The same as another node has it: by pages, with names of its own.
+/// Copies a directory page by page, as another node would, with separately allocated names.
 fn fetch(source: &Replica) -> Replica {
     let mut fetch = Fetch::new(FetchLimits::default());
     while let Step::Page { after } = fetch.next().expect("every answer leads further") {
@@ -71,7 +71,7 @@ fn named(name: &[u8]) -> EndpointId {
     EndpointId::parse(name).expect("a fine name")
 }
 
-/// Bytes of memory that this process has, as Linux tells.
+/// Returns this process's resident memory in bytes, as reported by Linux.
 fn resident() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
@@ -79,7 +79,7 @@ fn resident() -> Option<u64> {
     Some(kilobytes * 1_024)
 }
 
-/// As long as those that nodes send each other.
+/// Size of a directory page, the same as real nodes use.
 const PAGE_BYTES: usize = 64 * 1024;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Gossip alone: nodes that hold nothing but their gossip, many of them, on the simulated net.
+//! Simulations of large clusters whose nodes run only the gossip protocol.
 //!
-//! [`Peer`] is the host of one, [`Cluster`] a world of them that tests and benchmarks drive.
+//! [`Peer`] is one such node. [`Cluster`] is a simulated cluster of peers for tests and benchmarks.
 
 mod cluster;
 pub mod measure;

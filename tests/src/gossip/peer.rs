@@ -1,4 +1,4 @@
-//! A host that gossips and does nothing else.
+//! A simulated node that runs only the gossip protocol.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use core::net::SocketAddr;
@@ -10,48 +10,50 @@ use pico_core::routing::EndpointId;
 use pico_core::{Instant, Machine, Outbox};
 use std::collections::{BTreeMap, VecDeque};
 
-/// What a peer is told to do.
+/// A command for a gossip-only node.
 #[derive(Clone, Debug)]
 pub enum Order {
-    /// Others may be found here.
+    /// Set the seed addresses used to join the cluster.
     Seeds(Vec<SocketAddr>),
-    /// Serve an endpoint by so many upstreams.
+    /// Set the number of upstreams for an endpoint.
     Serve(EndpointId, u32),
-    /// Say that it drains.
+    /// Announce that this node is draining.
     Drain,
-    /// Leave.
+    /// Leave the cluster.
     Leave,
 }
 
-/// What a peer was told by its gossip, beside what its directory says.
+/// An event from a peer's gossip state machine, other than a directory change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Told {
-    /// A member is in this state.
+    /// A member changed to this state.
     Member(Boot, State),
-    /// It is ready, with all that it was to wait for or without.
+    /// The peer is ready. The flag is `true` if its initial sync was complete.
     Ready(bool),
-    /// It has a namesake, and has ended.
+    /// The peer exited because another node has the same node ID.
     Namesake,
-    /// It has left.
+    /// The peer has left the cluster.
     Left,
 }
 
-/// Gossip with its sockets: datagrams, and a connection for each consultation, on which both
-/// sides send a length of four bytes and so many bytes.
+/// A gossip state machine with its sockets.
+///
+/// It uses datagrams and one connection per sync request. On that connection, each side sends one
+/// message with a four-byte length prefix.
 pub struct Peer {
-    /// What it is all about.
+    /// The gossip state machine under test.
     pub gossip: Gossip,
-    /// What it was told, and when by its own clock.
+    /// The gossip events so far, with timestamps from the peer's own clock.
     pub told: Vec<(Instant, Told)>,
-    /// Bytes of consultations that it has sent and received, with what carries them.
+    /// Bytes of sync requests and responses sent and received, including estimated overhead.
     pub consulted_bytes: u64,
-    /// What each member serves, as it was told change by change.
+    /// The endpoints of each member, accumulated from the changes that gossip reported.
     pub routes: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
     conns: ConnMap<Talk>,
     ids: ConnIds,
     asks: u64,
     asked: BTreeMap<AskId, ConnId>,
-    /// When whom we asked has had time enough, in that order.
+    /// Deadlines of outgoing sync requests, earliest first.
     due: VecDeque<(Instant, ConnId)>,
     actions: VecDeque<host::Action<Order>>,
     now: Instant,
@@ -66,16 +68,16 @@ struct Talk {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// We asked.
+    /// This peer sent a sync request and waits for the response.
     Asks(AskId),
-    /// We are asked.
+    /// This peer accepted the connection and waits for a sync request.
     Asked,
-    /// It is over once the other has closed.
+    /// The message has arrived, and the connection only waits to be closed.
     Over,
 }
 
 impl Peer {
-    /// A peer of this gossip.
+    /// Creates a peer around a gossip state machine.
     pub fn new(gossip: Gossip) -> Self {
         Self {
             gossip,
@@ -92,7 +94,7 @@ impl Peer {
         }
     }
 
-    /// Bytes that it has sent and received, all headers included, where nobody has keys.
+    /// Returns the bytes sent and received, including all headers, for a cluster without keys.
     pub fn bytes(&self) -> u64 {
         let counts = self.gossip.counts();
         let datagrams = counts.sent + counts.received;
@@ -203,8 +205,8 @@ impl Peer {
         }
     }
 
-    /// Gives up whom it has asked for too long, as a node does: what it said then must not arrive
-    /// when nobody means it any more.
+    /// Closes sync requests that have timed out, as a real node does, so that their stale contents
+    /// cannot be delivered later.
     fn give_up(&mut self, now: Instant) {
         while let Some((due, conn)) = self.due.front().copied() {
             let open = self.conns.get(conn).is_some();
@@ -219,7 +221,7 @@ impl Peer {
         }
     }
 
-    /// A connection is gone; a question on it stays without an answer.
+    /// Removes a closed connection, and fails its pending sync request, if any.
     fn lost(&mut self, now: Instant, conn: ConnId) {
         if let Some(Talk { role: Role::Asks(ask), .. }) = self.conns.remove(conn) {
             self.gossip.handle(now, Input::Answered { ask, answer: None });
@@ -306,21 +308,21 @@ impl Host for Peer {
     }
 }
 
-/// What a question or an answer takes on the wire: a message of HTTP, in segments of which every
-/// other one is acknowledged, and half of the packets that open and close a connection.
+/// Estimates the on-wire size of a sync request or response: an HTTP message in TCP segments, an
+/// ACK for every second segment, and half of the packets that open and close the connection.
 const fn carried(bytes: u64) -> u64 {
     let segments = (bytes + HEAD).div_ceil(SEGMENT);
     bytes + HEAD + TCP * (segments + segments.div_ceil(2) + SHAKE)
 }
 
-/// Bytes of a head on the gossip port: of a POST, or the shorter one of its answer.
+/// Approximate size of an HTTP head on the gossip port: a POST, or its shorter response.
 const HEAD: u64 = 160;
-/// Bytes of a segment's payload, and of the headers of TCP and IP before it.
+/// Payload bytes per TCP segment, and the size of its TCP and IP headers.
 const SEGMENT: u64 = 1_448;
 const TCP: u64 = 52;
-/// Half of the packets without payload that a connection needs.
+/// Half the number of packets needed to open and close a TCP connection.
 const SHAKE: u64 = 4;
-/// Bytes that are taken at once.
+/// Maximum number of bytes that a peer reads at once.
 const ROOM: usize = 64 * 1024;
-/// Bytes of the headers of a datagram.
+/// Size of the IP and UDP headers of a datagram.
 pub(super) const HEADERS: u64 = 28;

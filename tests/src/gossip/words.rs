@@ -1,8 +1,9 @@
-//! What nodes say to each other, in words.
+//! Formats gossip messages as text for traces.
 
 use pico_core::gossip::wire::{Message, open};
 
-/// The messages of a datagram or a consultation, if they can be read: under keys, datagrams cannot.
+/// Describes the messages in a gossip datagram or sync message. Returns `None` if the bytes cannot
+/// be parsed, as with datagrams encrypted by a cluster key.
 pub fn said(bytes: &[u8]) -> Option<String> {
     let (envelope, messages) = open(bytes).ok()?;
     let all: Vec<String> = messages.map_while(Result::ok).map(|one| message(&one)).collect();

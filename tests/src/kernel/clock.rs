@@ -1,25 +1,25 @@
-//! The clock of a process: it began some time, and runs fast or slow, in whole nanoseconds.
+//! Simulated clocks: a monotonic clock with offset and drift, and a wall clock.
 
 use pico_core::{Instant, Wall};
 
-/// What a process takes for the time.
+/// The monotonic clock of one process, with nanosecond resolution.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
-    /// What it showed when the world began.
+    /// The clock's reading in nanoseconds at the start of the simulation.
     offset: u64,
-    /// Millionths of a second that it shows for each second.
+    /// Clock rate, in local microseconds per simulated second.
     pace: u32,
 }
 
 impl Clock {
-    /// A clock that is `ppm` millionths fast. Clocks that stand still or run backwards are held
-    /// to be a thousandth of the time fast.
+    /// Creates a clock that runs fast by `ppm` parts per million. The rate is clamped to at least a
+    /// thousandth of normal speed, so the clock never stops or runs backward.
     pub(super) fn new(offset: u64, ppm: i64) -> Self {
         let pace = (i64::from(MILLION) + ppm).clamp(1_000, i64::from(u32::MAX));
         Self { offset, pace: u32::try_from(pace).expect("it was just clamped") }
     }
 
-    /// What it shows.
+    /// Converts simulation time to this clock's time.
     pub(super) fn local(self, world: Instant) -> Instant {
         let shown = if self.pace == MILLION {
             world.as_nanos()
@@ -30,7 +30,7 @@ impl Clock {
         Instant::from_nanos(shown.saturating_add(self.offset))
     }
 
-    /// The first moment at which it shows `local` or later.
+    /// Returns the earliest simulation time at which this clock reads `local` or later.
     pub(super) fn world(self, local: Instant) -> Instant {
         let shown = local.as_nanos().saturating_sub(self.offset);
         if self.pace == MILLION {
@@ -41,11 +41,11 @@ impl Clock {
     }
 }
 
-/// What a machine takes for the date and the time of day, which may be wrong for a while.
+/// A host's wall clock, which faults can offset for a period.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Calendar(Vec<Wrong>);
 
-/// From when until when it is ahead by so many seconds, or behind if there are fewer than none.
+/// A period in which the wall clock is `ahead` seconds fast, or slow if `ahead` is negative.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wrong {
     pub(super) from: Instant,
@@ -58,7 +58,7 @@ impl Calendar {
         Self(wrong)
     }
 
-    /// What time it is there. In truth the world begins with the year 2027.
+    /// Returns the host's wall-clock time. The true time starts on January 1, 2027.
     pub(super) fn read(&self, now: Instant) -> Wall {
         let wrong = self.0.iter().filter(|wrong| (wrong.from..wrong.to).contains(&now));
         let ahead = wrong.map(|wrong| wrong.ahead).sum();
@@ -71,7 +71,7 @@ fn narrow(wide: u128) -> u64 {
 }
 
 const MILLION: u32 = 1_000_000;
-/// When the world begins, in seconds since 1970.
+/// The wall-clock time at which every simulation starts, in seconds since the Unix epoch.
 pub const BEGINNING: u64 = 1_798_761_600;
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
-//! The processor of a process: when it may run, and what its turns cost.
+//! The CPU model of a process: when it is paused, and how much CPU time each driver turn takes.
 
 use pico_core::Instant;
 
-/// When a process runs, and how fast.
+/// The pauses and slowdowns of one process.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cpu {
-    /// When it gets no processor: in order, apart from each other, without the end.
+    /// Periods in which the process is paused, as sorted, disjoint, half-open intervals.
     pauses: Vec<(Instant, Instant)>,
-    /// When it is so many times slower.
+    /// Periods in which the process is slowed down, each with its slowdown factor.
     slow: Vec<(Instant, Instant, u32)>,
 }
 
@@ -28,13 +28,13 @@ impl Cpu {
         Self { pauses, slow }
     }
 
-    /// The first moment from `at` on at which it may run.
+    /// Returns the earliest time at or after `at` when the process is not paused.
     pub(super) fn awake(&self, at: Instant) -> Instant {
         let pause = self.pauses.iter().find(|(from, to)| (*from..*to).contains(&at));
         pause.map_or(at, |(_, end)| *end)
     }
 
-    /// How many nanoseconds a turn takes that begins at `at`.
+    /// Returns the CPU time in nanoseconds of a driver turn that starts at `at`.
     pub(super) fn cost(&self, at: Instant, inputs: u64, bytes: u64) -> u64 {
         let times = self.slow.iter().filter(|(from, to, _)| (*from..*to).contains(&at));
         let times = times.map(|(_, _, times)| u64::from(*times)).max().unwrap_or(1);
@@ -43,9 +43,9 @@ impl Cpu {
     }
 }
 
-/// To be woken and to look around.
+/// Fixed CPU time per driver turn, for waking up and polling.
 const TURN_NANOS: u64 = 2_000;
-/// A call to the system and what the machine thinks of it.
+/// CPU time per input, for one system call and the state machine's processing.
 const INPUT_NANOS: u64 = 1_000;
-/// Copies and masks.
+/// Throughput of copying and masking data, in bytes per nanosecond.
 const BYTES_A_NANO: u64 = 4;

@@ -1,4 +1,4 @@
-//! One host and its sockets: the driver of the simulated platform.
+//! The simulated driver, which connects one state machine to its simulated sockets.
 
 use super::SeatId;
 use super::clock::{Calendar, Clock};
@@ -16,13 +16,13 @@ use pico_core::{Instant, Outbox, Wall, settle};
 use pico_shell::wire::{Channel, Origin, PendingHandshakes, Wire, Wires};
 use std::collections::{BTreeMap, VecDeque};
 
-/// A host and its driver, which keeps its sockets.
+/// A state machine together with the driver state that holds its sockets.
 pub(super) struct Driver<H: Host> {
     pub(super) host: H,
     sockets: Sockets<H::Letter>,
 }
 
-/// What the driver keeps, apart from the host so that a turn can hold both.
+/// The driver's state, separate from the state machine so that a turn can borrow both.
 pub(super) struct Sockets<L> {
     pub(super) id: SeatId,
     pub(super) home: Home,
@@ -32,28 +32,29 @@ pub(super) struct Sockets<L> {
     pub(super) rng: Rng,
     pub(super) conns: ConnMap<Conn>,
     pub(super) ids: ConnIds,
-    /// Whose slots are free from the next turn on: until then the machine may hold them.
+    /// Closed connections whose IDs are released in the next turn, because the state machine may
+    /// still refer to them in this one.
     freed: Vec<ConnId>,
-    /// Ports that are to be closed once nobody waits there.
+    /// Ports to report as closed once their pending connections and handshakes are done.
     pub(super) closing: Vec<Port>,
-    /// Who waits to be accepted.
+    /// Established connections that wait to be accepted.
     pub(super) backlog: VecDeque<Incoming>,
-    /// What came, with the turn that it comes from.
+    /// Pending inputs, each with the number of the turn that caused it.
     pub(super) inbox: VecDeque<(Input<L>, u64)>,
-    /// Connections on which something may be possible.
+    /// Connections that may be readable or writable.
     pub(super) ready: VecDeque<ConnId>,
-    /// When the last letter to each address arrives.
+    /// Delivery time of the last message sent to each mailbox, used to keep messages in order.
     pub(super) posted: BTreeMap<Address, Instant>,
-    /// The machine's own UDP socket, and what it holds.
+    /// The address of the UDP socket, if any, and the datagrams in its receive buffer.
     pub(super) bound: Option<SocketAddr>,
     pub(super) datagrams: VecDeque<Datagram>,
     datagram_bytes: usize,
     pub(super) done: bool,
-    /// What time of day the machine was told last.
+    /// The wall-clock time last reported to the state machine.
     pub(super) wall: Option<Wall>,
-    /// How what is said on its connections is protected, and who has yet to show its keys.
+    /// The transport configuration (plain, TLS or cluster encryption) for new connections.
     pub(super) wires: Wires,
-    /// What is random in its TLS, if it speaks any.
+    /// The RNG for TLS, if this driver uses TLS.
     pub(super) tls: Option<Rng>,
     pub(super) handshakes: PendingHandshakes,
 }
@@ -62,11 +63,11 @@ pub(super) struct Sockets<L> {
 pub(super) struct Conn {
     pub(super) channel: Channel,
     pub(super) line: Line,
-    /// The turn from which came what was read last.
+    /// The turn that sent the most recently read data.
     pub(super) cause: u64,
-    /// It is on the list of those that are ready.
+    /// Whether the connection is in the driver's ready queue.
     ready: bool,
-    /// The machine has said that it has something to write.
+    /// Whether the state machine has announced data to write with `Action::Write`.
     pub(super) writing: bool,
 }
 
@@ -76,7 +77,7 @@ pub(super) enum Line {
     Open(Socket),
 }
 
-/// What reaches a seat from the world.
+/// An event that the simulation delivers to a driver.
 pub(super) enum Delivery {
     Dialled(DialOutcome),
     Incoming(Incoming),
@@ -86,33 +87,33 @@ pub(super) enum Delivery {
     Poke(ConnId),
 }
 
-/// What came of a turn.
+/// The result of one driver turn.
 pub(super) struct Turned {
-    /// When the machine wants the next.
+    /// When the next turn is needed, if at all.
     pub(super) next: Option<Instant>,
-    /// What there was to do.
+    /// The inputs and bytes processed, which determine the turn's CPU time.
     pub(super) inputs: u64,
     pub(super) bytes: u64,
 }
 
-/// A driver, whatever its host is.
+/// A driver with its state machine type erased.
 pub(super) trait AnyDriver {
-    /// Gives the machine a UDP socket.
+    /// Gives the driver a UDP socket bound to `addr`.
     fn bind(&mut self, addr: SocketAddr);
-    /// Gives its driver other wires.
+    /// Replaces the driver's transport configuration with the result of `change`.
     fn protect(&mut self, change: &mut dyn FnMut(Wires) -> Wires);
-    /// Its driver speaks TLS, in which this is random.
+    /// Sets the RNG that the driver uses for TLS.
     fn shake(&mut self, rng: Rng);
     fn deliver(&mut self, delivery: Delivery);
     fn turn(&mut self, now: Instant, out: &mut Outside) -> Turned;
-    /// The driver has ended, with its machine: its sockets are let go.
+    /// Closes all sockets after the state machine has finished.
     fn end(&mut self, now: Instant, out: &mut Outside);
-    /// The process is gone, and all that it held.
+    /// Discards all connections and pending inputs after the process has died.
     fn die(&mut self);
     fn connections(&self) -> usize;
     fn handshakes(&self) -> &PendingHandshakes;
     fn conns(&self) -> Vec<ConnId>;
-    /// The most that waits before any one socket, in bytes.
+    /// Returns the size in bytes of the largest outbox of any connection.
     fn waiting_max(&self) -> usize;
     fn is_done(&self) -> bool;
     fn any(&self) -> &dyn Any;
@@ -214,8 +215,8 @@ where
         turn.drop_late_handshakes();
         let deadline = settle(&mut self.host, clock.local(now), &mut turn);
         let (spent, inputs, bytes) = (turn.is_spent(), turn.inputs, turn.bytes);
-        // Only what exceeds a turn's share is left to the next one: whatever else `settle` leaves
-        // undone waits for an event, as it would in a real driver.
+        // Schedule an immediate turn only if this one exhausted its budget. Anything else that
+        // `settle` left undone waits for an event, as in a real driver.
         let sockets = &self.sockets;
         let more = spent && !(sockets.ready.is_empty() && sockets.datagrams.is_empty());
         let deadline = deadline.map(|at| clock.world(at).max(now));
@@ -288,7 +289,7 @@ impl Conn {
 }
 
 impl<L> Sockets<L> {
-    /// Something may be possible on a connection.
+    /// Queues a connection that may have become readable or writable.
     pub(super) fn mark_ready(&mut self, conn: ConnId) {
         if let Some(held) = self.conns.get_mut(conn)
             && !std::mem::replace(&mut held.ready, true)
@@ -297,8 +298,10 @@ impl<L> Sockets<L> {
         }
     }
 
-    /// Who has waited longest of those that can be accepted now, as drivers do it: while many are in
-    /// a handshake at their port, they wait; but not at one that is to be closed.
+    /// Removes and returns the oldest connection that can be accepted now.
+    ///
+    /// As in the real drivers, connections wait while their port is at its handshake limit, unless
+    /// the port is closing.
     pub(super) fn incoming(&mut self) -> Option<Incoming> {
         let may = |incoming: &Incoming| {
             let (port, handshakes) = (incoming.port, self.handshakes.count(incoming.port));
@@ -308,14 +311,14 @@ impl<L> Sockets<L> {
         self.backlog.remove(at)
     }
 
-    /// A port that was to be closed, and where nobody is in a handshake any more.
+    /// Removes and returns a closing port that has no handshakes in progress.
     pub(super) fn closed(&mut self) -> Option<Port> {
         let over = |port: &Port| self.handshakes.count(*port) == 0;
         let at = self.closing.iter().rposition(over)?;
         Some(self.closing.remove(at))
     }
 
-    /// Takes the connection in this place of the list off it.
+    /// Removes the connection at index `at` from the ready queue.
     pub(super) fn clear_ready(&mut self, at: usize) {
         if let Some(conn) = self.ready.remove(at)
             && let Some(held) = self.conns.get_mut(conn)
@@ -324,7 +327,7 @@ impl<L> Sockets<L> {
         }
     }
 
-    /// Puts a datagram into the socket, if it has room.
+    /// Adds a datagram to the UDP receive buffer, or drops it if the buffer is full.
     fn receive(&mut self, datagram: Datagram) {
         let held = self.datagram_bytes + datagram.bytes.len() + DATAGRAM_COST;
         if held <= SOCKET_MAX {
@@ -333,14 +336,14 @@ impl<L> Sockets<L> {
         }
     }
 
-    /// Takes a datagram out of the socket.
+    /// Removes the oldest datagram from the UDP receive buffer.
     pub(super) fn take(&mut self) -> Option<Datagram> {
         let datagram = self.datagrams.pop_front()?;
         self.datagram_bytes -= datagram.bytes.len() + DATAGRAM_COST;
         Some(datagram)
     }
 
-    /// Forgets a connection, and gives its number back if we counted it.
+    /// Removes a connection, and schedules its ID for release if the driver issued it.
     pub(super) fn drop_conn(&mut self, conn: ConnId) -> Option<Conn> {
         let held = self.conns.remove(conn)?;
         if let Origin::Accepted(..) = held.channel.origin() {
@@ -353,6 +356,6 @@ impl<L> Sockets<L> {
     }
 }
 
-/// What the socket of datagrams holds, in bytes, and what each datagram counts beside its own.
+/// Size of the UDP receive buffer, and the overhead charged per datagram, in bytes.
 const SOCKET_MAX: usize = 208 * 1024;
 const DATAGRAM_COST: usize = 768;

@@ -1,12 +1,13 @@
-//! What will happen, in order.
+//! The event queue of the discrete-event simulation.
 
 use pico_core::Instant;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Events ordered by time, and those of one time by when they were added.
+/// A priority queue of events, ordered by time and then by insertion order.
 ///
-/// The heap holds small keys only; what happens lies beside it and is never moved.
+/// The heap holds only small keys. The events are stored separately, so reordering never moves
+/// them.
 #[derive(Debug)]
 pub(super) struct Events<E> {
     heap: BinaryHeap<Reverse<(Instant, u64, usize)>>,
@@ -16,12 +17,12 @@ pub(super) struct Events<E> {
 }
 
 impl<E> Events<E> {
-    /// Nothing will happen.
+    /// Creates an empty queue.
     pub(super) const fn new() -> Self {
         Self { heap: BinaryHeap::new(), what: Vec::new(), free: Vec::new(), serial: 0 }
     }
 
-    /// Lets `event` happen at `at`.
+    /// Schedules `event` for time `at`.
     pub(super) fn add(&mut self, at: Instant, event: E) {
         self.serial += 1;
         let place = self.free.pop().unwrap_or_else(|| {
@@ -32,12 +33,12 @@ impl<E> Events<E> {
         self.heap.push(Reverse((at, self.serial, place)));
     }
 
-    /// When the next event happens.
+    /// Returns the time of the next event.
     pub(super) fn next_at(&self) -> Option<Instant> {
         self.heap.peek().map(|Reverse((at, _, _))| *at)
     }
 
-    /// Takes the next event.
+    /// Removes and returns the next event with its time.
     pub(super) fn pop(&mut self) -> Option<(Instant, E)> {
         let Reverse((at, _, place)) = self.heap.pop()?;
         self.free.push(place);

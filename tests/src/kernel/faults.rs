@@ -1,4 +1,4 @@
-//! What a case says of one host, and of the ways between hosts.
+//! Translates the faults of a simulation case into schedules for each host and network path.
 
 use super::clock::{Calendar, Wrong};
 use super::cpu::Cpu;
@@ -8,46 +8,46 @@ use core::time::Duration;
 use pico_core::Instant;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The part of a case that is the kernel's to carry out.
+/// The part of a simulation case that the kernel applies.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     faults: Vec<Fault>,
     shape: Shape,
-    /// From here on nothing new goes wrong.
+    /// The heal time, after which no new fault takes effect.
     pub(super) heal: Instant,
 }
 
-/// What waits for one dial and for the bytes of its stream.
+/// The faults planned for one connection attempt and the resulting TCP stream.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fate {
-    /// By which of the case's faults.
+    /// Index in the case of the fault that refuses or blackholes the attempt, if any.
     pub(super) refused: Option<usize>,
     pub(super) blackholed: Option<usize>,
-    /// By byte.
+    /// Faults on the data sent by the connecting side, sorted by byte offset.
     pub(super) up: VecDeque<(u64, Hit)>,
-    /// By byte.
+    /// Faults on the data sent by the accepting side, sorted by byte offset.
     pub(super) down: VecDeque<(u64, Hit)>,
 }
 
-/// What befalls a stream at a byte, and by which of the case's faults.
+/// A fault triggered at a byte offset of a stream, with its index in the case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Hit {
     pub(super) of: usize,
     pub(super) what: Blow,
 }
 
-/// What befalls a stream.
+/// The effect of a fault on a TCP stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Blow {
     Reset,
-    /// For ever without a span.
+    /// Delays the stream for this long, or forever if `None`.
     Stall(Option<Duration>),
 }
 
-/// When names are answered otherwise.
+/// A period in which a host's DNS lookups fail or return wrong results.
 #[derive(Clone, Debug)]
 pub(super) struct Lookups {
-    /// By which of the case's faults, and whether anybody has looked anything up.
+    /// The fault's index in the case, and whether it has affected any lookup.
     pub(super) of: usize,
     pub(super) felt: Cell<bool>,
     pub(super) from: Instant,
@@ -55,10 +55,10 @@ pub(super) struct Lookups {
     pub(super) answer: Answer,
 }
 
-/// A while in which some ways are otherwise.
+/// A period in which some network paths are partitioned or degraded.
 #[derive(Clone, Debug)]
 pub(super) struct Spell {
-    /// By which of the case's faults, and whether it has befallen anything.
+    /// The fault's index in the case, and whether it has affected any traffic.
     pub(super) of: usize,
     pub(super) felt: Cell<bool>,
     pub(super) from: Instant,
@@ -67,10 +67,11 @@ pub(super) struct Spell {
     both: bool,
 }
 
-/// In what way they are.
+/// The effect of a fault on a network path.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
-    /// Nothing passes; with flaps, for so many nanoseconds, and then again after as many.
+    /// Drops the selected traffic. With `flaps`, the partition toggles at that interval, in
+    /// nanoseconds.
     Cut {
         only: Traffic,
         flaps: Option<u64>,
@@ -78,7 +79,7 @@ pub(super) enum Change {
     Weather(Link),
 }
 
-/// In which groups of a spell a host is.
+/// Whether a host is in the source group and the destination group of a path fault.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sides {
     from: bool,
@@ -95,7 +96,7 @@ impl Plan {
         self.shape.zone(member)
     }
 
-    /// When what lasts so long is over.
+    /// Returns the start and end of a fault. The end is capped at the heal time.
     fn span(&self, at: Span, lasts: Span) -> (Instant, Instant) {
         let from = Instant::ZERO + at.0;
         (from, (from + lasts.0).min(self.heal))
@@ -118,7 +119,7 @@ impl Plan {
         Cpu::new(pauses, slow)
     }
 
-    /// By how many millionths its clock is fast.
+    /// Returns a host's clock drift in parts per million.
     pub(super) fn drift(&self, member: Member) -> i64 {
         let ppm = self.faults.iter().filter_map(|fault| {
             let Fault::Drift { who, ppm } = fault else { return None };
@@ -127,7 +128,7 @@ impl Plan {
         ppm.sum()
     }
 
-    /// When its date is wrong.
+    /// Returns a host's wall clock, with the periods in which it is wrong.
     pub(super) fn calendar(&self, member: Member) -> Calendar {
         let wrong = self.faults.iter().filter_map(|fault| {
             let Fault::WrongDate { who, at, lasts, by, back } = fault else { return None };
@@ -149,7 +150,7 @@ impl Plan {
         all.collect()
     }
 
-    /// What waits for the dials of a host, by how manyeth they are.
+    /// Returns the faults planned for a host's connection attempts, keyed by attempt number.
     pub(super) fn fates(&self, member: Member) -> BTreeMap<u64, Fate> {
         let mut fates: BTreeMap<u64, Fate> = BTreeMap::new();
         for (of, fault) in self.faults.iter().enumerate() {
@@ -172,7 +173,7 @@ impl Plan {
         fates
     }
 
-    /// All spells, and whom they are about is for [`sides`](Self::sides) to say.
+    /// Returns all path faults. [`sides`](Self::sides) determines which hosts each one affects.
     pub(super) fn spells(&self) -> Vec<Spell> {
         let all = self.faults.iter().enumerate().filter_map(|(of, fault)| {
             let (at, lasts, both, what) =
@@ -190,7 +191,7 @@ impl Plan {
         all.collect()
     }
 
-    /// In which groups of each spell a host is.
+    /// Returns a host's group membership for each path fault.
     pub(super) fn sides(&self, member: Member) -> Vec<Sides> {
         let all = self.faults.iter().filter_map(|fault| {
             let (Fault::Cut { from, to, .. } | Fault::Weather { from, to, .. }) = fault else {
@@ -214,7 +215,7 @@ impl Fate {
     }
 }
 
-/// Whose dial it waits for, and which, if it is one that waits for a dial.
+/// Returns the host selector and attempt number if the fault targets one connection attempt.
 fn byte_located(fault: &Fault) -> Option<(&str, u64)> {
     match fault {
         Fault::Reset { who, dial, .. }
@@ -243,7 +244,7 @@ fn byte_located(fault: &Fault) -> Option<(&str, u64)> {
 }
 
 impl Spell {
-    /// Whether it is about what goes from one host to another.
+    /// Returns whether this fault applies to traffic from one host to the other.
     pub(super) const fn concerns(&self, from: Sides, to: Sides) -> bool {
         (from.from && to.to) || (self.both && from.to && to.from)
     }
@@ -252,7 +253,7 @@ impl Spell {
         (self.from..self.to).contains(&at)
     }
 
-    /// Whether it cuts off this traffic now.
+    /// Returns whether this fault drops traffic of type `what` at time `at`.
     pub(super) fn cuts(&self, at: Instant, what: Traffic) -> bool {
         let Change::Cut { only, flaps } = &self.what else { return false };
         let concerned = *only == Traffic::All || *only == what;

@@ -1,16 +1,16 @@
-//! The simulator's kernel: a world in one thread, driven by one seed.
+//! The simulator's kernel: a single-threaded, deterministic discrete-event simulation.
 //!
-//! A [`World`] holds hosts (whatever implements [`pico_core::host::Host`], driven by
-//! [`pico_core::settle`] exactly as a real driver does), the [`Net`] between them, and one heap
-//! of events ordered by time and sequence. A process has a clock that drifts and a processor that
-//! takes its time. Everything random is drawn from seeds forked by name; what goes wrong is in
-//! the [`Case`](crate::case::Case), and a running hash over all inputs and actions tells whether
-//! two runs were the same.
+//! A [`World`] contains state machines, the [`Net`] between them, and one event queue ordered by
+//! time and sequence number. A state machine is any [`pico_core::host::Host`], driven by
+//! [`pico_core::settle`] exactly as in a real driver. One such call is a *turn*. Each process has a
+//! drifting clock, and its turns consume simulated CPU time.
 //!
-//! What the kernel carries out by itself are the faults of clocks, processors, names and the net.
-//! Those of whole processes (crash, loss of power, stop) are for whoever directs the run, by
-//! [`World::crash`], [`World::power_off`] and [`World::revive`]: they alone know how to seat
-//! fresh machines.
+//! All randomness derives from one seed, forked by name, and the [`Case`](crate::case::Case) lists
+//! the faults. A running hash of all inputs and actions shows whether two runs were identical.
+//!
+//! The kernel itself injects clock, CPU, DNS and network faults. The caller injects process faults
+//! (crash, power loss, shutdown) with [`World::crash`], [`World::power_off`] and [`World::revive`],
+//! because only the caller can create new state machines after a restart.
 
 mod clock;
 mod cpu;
@@ -30,11 +30,11 @@ pub use net::{Counts, Net, Overheard};
 pub use trace::{Entry, Step, Trace};
 pub use world::{Place, World};
 
-/// One machine of the world, in the order in which they were seated.
+/// Identifies one state machine in the simulation. IDs are assigned in order of creation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct SeatId(pub usize);
 
-/// One process of the world: machines that can send each other letters, on one address. It keeps
-/// its number when it ends and is started again.
+/// Identifies a simulated process: state machines that share an IP address and can send each other
+/// messages. The ID stays the same across restarts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ProcessId(pub usize);

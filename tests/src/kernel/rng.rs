@@ -1,10 +1,10 @@
-//! Random numbers for what happens often: a word of state, and a multiplication or three a draw.
+//! A fast RNG for hot paths, with 64 bits of state and a few multiplications per number.
 
 use crate::draw::Draw;
 
 /// A deterministic stream of random numbers (`SplitMix64`).
 ///
-/// Streams are forked by what they are for, so that no two of them shift each other.
+/// Each purpose forks its own stream, so that consuming numbers from one does not affect another.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rng(u64);
 
@@ -13,7 +13,7 @@ impl Rng {
         Self(key)
     }
 
-    /// An independent stream. Fork from one that nothing was drawn from.
+    /// Derives an independent stream for `name`. Call this only on a stream that is still unused.
     pub(super) const fn fork(self, name: u64) -> Self {
         Self(mix(self.0 ^ mix(name.wrapping_add(STEP))))
     }
@@ -23,13 +23,13 @@ impl Rng {
         mix(self.0)
     }
 
-    /// As many draws as anybody likes, at the price of one: what is drawn for one packet does not
-    /// shift what is drawn for the next.
+    /// Derives a child stream by consuming exactly one number, so that the amount of randomness
+    /// used for one packet does not affect the next packet.
     pub(super) const fn split(&mut self) -> Self {
         Self(self.long())
     }
 
-    /// A number below `bound`; 0 if `bound` is 0.
+    /// Returns a random number below `bound`, or 0 if `bound` is 0.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         let wide = u128::from(self.long()) * u128::from(bound);
         u64::try_from(wide >> 64).expect("the high half of a 128-bit product fits 64 bits")

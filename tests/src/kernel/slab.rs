@@ -1,14 +1,13 @@
-//! Things that come and go, each found by where it lies.
+//! A slab allocator with generational keys.
 
-/// Where a thing lies, and the how-manieth it is to lie there: what is gone is never mistaken
-/// for what lies there now.
+/// A slot index and its generation, so that a stale key never matches a reused slot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Key {
     slot: u32,
     turn: u32,
 }
 
-/// A list with holes that are filled again.
+/// A vector of values that reuses the slots of removed entries.
 #[derive(Debug)]
 pub(super) struct Slab<T> {
     slots: Vec<(u32, Option<T>)>,
@@ -54,7 +53,7 @@ impl<T> Slab<T> {
         self.slots.len() - self.free.len()
     }
 
-    /// All of them, in the order of their places.
+    /// Iterates over all entries in slot order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Key, &T)> {
         (0u32..).zip(&self.slots).filter_map(|(slot, (turn, place))| {
             place.as_ref().map(|value| (Key { slot, turn: *turn }, value))

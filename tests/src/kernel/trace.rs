@@ -1,4 +1,4 @@
-//! What happened: as one number, and step by step for whoever wants to look into it.
+//! The trace of a run: a hash of all inputs and actions, and an optional step-by-step log.
 
 use super::{SeatId, walk};
 use crate::gossip::words;
@@ -8,7 +8,7 @@ use pico_core::Instant;
 use pico_core::host::{Action, Input};
 use pico_core::id::ConnId;
 
-/// The running hash over (time, host, input, action), and optionally a record of it all.
+/// A running hash of each (time, state machine, input or action), with an optional full log.
 #[derive(Debug, Default)]
 pub struct Trace {
     hash: Hash,
@@ -19,68 +19,68 @@ pub struct Trace {
     begun: bool,
 }
 
-/// One turn of one machine in which anything came or went.
+/// One driver turn in which a state machine had at least one input or action.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// The turn's number; not every number is a step.
+    /// The turn number. Turns without inputs or actions are not logged, so numbers can have gaps.
     pub serial: u64,
-    /// When it was, by the world's clock.
+    /// When the turn ran, in simulation time.
     pub at: Instant,
-    /// Whose turn.
+    /// The state machine that ran.
     pub seat: SeatId,
-    /// What that machine is called.
+    /// The name of the state machine.
     pub name: String,
-    /// What came.
+    /// The inputs that the state machine received.
     pub inputs: Vec<Entry>,
-    /// What went.
+    /// The actions that the state machine emitted.
     pub actions: Vec<Entry>,
 }
 
-/// Something that came or went.
+/// One input or action in the trace.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// What, as it shows itself; cut off where it is long.
+    /// A description, usually the `Debug` output, which is truncated if long.
     pub text: String,
-    /// On which of the machine's connections, if on one.
+    /// The connection that the entry concerns, if any.
     pub conn: Option<ConnId>,
-    /// How many bytes came, or were sent.
+    /// Number of bytes received or sent.
     pub bytes: usize,
-    /// The turn in which it was sent, if it came and was sent by any.
+    /// For an input, the number of the turn that caused it, if any.
     pub cause: Option<u64>,
 }
 
 impl Trace {
-    /// A trace that also keeps every step.
+    /// Creates a trace that logs every step in addition to hashing it.
     pub fn recorded() -> Self {
         Self { record: Some(Vec::new()), ..Self::default() }
     }
 
-    /// The hash of all so far.
+    /// Returns the trace hash so far.
     pub const fn sum(&self) -> u64 {
         self.hash.sum()
     }
 
-    /// How many inputs there were.
+    /// Returns the number of inputs so far.
     pub const fn inputs(&self) -> u64 {
         self.inputs
     }
 
-    /// How many turns there were.
+    /// Returns the number of driver turns so far.
     pub const fn turns(&self) -> u64 {
         self.turn
     }
 
-    /// Every step, if they are kept, in the order of their numbers.
+    /// Returns the logged steps in turn order. Empty if logging is off.
     pub fn steps(&self) -> &[Step] {
         self.record.as_deref().unwrap_or_default()
     }
 
-    /// The steps as lines, if they are kept.
+    /// Formats the logged steps as lines of text.
     pub fn lines(&self) -> Vec<String> {
         self.steps().iter().flat_map(Step::lines).collect()
     }
 
-    /// Begins a turn; what it sends bears the number that this returns.
+    /// Starts a turn and returns its number, which tags everything that the turn sends.
     pub(super) const fn begin(&mut self, now: Instant, seat: SeatId) -> u64 {
         self.turn += 1;
         self.place = (now, seat);
@@ -98,7 +98,7 @@ impl Trace {
             let said = match input {
                 Input::Datagram { from, bytes } => words::said(bytes)
                     .map(|said| format!("Datagram {{ from: {from}, gossip: {said} }}")),
-                // A consultation of those who do nothing but gossip has its length before it.
+                // Gossip-only nodes put a four-byte length before each sync message.
                 Input::Received { conn, bytes } => words::said(bytes.get(4..).unwrap_or_default())
                     .map(|said| format!("Received {{ conn: {conn:?}, gossip: {said} }}")),
                 Input::Accepted { .. }
@@ -144,7 +144,7 @@ impl Trace {
         }
     }
 
-    /// The first thing of a turn says whose and when it is.
+    /// Adds the time and the state machine to the trace, once per turn, before its first entry.
     fn enter(&mut self, name: &str) {
         if std::mem::replace(&mut self.begun, true) {
             return;
@@ -160,7 +160,7 @@ impl Trace {
 }
 
 impl Step {
-    /// The step as lines.
+    /// Formats the step as one line per input and action.
     pub fn lines(&self) -> impl Iterator<Item = String> {
         let inputs = self.inputs.iter().map(|entry| ('<', &entry.text));
         let actions = self.actions.iter().map(|entry| ('>', &entry.text));
@@ -171,7 +171,7 @@ impl Step {
     }
 }
 
-/// On which connection something came, and how much.
+/// Returns the connection that an input concerns, and its byte count.
 fn about_input<L>(input: &Input<L>) -> (Option<ConnId>, usize) {
     match input {
         Input::Received { conn, bytes } => (Some(*conn), bytes.len()),
@@ -191,7 +191,7 @@ fn about_input<L>(input: &Input<L>) -> (Option<ConnId>, usize) {
     }
 }
 
-/// About which connection something went.
+/// Returns the connection that an action concerns.
 const fn about_action<L>(action: &Action<L>) -> Option<ConnId> {
     match action {
         Action::Dial { conn, .. }
@@ -208,7 +208,7 @@ const fn about_action<L>(action: &Action<L>) -> Option<ConnId> {
     }
 }
 
-/// What something shows of itself, cut off where it is long.
+/// Returns the `Debug` output of a value, truncated to `TEXT_MAX` characters.
 fn text(what: &dyn Debug) -> String {
     let mut short = Short { text: String::new(), left: TEXT_MAX };
     if write!(short, "{what:?}").is_err() {
@@ -217,7 +217,7 @@ fn text(what: &dyn Debug) -> String {
     short.text
 }
 
-/// Takes so many characters, and no more.
+/// A text buffer that returns an error once its character limit is exceeded.
 struct Short {
     text: String,
     left: usize,

@@ -1,5 +1,5 @@
-//! One turn of the simulated driver: what it brings to a machine, and how it carries out what the
-//! machine asks for.
+//! One turn (event loop iteration) of the simulated driver: delivers inputs to a state machine and
+//! executes its actions.
 
 use super::driver::{Conn, Delivery, Line, Sockets};
 use super::net::{Datagram, Incoming, Read, Socket};
@@ -17,28 +17,28 @@ use pico_core::note::Distrust;
 use pico_core::{Instant, Outbox, Turn};
 use pico_shell::wire::{self, Channel, Origin, Stop};
 
-/// One turn of one host.
+/// The context for one turn of one state machine's driver.
 pub(super) struct DriverTurn<'a, L> {
     pub(super) now: Instant,
     pub(super) sockets: &'a mut Sockets<L>,
     pub(super) out: &'a mut Outside,
-    /// The turn's number, which all that it sends bears.
+    /// The turn number, which tags everything that this turn sends.
     pub(super) turn: u64,
     left: usize,
     pub(super) inputs: u64,
     pub(super) bytes: u64,
 }
 
-/// A simulated socket in one turn, as a wire uses it.
+/// Adapts a simulated socket to the transport layer's socket trait for one turn.
 struct Stream<'a> {
     now: Instant,
     turn: u64,
     socket: Socket,
     out: &'a mut Outside,
-    /// By which a machine gets less than there is, now and then. A wire that seals cuts what comes
-    /// into records of its own.
+    /// RNG for occasional short reads. `None` for encrypted transports, which already split the
+    /// input into their own records.
     rng: Option<&'a mut Rng>,
-    /// The turn from which came what was read last.
+    /// The turn that sent the most recently read data.
     cause: &'a mut u64,
 }
 
@@ -48,7 +48,7 @@ impl<'a, L> DriverTurn<'a, L> {
         Self { now, sockets, out, turn, left: TURN_MAX, inputs: 0, bytes: 0 }
     }
 
-    /// Whether this turn has had its share.
+    /// Returns whether this turn has exhausted its budget of socket inputs.
     pub(super) const fn is_spent(&self) -> bool {
         self.left == 0
     }
@@ -71,9 +71,9 @@ where
             .or_else(|| self.receive())
             .or_else(|| self.poll_sockets(host))
             .or_else(|| self.accept(1, 1))
-            // Those who have yet to show their keys: what they have said may be there already.
+            // Poll again: handshake data may already be waiting on a newly accepted connection.
             .or_else(|| self.poll_sockets(host))
-            // A handshake that is over makes room for others.
+            // Accept again: a finished handshake frees capacity for another connection.
             .or_else(|| self.accept(1, 1))
             .or_else(|| Some((Input::Unlistened(self.sockets.closed()?), self.turn)))?;
         self.inputs += 1;
@@ -90,8 +90,8 @@ where
             Action::Read(conn) => self.sockets.mark_ready(conn),
             Action::Finish(conn) => {
                 self.wake(conn, |held| held.channel.finish());
-                // At once: should the machine close it now, or have let go of it, then all was
-                // said.
+                // Send the FIN now if the outbox is empty, so that a close that follows immediately
+                // is still graceful.
                 if host.outbox(conn).is_none_or(Outbox::is_empty)
                     && let Some((channel, mut stream)) = self.stream(conn)
                 {
@@ -112,8 +112,8 @@ where
 }
 
 impl<L: Debug + 'static> DriverTurn<'_, L> {
-    /// Accepts whoever has waited longest, with this chance: between what sockets have, as it
-    /// comes.
+    /// Accepts the oldest pending connection with probability `chance / of`, which interleaves
+    /// accepts randomly with socket inputs.
     fn accept(&mut self, chance: u64, of: u64) -> Option<(Input<L>, u64)> {
         if self.sockets.backlog.is_empty() || !self.sockets.rng.chance(chance, of) {
             return None;
@@ -158,7 +158,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         net.cast(self.now, self.sockets.home.process, datagram, events);
     }
 
-    /// The next input that a socket has.
+    /// Returns the next input from any ready connection, in slightly randomized order.
     fn poll_sockets(&mut self, host: &impl Host<Letter = L>) -> Option<(Input<L>, u64)> {
         while self.left > 0 {
             let at = match self.sockets.ready.len() {
@@ -181,7 +181,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         None
     }
 
-    /// The channel of a connection, and its socket once it has one.
+    /// Returns a connection's channel and socket, or `None` while it is still connecting.
     fn stream(&mut self, conn: ConnId) -> Option<(&mut Channel, Stream<'_>)> {
         let Sockets { conns, rng, .. } = &mut *self.sockets;
         let Conn { channel, line: Line::Open(socket), cause, .. } = conns.get_mut(conn)? else {
@@ -207,7 +207,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
                 }
                 Some((input, cause))
             }
-            // What the machine has said since it was told can go.
+            // The handshake just finished, so data that the state machine queued can now be sent.
             Err(Stop::Pending) if opened => self.write(host, conn),
             Err(Stop::Pending | Stop::Later) => None,
             Err(Stop::Broken(fault)) => self.lost(conn, fault),
@@ -217,7 +217,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     fn write(&mut self, host: &impl Host<Letter = L>, conn: ConnId) -> Option<(Input<L>, u64)> {
         let outbox = host.outbox(conn).filter(|outbox| !outbox.is_empty());
         let held = self.sockets.conns.get_mut(conn)?;
-        // Of what a machine does not announce, a driver need not know.
+        // Ignore data not announced by `Action::Write`, as a real driver may.
         if outbox.is_some() && !held.writing {
             return None;
         }
@@ -229,7 +229,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
                 Some((Input::Sent { conn, count }, self.turn))
             }
             Err(Stop::Pending | Stop::Later) => None,
-            // What came before the reset is read first.
+            // Deliver data received before the reset first.
             Err(Stop::Broken(_)) => self.read(host, conn),
         }
     }
@@ -252,7 +252,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         Some((lost?, cause))
     }
 
-    /// Drops the connections whose handshakes take too long.
+    /// Closes connections whose handshake has timed out.
     pub(super) fn drop_late_handshakes(&mut self) {
         while let Some(conn) = self.sockets.handshakes.late(self.now) {
             self.distrust(conn, Some(Distrust::Late));
@@ -260,7 +260,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         }
     }
 
-    /// Tells people, now and then, who is not trusted, if anybody.
+    /// Emits a rate-limited event if the connection's handshake failed.
     fn distrust(&mut self, conn: ConnId, why: Option<Distrust>) {
         let Sockets { id, conns, handshakes, .. } = &mut *self.sockets;
         if let Some(held) = conns.get_mut(conn)
@@ -301,7 +301,8 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         self.out.events.add(self.now + delay, Event::Deliver(self.sockets.id, delivery));
     }
 
-    /// Letters between two machines stay in order; those of different machines need not.
+    /// Sends a message to a mailbox after a random delay. Order is preserved only between one
+    /// sender and one receiver.
     fn post(&mut self, to: Address, letter: Box<dyn Any>) {
         let delay = self.sockets.rng.span(Duration::ZERO, LETTER_MAX);
         let last = self.sockets.posted.entry(to).or_default();
@@ -341,11 +342,11 @@ impl wire::Socket for Stream<'_> {
     }
 }
 
-/// The most inputs from sockets in one turn.
+/// Maximum number of socket inputs in one driver turn.
 const TURN_MAX: usize = 32;
-/// A driver's read buffer.
+/// Size of the driver's read buffer.
 const READ_MAX: usize = 64 * 1024;
-/// How long a letter takes at most between two threads.
+/// Maximum latency of a message between two threads.
 const LETTER_MAX: Duration = Duration::from_micros(200);
-/// How long looking up a name takes at most.
+/// Maximum latency of a DNS lookup.
 const LOOKUP_MAX: Duration = Duration::from_millis(50);

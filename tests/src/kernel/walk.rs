@@ -1,5 +1,5 @@
-//! How inputs and actions enter the running hash: value by value, and never by way of text where
-//! it would cost.
+//! Adds inputs and actions to the trace hash. Frequent values are hashed field by field, because
+//! formatting them as text would be slow.
 
 use crate::hash::Hash;
 use crate::sometimes;
@@ -11,8 +11,8 @@ use pico_core::host::{Action, Input};
 use pico_core::rpc::Word;
 use pico_core::server::Letter;
 
-/// Feeds what a derived [`core::hash::Hash`] walks over into the hash, each number in 64 bits so
-/// that the width of a `usize` does not matter.
+/// Adapts the trace hash to [`core::hash::Hash`]. Every integer is hashed as 64 bits, so the result
+/// does not depend on the width of `usize`.
 struct Walk<'a>(&'a mut Hash);
 
 impl Hasher for Walk<'_> {
@@ -49,7 +49,7 @@ impl Hasher for Walk<'_> {
     }
 }
 
-/// Adds an input.
+/// Adds an input to the trace hash.
 pub(super) fn input<L: Debug + 'static>(hash: &mut Hash, input: &Input<L>) {
     match input {
         Input::Accepted { conn, port, peer } => {
@@ -95,7 +95,7 @@ pub(super) fn input<L: Debug + 'static>(hash: &mut Hash, input: &Input<L>) {
     }
 }
 
-/// Adds an action.
+/// Adds an action to the trace hash.
 pub(super) fn action<L: Debug + 'static>(hash: &mut Hash, action: &Action<L>) {
     match action {
         Action::Dial { conn, to, .. } => {
@@ -128,7 +128,7 @@ pub(super) fn action<L: Debug + 'static>(hash: &mut Hash, action: &Action<L>) {
     }
 }
 
-/// A letter is hashed as it shows itself, but for those that are long and many.
+/// Hashes a message by its `Debug` output, except for large and frequent message types.
 fn letter<L: Debug + 'static>(hash: &mut Hash, letter: &L) {
     match (letter as &dyn Any).downcast_ref::<Letter>() {
         Some(Letter::Ask { to, call, word: Word::Data { bytes, end } }) => {

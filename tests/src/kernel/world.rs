@@ -1,4 +1,4 @@
-//! Time, events and everybody in it.
+//! The simulation's event loop, processes and state machines.
 
 use super::clock::Clock;
 use super::cpu::Cpu;
@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 
 mod look;
 
-/// A simulated world: hosts, the net between them, and time.
+/// A simulated world: the processes, the network between them, and simulation time.
 pub struct World {
     now: Instant,
     seed: Seed,
@@ -38,16 +38,16 @@ pub struct World {
     handled: u64,
 }
 
-/// Where in the world a machine is put.
+/// The location of a state machine in the simulation.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
-    /// In which process.
+    /// The process that runs the state machine.
     pub process: ProcessId,
-    /// Under which address its neighbours write to it.
+    /// The mailbox address at which other state machines in that process reach it.
     pub address: Address,
 }
 
-/// A process, in one of its lives.
+/// Identifies one instance of a process, from a start to the following exit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Home {
     pub(super) process: ProcessId,
@@ -58,7 +58,7 @@ struct Process {
     member: Member,
     life: u64,
     running: bool,
-    /// Its machine has power.
+    /// Whether the process's host has power.
     powered: bool,
     clock: Clock,
     cpu: Cpu,
@@ -70,18 +70,18 @@ struct Held {
     driver: Box<dyn AnyDriver>,
     process: ProcessId,
     alive: bool,
-    /// Its next turn is in the heap.
+    /// Whether a turn for this state machine is already in the event queue.
     turning: bool,
-    /// The earliest alarm that is in the heap.
+    /// The earliest timer in the event queue for this state machine.
     alarm: Option<Instant>,
-    /// When its machine wanted to be woken, when it was asked last.
+    /// The deadline that the driver returned from its last turn.
     wanted: Option<Instant>,
-    /// Until when its last turn takes.
+    /// When the CPU time of the last turn ends.
     busy: Instant,
     rng: Rng,
 }
 
-/// What is outside of every host: what its turn acts upon.
+/// The simulation state shared by all drivers, which their turns modify.
 pub(super) struct Outside {
     pub(super) net: Net,
     pub(super) events: Events<Event>,
@@ -89,21 +89,21 @@ pub(super) struct Outside {
     pub(super) notes: Vec<(Instant, SeatId, Note)>,
 }
 
-/// What happens next.
+/// An entry in the simulation's event queue.
 pub(super) enum Event {
     Turn(SeatId),
-    /// A deadline that a seat had.
+    /// A state machine's timer for this deadline fires.
     Alarm(SeatId, Instant),
-    /// Something lands at the far end of this socket.
+    /// A segment sent by this socket arrives at the peer.
     Arrive(Socket),
-    /// This socket may go on writing.
+    /// This socket may have become writable or failed, so its driver is woken.
     Poke(Socket),
-    /// What this socket sent is sent again, since then, after such a wait.
+    /// This socket retransmits. Carries the time of the first transmission and the current timeout.
     Retry(Socket, Instant, Duration),
     GiveUp(Socket),
-    /// It is looked whether this socket's peer is still there, after so many questions.
+    /// This socket's keepalive timer fires. Carries the number of unanswered probes.
     LookAfter(Socket, u32),
-    /// A SYN is sent again.
+    /// A connection attempt retransmits its SYN.
     Dial(Dialling),
     Knock(Dialling),
     Refuse(Dialling),
@@ -119,8 +119,7 @@ pub(super) enum Event {
 }
 
 impl World {
-    /// An empty world, in which what the case has of clocks, processors, names and the net goes
-    /// wrong.
+    /// Creates an empty world that injects the clock, CPU, DNS and network faults of `case`.
     pub fn new(case: &Case, trace: Trace) -> Self {
         let seed = Seed::from_u64(case.seed).fork("kernel");
         let plan = Plan::new(case);
@@ -138,8 +137,8 @@ impl World {
         }
     }
 
-    /// The process of a member of the case, at its address and in its zone; made when it is first
-    /// asked for.
+    /// Returns the process of a host in the case, creating it with its address and zone on first
+    /// use.
     pub fn process(&mut self, member: Member) -> ProcessId {
         if let Some(id) = self.members.get(&member) {
             return *id;
@@ -160,7 +159,7 @@ impl World {
         id
     }
 
-    /// Seats the machine that `make` makes, told its seed and its clock. Its process must run.
+    /// Adds a state machine to a running process. `make` builds it from a seed and the local time.
     pub fn seat<H>(
         &mut self,
         place: Place,
@@ -197,26 +196,26 @@ impl World {
         id
     }
 
-    /// Lets `seats`, which share a process, accept what is dialled at `addr`, each connection one
-    /// of them.
+    /// Opens a listener at `addr`. Each connection is accepted by one of `seats`, which must belong
+    /// to the same process.
     pub fn listen(&mut self, addr: SocketAddr, port: Port, seats: Vec<SeatId>) {
         let process = seats.first().map(|id| self.seats[id.0].process).expect("somebody listens");
         self.out.net.listen(process, addr, port, seats);
     }
 
-    /// Gives a machine its UDP socket, at `addr`.
+    /// Gives a state machine a UDP socket bound to `addr`.
     pub fn bind(&mut self, addr: SocketAddr, seat: SeatId) {
         self.seats[seat.0].driver.bind(addr);
         self.out.net.bind(addr, seat);
     }
 
-    /// Gives the driver of a machine the keys of its cluster, by which it speaks to other nodes.
+    /// Gives a state machine's driver the cluster keys that encrypt traffic to other nodes.
     pub fn protect(&mut self, seat: SeatId, keys: &Ring, cluster: &str) {
         let seed = self.seed.fork_at("wires", seat.0 as u64);
         self.seats[seat.0].driver.protect(&mut |_| Wires::of(keys, cluster, seed.clone()));
     }
 
-    /// Has the driver of a machine speak TLS: `change` adds that to its wires.
+    /// Enables TLS in a state machine's driver. `change` adds TLS to its transport configuration.
     pub fn secure(&mut self, seat: SeatId, change: impl Fn(Wires) -> Wires) {
         let mut dice = self.seed.fork_at("tls", seat.0 as u64).roll();
         let driver = &mut self.seats[seat.0].driver;
@@ -224,44 +223,44 @@ impl World {
         driver.shake(Rng::new(dice.long()));
     }
 
-    /// Gives a host name its addresses, instead of those that it had.
+    /// Sets the DNS records of a host name, replacing any previous addresses.
     pub fn name(&mut self, name: &str, ips: Vec<IpAddr>) {
         self.out.net.name(name, ips);
     }
 
-    /// Sends a letter from outside.
+    /// Sends a message to a state machine from outside the simulation.
     pub fn tell<L: 'static>(&mut self, seat: SeatId, letter: L) {
         let delivery = Delivery::Letter(Box::new(letter), 0);
         self.out.events.add(self.now, Event::Deliver(seat, delivery));
     }
 
-    /// From now on datagrams are overheard.
+    /// Starts capturing datagrams on the network.
     pub fn overhear(&mut self) {
         self.out.net.overhear();
     }
 
-    /// A datagram comes to `to` that somebody outside has sent in the name of `from`.
+    /// Delivers a forged datagram to `to` with the source address `from`.
     pub fn inject(&mut self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
         let datagram = Datagram { from, to, bytes: BytesMut::from(bytes), cause: 0 };
         self.out.events.add(self.now, Event::Datagram(datagram));
     }
 
-    /// A process ends without a word; its machine lives on, and resets its connections.
+    /// Crashes a process. Its host stays up and resets the process's connections.
     pub fn crash(&mut self, process: ProcessId) {
         self.end(process);
         self.out.net.crash(self.now, process, &mut self.out.events);
     }
 
-    /// A machine loses its power: nobody hears of it, and what is sent to it vanishes until it is
-    /// revived. Then its old streams are answered with resets.
+    /// Cuts power to a host. Peers are not notified, and packets to the host are dropped. After a
+    /// restart, the host responds to segments of its old connections with resets.
     pub fn power_off(&mut self, process: ProcessId) {
         self.end(process);
         self.processes[process.0].powered = false;
         self.out.net.power_off(self.now, process);
     }
 
-    /// A process begins a new life, at the same address; what is left of the old one ends as in a
-    /// crash. Its machines and listeners are to be seated and opened anew.
+    /// Restarts a process at the same address, crashing it first if it is still running. The caller
+    /// must add its state machines and listeners again.
     pub fn revive(&mut self, process: ProcessId) {
         if self.processes[process.0].running {
             self.crash(process);
@@ -277,8 +276,11 @@ impl World {
         }
     }
 
-    /// Goes on until `until`, or until `enough` says so after a turn; says whether it did.
-    /// Panics when events go on with hardly any time between them: that is a machine that spins.
+    /// Runs the simulation until time `until`, or until `enough` returns `true` after a turn.
+    /// Returns whether `enough` stopped it.
+    ///
+    /// Panics if events keep occurring while time barely advances, which indicates a busy loop in a
+    /// state machine.
     pub fn run(&mut self, until: Instant, mut enough: impl FnMut(&Self) -> bool) -> bool {
         let mut at_once = 0;
         let (mut since, mut within) = (self.now, 0_u64);
@@ -299,7 +301,8 @@ impl World {
         false
     }
 
-    /// The machine at `seat`, to change it between events: for scripted actors. It gets a turn.
+    /// Returns a state machine for modification between events, and schedules a turn for it.
+    /// Intended for scripted actors.
     pub fn host_mut<H: Host + 'static>(&mut self, id: SeatId) -> &mut H {
         self.wake(id);
         let seat = self.seats[id.0].driver.any_mut().downcast_mut::<Driver<H>>();
@@ -311,7 +314,7 @@ impl World {
         Clock::new(dice.below(OFFSET_NANOS), self.plan.drift(member))
     }
 
-    /// Lets an event happen; says whether it was somebody's turn.
+    /// Processes one event. Returns whether the event was a driver turn.
     fn happen(&mut self, event: Event) -> bool {
         let now = self.now;
         let Outside { net, events, .. } = &mut self.out;
@@ -324,7 +327,7 @@ impl World {
                 let held = &mut self.seats[id.0];
                 if held.alarm.take_if(|alarm| *alarm == at).is_some() {
                     match held.wanted {
-                        // It has changed its mind since: a turn now would change nothing.
+                        // The deadline has moved later, so a turn now would do nothing.
                         Some(later) if later > now => self.set_alarm(id, later),
                         Some(_) => self.wake(id),
                         None => {}
@@ -390,7 +393,8 @@ impl World {
         held.wanted = next;
         match next {
             Some(at) if at <= self.now => self.wake(id),
-            // An alarm that is set for earlier stays, and is set anew when it goes off.
+            // Keep a timer that is already set for an earlier time. It is rescheduled when it
+            // fires.
             Some(at) if held.alarm.is_none_or(|set| set > at) => self.set_alarm(id, at),
             Some(_) | None => {}
         }
@@ -399,7 +403,7 @@ impl World {
     fn set_alarm(&mut self, id: SeatId, at: Instant) {
         let held = &mut self.seats[id.0];
         held.alarm = Some(at);
-        // Timers of real systems are late, never early.
+        // Real timers can fire late, but never early.
         let late = held.rng.delay();
         self.out.events.add(at + late, Event::Alarm(id, at));
     }
@@ -419,7 +423,7 @@ impl World {
         }
     }
 
-    /// Gives a seat a turn soon: when its last one is over, and its process is not paused.
+    /// Schedules a turn for a state machine, after its previous turn and any process pause end.
     fn wake(&mut self, id: SeatId) {
         let held = &mut self.seats[id.0];
         if held.alive && !std::mem::replace(&mut held.turning, true) {
@@ -442,17 +446,17 @@ impl World {
 }
 
 impl Rng {
-    /// How long a system takes to wake somebody.
+    /// Returns a random scheduling latency for waking a thread.
     fn delay(&mut self) -> Duration {
         let most = *self.pick(&[0, 1_000, 30_000]);
         Duration::from_nanos(self.below(most + 1))
     }
 }
 
-/// The least that a system takes to wake somebody.
+/// Minimum scheduling latency for waking a thread.
 const WAKE: Duration = Duration::from_nanos(100);
-/// More events than the largest world has in a second.
+/// Limit on events per simulated second, above what the largest simulation needs.
 const BUSIEST: u64 = 20_000_000;
 const SECOND: Duration = Duration::from_secs(1);
-/// Clocks began at most so long ago.
+/// Maximum initial reading of a monotonic clock, in nanoseconds.
 const OFFSET_NANOS: u64 = 1_000_000_000_000_000;

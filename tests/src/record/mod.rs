@@ -1,9 +1,9 @@
-//! Recordings of machines at work: what a driver told a machine and what the machine asked for.
+//! Records the inputs and actions that pass between a driver and its state machine.
 //!
-//! A [`Recorder`] stands between a driver and its machine and sends each [`Step`] to whoever
-//! recorded. Steps can be played again to a machine of the same making, which must do the same
-//! ([`replay`]), and [`seen`] shows what of them must be the same however the driver cut bytes
-//! and time.
+//! A [`Recorder`] wraps a state machine and sends each [`Step`] to a channel. [`replay`] feeds the
+//! steps to an identically constructed state machine and checks that it behaves the same. [`seen`]
+//! normalizes a recording to the parts that must not depend on how the driver splits bytes and
+//! time.
 
 mod view;
 mod wires;
@@ -16,20 +16,20 @@ use pico_core::id::ConnId;
 use pico_core::{Instant, Machine, Outbox, Wall};
 use std::sync::mpsc::Sender;
 
-/// One thing that a driver did with a machine.
+/// One recorded interaction between a driver and a state machine.
 #[derive(Debug)]
 pub enum Step<L> {
-    /// It ticked the machine, whose deadline was this.
+    /// The driver called `tick` at this time, when the state machine had this deadline.
     Tick(Instant, Option<Instant>),
-    /// A socket took these bytes, of which it tells the machine next.
+    /// A socket accepted these bytes. The corresponding `Input::Sent` is the next step.
     Wrote(ConnId, Vec<u8>),
-    /// It told the machine this.
+    /// The driver delivered this input at this time.
     Input(Instant, Input<L>),
-    /// It polled the machine, and this is what it was asked for.
+    /// The driver polled the state machine and got this action.
     Polled(Option<Action<L>>),
 }
 
-/// A machine whose every step is told.
+/// Wraps a state machine and records every step.
 #[derive(Debug)]
 pub struct Recorder<H: Host> {
     machine: H,
@@ -37,13 +37,13 @@ pub struct Recorder<H: Host> {
 }
 
 impl<H: Host> Recorder<H> {
-    /// Tells `steps` what happens to `machine` from now on.
+    /// Wraps `machine` and sends each of its steps to `steps`.
     pub const fn new(machine: H, steps: Sender<Step<H::Letter>>) -> Self {
         Self { machine, steps }
     }
 
     fn tell(&self, step: Step<H::Letter>) {
-        // Whoever recorded may have seen enough.
+        // Ignore send errors: the receiver may have stopped recording.
         let _ = self.steps.send(step);
     }
 }
@@ -57,7 +57,7 @@ where
 
     fn handle(&mut self, now: Instant, mut input: Self::Input) {
         if let Input::Wall(wall) = &mut input {
-            // Recordings of two days are compared.
+            // Normalize the wall clock, so that recordings made at different times are comparable.
             *wall = Wall::from_unix(0);
         }
         if let Input::Sent { conn, count } = input {
@@ -98,8 +98,8 @@ where
     }
 }
 
-/// Does with `machine` what was done with the one that was recorded, and looks whether it asks
-/// for the same, writes the same and wants to be woken at the same times. Says where it does not.
+/// Replays `steps` on `machine` and checks that it emits the same actions, writes the same bytes
+/// and has the same deadlines. The error describes the first difference.
 pub fn replay<H: Host>(mut machine: H, steps: &[Step<H::Letter>]) -> Result<(), String>
 where
     H::Letter: Clone + Debug,
@@ -133,7 +133,7 @@ where
     Ok(())
 }
 
-/// The first `count` bytes that wait, or all.
+/// Returns up to `count` bytes from the front of an outbox.
 fn front(outbox: Option<&Outbox>, count: usize) -> Vec<u8> {
     let pieces = outbox.into_iter().flat_map(Outbox::pieces);
     pieces.flatten().copied().take(count).collect()

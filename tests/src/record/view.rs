@@ -1,4 +1,4 @@
-//! What of a recording must be the same on every driver.
+//! Normalizes a recording to the parts that must be identical on every driver.
 
 use super::{Step, wires};
 use crate::laws::Seen;
@@ -12,26 +12,28 @@ use pico_core::{agent, server};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// Addresses that the system chose, and what they are called instead.
+/// Stable names that replace addresses assigned by the operating system.
 pub type Names = Vec<(SocketAddr, &'static str)>;
 
-/// A letter, shown like everything else.
+/// A message type that can be added to a normalized recording.
 pub trait Spoken {
-    /// Writes it down in `lane`, or beside it.
+    /// Adds the message to `view`, in the event sequence `lane` or in one derived from it.
     fn spoken(&self, lane: &str, view: &mut View<'_>);
 }
 
-/// Shows a recording under the law of chunking: neighbouring bytes of one direction of one
-/// connection are one, and so are those of one call between workers; the order is kept within
-/// each direction, and connections go by their role and their turn.
+/// Normalizes a recording so that it does not depend on how the bytes were chunked.
 ///
-/// Not shown, because it follows from how a driver cuts bytes and time:
-/// - ticks, times, and how often the machine was polled;
-/// - `Sent`, but for the bytes; `Write` and `Read`, which say that the driver had stopped;
-/// - where a chunk, a WebSocket message and a data frame ends; masks; and credit;
-/// - the round-trip times in notes, how long requests took, and the tokens of pings;
-/// - addresses that the system chose, and the slots of connections, which depend on when a driver
-///   frees them.
+/// Adjacent bytes are merged within each direction of a connection, and within each call between
+/// workers. Order is preserved per direction. Connections are named by role and sequence number.
+///
+/// These details are omitted, because they depend on how a driver splits bytes and time:
+/// - ticks, timestamps, and the number of polls;
+/// - `Sent` (except for its bytes), and `Write` and `Read`, which only resume a stopped driver;
+/// - the boundaries of chunks, WebSocket messages and data frames, as well as masks and
+///   flow-control credit;
+/// - round-trip times in events, request durations, and ping payloads;
+/// - addresses assigned by the operating system, and connection slots, which depend on when a
+///   driver frees them.
 pub fn seen<L: Spoken>(steps: &[Step<L>], names: &Names) -> Seen {
     let mut view =
         View { names, conns: BTreeMap::new(), counts: BTreeMap::new(), seen: Seen::default() };
@@ -52,12 +54,12 @@ pub fn seen<L: Spoken>(steps: &[Step<L>], names: &Names) -> Seen {
     view.seen
 }
 
-/// A recording being looked at.
+/// The state used while normalizing a recording.
 #[derive(Debug)]
 pub struct View<'a> {
     names: &'a Names,
     conns: BTreeMap<ConnId, Conn>,
-    /// How many connections of each role there were.
+    /// Number of connections seen so far for each role.
     counts: BTreeMap<String, usize>,
     seen: Seen,
 }
@@ -66,7 +68,7 @@ pub struct View<'a> {
 struct Conn {
     name: String,
     tunnel: bool,
-    /// What was read since the last event.
+    /// Bytes read since the last event on this connection.
     read: Vec<u8>,
     wrote: Vec<u8>,
 }
@@ -127,14 +129,15 @@ impl View<'_> {
         }
     }
 
-    /// Something that came on a connection, behind the bytes that did.
+    /// Records an input event on a connection, after the bytes received before it.
     fn heard(&mut self, conn: ConnId, what: &dyn Debug) {
         self.read(conn);
         let lane = format!("{} in", self.conn(conn).name);
         self.event(&lane, &what);
     }
 
-    /// Something that was asked for a connection. The bytes before it may be written later.
+    /// Records an action on a connection. It gets its own event sequence, because bytes queued
+    /// before the action may be written after it.
     fn asked(&mut self, conn: ConnId, what: &str) {
         let lane = format!("{} asked", self.conn(conn).name);
         self.event(&lane, &what);
@@ -150,7 +153,7 @@ impl View<'_> {
         let text = self.masked(&bytes.iter().map(|byte| char::from(*byte)).collect::<String>());
         let bytes: Vec<u8> = text.chars().filter_map(|c| u8::try_from(c).ok()).collect();
         if bytes.is_empty() {
-            // Nothing came.
+            // There are no bytes to record.
         } else if tunnel {
             wires::tunnel(lane, &bytes, &mut self.seen);
         } else {
@@ -163,7 +166,7 @@ impl View<'_> {
         self.seen.event(lane, &text);
     }
 
-    /// `text` without what the system or the driver chose.
+    /// Returns `text` with assigned addresses replaced by names and slot numbers removed.
     fn masked(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for (address, name) in self.names {
@@ -179,7 +182,7 @@ impl View<'_> {
     }
 }
 
-/// The same note, wherever and whenever it was made.
+/// Returns a copy of an event without its timing and location fields.
 #[expect(clippy::wildcard_enum_match_arm, reason = "few notes say where or when")]
 fn timeless(note: &Note) -> Note {
     let mut note = note.clone();
@@ -212,7 +215,7 @@ impl Spoken for server::Letter {
                 let lane = view.masked(&format!("{lane} call {call:?}"));
                 view.word(&lane, word);
             }
-            // Several machines write to the node, each in its own time.
+            // Several state machines send these messages to the node, in no fixed order.
             Self::Quiet(worker) => view.event(&format!("{lane} {worker:?}"), self),
             Self::Draining(_) | Self::Parted(_) => view.event(&format!("{lane} the drained"), self),
             Self::Seek(_)
@@ -266,7 +269,8 @@ impl View<'_> {
         }
     }
 
-    /// A head, and the end behind it, which may be told with it or later.
+    /// Records a head and its end flag separately, because the end may also arrive as a later
+    /// event.
     fn head(&mut self, lane: &str, head: &dyn Debug, end: bool) {
         self.event(lane, head);
         if end {

@@ -1,13 +1,13 @@
-//! Streams of bytes as what they say, so that two that were cut into chunks, frames or messages
-//! in different places compare equal.
+//! Decodes byte streams, so that two streams compare equal if they differ only in their chunk,
+//! frame or message boundaries.
 
 use crate::laws::Seen;
 use std::io::Cursor;
 use tungstenite::protocol::frame::FrameHeader;
 use tungstenite::protocol::frame::coding::{Control, OpCode};
 
-/// HTTP as it is, but for the framing of chunked bodies: the chunks' bytes, and then what stands
-/// at the end. What is malformed is left as it is.
+/// Removes chunk framing from HTTP/1.1 messages, keeping the chunk data, an end marker and the
+/// trailers. Malformed input is left unchanged.
 pub(super) fn unchunked(mut rest: &[u8]) -> Vec<u8> {
     const CODING: &[u8] = b"transfer-encoding: chunked\r\n";
     let mut out = Vec::new();
@@ -29,19 +29,20 @@ pub(super) fn unchunked(mut rest: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The bytes of the first chunk, and what follows it.
+/// Returns the data of the first chunk and the remaining input.
 fn first_chunk(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let line = find(bytes, b"\r\n")?;
     let digits = std::str::from_utf8(bytes.get(..line)?).ok()?;
     let size = usize::from_str_radix(digits, 16).ok()?;
     let (chunk, after) = bytes.get(line + 2..)?.split_at_checked(size)?;
-    // The trailers follow the last one, and their end is that of the message.
+    // The last chunk is followed directly by the trailers, whose blank line ends the message.
     if size == 0 { Some((chunk, after)) } else { Some((chunk, after.strip_prefix(b"\r\n")?)) }
 }
 
-/// A tunnel: the heads of its handshake, and then each stream in a lane of its own. Messages,
-/// masks and the ends of frames are not looked at, and neither are credits, of which there are
-/// more or fewer as bytes come in more or fewer pieces, nor the tokens of pings.
+/// Decodes one direction of a tunnel: the handshake head, then one event sequence per stream.
+///
+/// Ignores WebSocket message and frame boundaries, masks and ping payloads. Also ignores credit
+/// frames, whose number depends on how the data was split.
 pub(super) fn tunnel(lane: &str, bytes: &[u8], seen: &mut Seen) {
     let Some(end) = find(bytes, b"\r\n\r\n") else { return seen.bytes(lane, "head", bytes) };
     let (head, mut rest) = bytes.split_at(end + 4);
@@ -81,7 +82,7 @@ const CREDIT: u8 = 7;
 const PING: u8 = 8;
 const PONG: u8 = 9;
 
-/// The first WebSocket frame, its payload without a mask, and what follows it.
+/// Parses the first WebSocket frame into its header, unmasked payload and the remaining input.
 fn frame(bytes: &[u8]) -> Option<(FrameHeader, Vec<u8>, &[u8])> {
     let mut cursor = Cursor::new(bytes);
     let (header, len) = FrameHeader::parse(&mut cursor).ok()??;
@@ -92,17 +93,17 @@ fn frame(bytes: &[u8]) -> Option<(FrameHeader, Vec<u8>, &[u8])> {
     Some((header, plain.collect(), after))
 }
 
-/// A frame of the calls' protocol.
+/// A frame of Pico's multiplexing (RPC) protocol.
 struct CallFrame<'a> {
     kind: u8,
-    /// Whether it is the last of its direction.
+    /// Whether this is the last frame in its direction of the stream.
     end: bool,
     stream: u64,
     payload: &'a [u8],
     after: &'a [u8],
 }
 
-/// The first frame of the calls' protocol.
+/// Parses the first frame of the multiplexing protocol.
 fn call_frame(bytes: &[u8]) -> Option<CallFrame<'_>> {
     let (kind, end) = (*bytes.first()?, *bytes.get(1)? & 1 != 0);
     let (stream, rest) = number(bytes.get(2..)?)?;

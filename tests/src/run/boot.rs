@@ -1,4 +1,4 @@
-//! Starts processes.
+//! Starts the simulated processes of a run.
 
 use super::{Life, Run, nodes};
 use crate::actors::{Backend, Balancer, Client, Operator, Orders, Served, Service, Target, Watch};
@@ -14,28 +14,28 @@ use pico_core::rpc::Identity;
 use pico_core::{Instant, Limits, Seed};
 use std::sync::Arc;
 
-/// What agents and clients call the nodes, or the balancer before them.
+/// The host name that agents and clients use for the nodes or their load balancer.
 pub(super) const NAME: &str = "pico.test";
 
-/// As what a process is started.
+/// The identity under which a process is started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Guise {
-    /// As itself.
+    /// The process uses its usual name.
     Own,
-    /// Under a name that nobody has had.
+    /// The process uses a new name that has never been used.
     Renamed,
-    /// Under the name of another.
+    /// The process uses this other member's name, creating a duplicate node ID.
     Of(Member),
-    /// As a node of another cluster.
+    /// The process is a node of a different cluster.
     Foreign,
 }
 
-/// Where a node, or a balancer, listens.
+/// The ports on which a node or load balancer listens.
 pub(super) const PORTS: [(Port, u16); 3] =
     [(Port::Proxy, 8001), (Port::Upstream, 8002), (Port::Admin, 8003)];
 
 impl Run {
-    /// Gives everybody a process, and starts all but the clients.
+    /// Sets up DNS, creates a process for every host, and starts all except the clients.
     pub(super) fn prepare(&mut self) {
         let hosts = self.case.shape.hosts();
         let front = if self.case.shape.balancer { Role::Balancer } else { Role::Node };
@@ -46,7 +46,7 @@ impl Run {
         for member in &hosts {
             self.world.process(*member);
         }
-        // Services are there before agents, and nodes before all.
+        // Start nodes first, and services before their agents.
         for role in [Role::Node, Role::Balancer, Role::Service, Role::Agent, Role::Operator] {
             for member in hosts.iter().filter(|host| host.role == role) {
                 self.boot(*member, Guise::Own);
@@ -54,7 +54,7 @@ impl Run {
         }
     }
 
-    /// Starts a process of a member that has none.
+    /// Starts the process of a member that is not running.
     pub(super) fn boot(&mut self, member: Member, guise: Guise) {
         let number = self.cast.lives(member);
         let name = match guise {
@@ -162,8 +162,8 @@ impl Run {
         self.trust(seat)
     }
 
-    /// Lets clients begin: with the requests that are made while things go wrong, or with those
-    /// that are made afterwards.
+    /// Starts the clients, with the requests of the fault phase or, if `late`, those made after
+    /// recovery.
     pub(super) fn add_clients(&mut self, late: bool) {
         if self.broken.is_some() {
             return;
@@ -195,11 +195,11 @@ impl Run {
         }
     }
 
-    /// Time-outs and bounds short and small enough to be met.
+    /// Returns the limits for nodes and agents, small enough for a simulation to reach them.
     pub fn limits(&self) -> Arc<Limits> {
         let shape = &self.case.shape;
         let usual = Limits::default();
-        // People and services may be silent for minutes, but nobody here is so patient.
+        // The defaults allow minutes of inactivity, which is longer than simulated clients wait.
         let patience = Duration::from_secs(30);
         Arc::new(Limits {
             response_timeout: patience,
@@ -214,8 +214,8 @@ impl Run {
     }
 }
 
-/// How often an operator asks, and for how long after all has healed.
+/// The interval between the operator's requests, and how long they continue after the heal time.
 const ASKS_EVERY: Duration = Duration::from_millis(250);
 const ASKS_AFTER: Duration = Duration::from_mins(1);
-/// Where services listen.
+/// The port on which services listen.
 pub(super) const SERVICE: u16 = 3000;

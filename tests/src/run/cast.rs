@@ -1,45 +1,46 @@
-//! Who took part in a run, life by life.
+//! The record of every process instance that took part in a run.
 
 use crate::case::{Member, Role};
 use crate::kernel::{ProcessId, SeatId};
 use pico_core::Instant;
 
-/// Everybody who lives or lived.
+/// All process instances of a run, both running and exited.
 #[derive(Debug, Default)]
 pub struct Cast {
     lives: Vec<Life>,
 }
 
-/// One life of one member: from a start of its process to its end.
+/// One instance of a member's process, from its start to its exit.
 #[derive(Clone, Debug)]
 pub struct Life {
-    /// Whose.
+    /// The member that this is an instance of.
     pub member: Member,
-    /// Which of its lives, from 0.
+    /// Number of earlier instances of the same member.
     pub number: usize,
-    /// What it called itself.
+    /// The name that this instance used.
     pub name: String,
-    /// Whether it is a node of another cluster, which only has the address of one of ours.
+    /// Whether this is a node of another cluster that has taken over the member's address.
     pub foreign: bool,
-    /// Its process, which is the same in each life.
+    /// The simulated process, which is the same for all instances of a member.
     pub process: ProcessId,
-    /// Its machines: of a node, the control plane and then its workers; of others there is one.
+    /// The instance's state machines. A node has its control plane first, then its workers. Other
+    /// roles have one.
     pub seats: Vec<SeatId>,
-    /// When it began.
+    /// When the instance started.
     pub born: Instant,
-    /// When it was told to stop.
+    /// When the instance was asked to shut down gracefully.
     pub told: Option<Instant>,
-    /// When it ended.
+    /// When the instance exited.
     pub ended: Option<Instant>,
 }
 
 impl Life {
-    /// Whether it goes on.
+    /// Returns whether the instance is still running.
     pub const fn is_alive(&self) -> bool {
         self.ended.is_none()
     }
 
-    /// The workers of a node.
+    /// Returns a node's workers, or an empty slice for other roles.
     pub fn workers(&self) -> &[SeatId] {
         match self.member.role {
             Role::Node => self.seats.get(1..).unwrap_or_default(),
@@ -49,27 +50,27 @@ impl Life {
 }
 
 impl Cast {
-    /// All lives of the hosts of a role, in the order in which they began.
+    /// Returns all process instances with this role, in start order.
     pub fn of(&self, role: Role) -> impl Iterator<Item = &Life> {
         self.lives.iter().filter(move |life| life.member.role == role)
     }
 
-    /// The lives that go on.
+    /// Returns the running process instances.
     pub fn alive(&self) -> impl Iterator<Item = &Life> {
         self.lives.iter().filter(|life| life.is_alive())
     }
 
-    /// The life that a member has now.
+    /// Returns a member's running instance, if any.
     pub fn now(&self, member: Member) -> Option<&Life> {
         self.alive().find(|life| life.member == member)
     }
 
-    /// How many lives a member has had.
+    /// Returns the number of times a member has been started.
     pub fn lives(&self, member: Member) -> usize {
         self.lives.iter().filter(|life| life.member == member).count()
     }
 
-    /// Whose machine this is.
+    /// Returns the process instance that owns this state machine.
     pub fn whose(&self, seat: SeatId) -> Option<&Life> {
         self.lives.iter().find(|life| life.seats.contains(&seat))
     }

@@ -1,4 +1,4 @@
-//! Who is there, and how soon those were back who had lost their node.
+//! Cluster statistics at the end of a run, and agent reconnection times after a node is lost.
 
 use super::{Life, Moment, Run, Tunnels};
 use crate::case::Role;
@@ -6,63 +6,63 @@ use core::time::Duration;
 use pico_core::{Instant, gossip};
 use std::collections::BTreeMap;
 
-/// Who was there when the load had ended, before anybody was told to stop.
+/// A snapshot of the cluster after the load has ended and before the final shutdown.
 #[derive(Clone, Debug)]
 pub struct Census {
-    /// When they were counted.
+    /// When the snapshot was taken.
     pub at: Instant,
-    /// Agents that lived.
+    /// Number of running agents.
     pub agents: usize,
-    /// Nodes that lived, in the order of their names, and how many tunnels each of them held.
+    /// The name and tunnel count of each running node, in node order.
     pub nodes: Vec<(String, usize)>,
-    /// What all lives of nodes together had made of each other, where they gossip.
+    /// Gossip statistics for all node instances, or `None` if no node runs gossip.
     pub gossip: Option<Gossip>,
 }
 
-/// What the nodes of a cluster made of each other, all lives together.
+/// Gossip statistics, summed over all node instances of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Gossip {
-    /// How many times a node was started.
+    /// Number of times a node was started.
     pub lives: usize,
-    /// How often a node that could not reach another began to suspect it.
+    /// Number of times a node started suspecting another that it could not reach.
     pub suspicions: u64,
-    /// How often a node that heard that it was suspected, or dead, contradicted.
+    /// Number of times a node refuted a report that it was suspect or dead.
     pub refuted: u64,
-    /// How often a node held another dead: each counts for itself.
+    /// Number of times a node marked another as dead. Each observer counts separately.
     pub deaths: u64,
-    /// What came from another cluster or could not be read.
+    /// Number of gossip packets that were malformed or from another cluster.
     pub strange: u64,
-    /// Bytes of datagrams a second and node, without headers.
+    /// Datagram bytes sent per node per second, excluding headers.
     pub bytes_s: u64,
 }
 
-/// What became of the agents of a node that ended, or began to.
+/// How the agents of a node reconnected after it died or started to drain.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Return {
-    /// The node.
+    /// The name of the node.
     pub node: String,
-    /// When it died, or was told to stop.
+    /// When the node died or was asked to shut down.
     pub at: Instant,
-    /// Whether it was told to.
+    /// Whether the node was asked to shut down gracefully.
     pub told: bool,
-    /// How many agents had a tunnel there.
+    /// Number of agents that had a tunnel to the node.
     pub agents: usize,
-    /// How many of these had as many tunnels as before again.
+    /// Number of those agents that regained their previous tunnel count.
     pub back: usize,
-    /// When the last of those had.
+    /// When the last of those agents regained its tunnel count.
     pub last: Option<Instant>,
 }
 
-/// From when on an agent had its tunnels at which nodes.
+/// The history of an agent's tunnels: the time of each change and the resulting set.
 type Stays = Vec<(Instant, Tunnels)>;
 
 impl Run {
-    /// Who was there when the load had ended; or now, if it has not.
+    /// Returns the snapshot taken after the load ended, or a current one if it has not ended.
     pub fn census(&self) -> Census {
         self.census.clone().unwrap_or_else(|| self.count())
     }
 
-    /// Counts who is there now.
+    /// Takes a snapshot of the cluster now.
     pub(super) fn count(&self) -> Census {
         let ours = || self.cast.of(Role::Node).filter(|life| !life.foreign);
         let mut nodes: Vec<&Life> = ours().filter(|life| life.is_alive()).collect();
@@ -97,8 +97,8 @@ impl Run {
         })
     }
 
-    /// How soon agents were back whose node ended while the load went on, for each such node
-    /// that had any.
+    /// Returns reconnection statistics for each node that had agents and that died or drained
+    /// before the final shutdown.
     pub fn returns(&self) -> Vec<Return> {
         let until = match self.moment {
             Moment::Chaos | Moment::Healed | Moment::Rest => self.world.now(),
@@ -139,7 +139,7 @@ impl Run {
         returns
     }
 
-    /// At which nodes each life of an agent had its tunnels from when on.
+    /// Returns the tunnel history of each agent instance.
     fn agents_at(&self) -> Vec<(&Life, Stays)> {
         let mut agents: BTreeMap<_, _> =
             self.cast.of(Role::Agent).map(|life| (life.seats[0], (life, Stays::new()))).collect();

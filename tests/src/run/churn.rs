@@ -1,4 +1,4 @@
-//! What nodes serve that do nothing but gossip.
+//! Generates endpoint changes as the load for gossip-only nodes.
 
 use super::{Run, at, nodes};
 use crate::case::{Member, Role, Span};
@@ -7,7 +7,7 @@ use crate::gossip::Order;
 use pico_core::{Instant, Seed};
 
 impl Run {
-    /// Has nodes serve what they should by now, each change in its time.
+    /// Applies all endpoint changes that are due.
     pub(super) fn churn(&mut self) {
         if !self.case.shape.gossip_only {
             return;
@@ -23,7 +23,8 @@ impl Run {
         }
     }
 
-    /// When a change is made: evenly while things go wrong, and then a few more.
+    /// Returns when change `id` is due. Changes are evenly spaced during the fault phase, and a few
+    /// more follow after the heal time.
     fn due(&self, id: u64) -> Instant {
         let load = &self.case.load;
         if let Some(late) = id.checked_sub(load.requests) {
@@ -45,7 +46,7 @@ impl Run {
         self.serve(member, &name, upstreams);
     }
 
-    /// A node serves so many endpoints more, all at once.
+    /// Adds `endpoints` endpoints to a node at once.
     pub(super) fn burst(&mut self, member: Member, endpoints: u32) {
         for endpoint in 0..endpoints {
             self.serve(member, &format!("burst-{endpoint}"), 1);
@@ -63,7 +64,7 @@ impl Run {
     }
 }
 
-/// Endpoints among which changes choose.
+/// Number of distinct endpoint names that random changes pick from.
 const ENDPOINTS: u64 = 40;
-/// From one change to the next once nothing goes wrong.
+/// Interval between endpoint changes after the heal time.
 const LATE: Span = Span::millis(300);

@@ -1,4 +1,4 @@
-//! Lets happen what befalls whole processes, in its time.
+//! Schedules and injects process-level faults, such as crashes, restarts and shutdowns.
 
 use super::boot::Guise;
 use super::{LOOK, Run, at};
@@ -11,18 +11,18 @@ use pico_core::server::Letter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
-/// What is still to happen to processes.
+/// The schedule of pending process-level actions.
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
     orders: BTreeMap<(Instant, usize), Errand>,
     added: usize,
-    /// Which of the case's faults have befallen a process.
+    /// Indexes of the case's faults that have affected a running process.
     befell: BTreeSet<usize>,
-    /// Who was told to stop, and after how long they are to be started again.
+    /// Processes that are shutting down, each with the delay before its restart, if any.
     stopping: Vec<(Member, Option<Span>)>,
 }
 
-/// Something to be done to somebody, and by which of the case's faults, if it begins one.
+/// A scheduled action on one member, with the index of the fault that it starts, if any.
 #[derive(Clone, Copy, Debug)]
 struct Errand {
     member: Member,
@@ -45,25 +45,25 @@ enum Order {
     Start {
         renamed: bool,
     },
-    /// Crash, and start as another.
+    /// Crash the node and restart it under another identity.
     Pose(Guise),
-    /// Crash, and start as oneself.
+    /// Crash the node and restart it under its own identity.
     Resume,
-    /// Serve so many endpoints more.
+    /// Add this many endpoints to a gossip-only node.
     Burst(u32),
-    /// Show new certificates.
+    /// Renew the node's TLS certificates.
     Renew,
-    /// Have one's tokens revoked.
+    /// Revoke the agent's tokens.
     Revoke {
         back: Option<Span>,
     },
-    /// Get a new token.
+    /// Give the agent a new token.
     Permit,
 }
 
 impl Agenda {
-    /// What the faults of `case` say. Clients and operators are outside of the installation: what
-    /// befalls a group of hosts leaves them out.
+    /// Builds the schedule from the faults of `case`. Clients and operators are not part of the
+    /// deployment, so faults on a group of hosts skip them.
     pub(super) fn of(case: &Case) -> Self {
         let mut agenda = Self::default();
         let hosts = case.shape.hosts();
@@ -73,7 +73,8 @@ impl Agenda {
                 Fault::Namesake { who, of, at: from, lasts } => {
                     let meant = |host: &&Member| case.shape.means(of, **host);
                     let Some(of) = hosts.iter().find(meant).copied() else { continue };
-                    // Whoever has ended for its namesake's sake is back once that is gone.
+                    // Restart a node that exited over the duplicate node ID once the duplicate is
+                    // gone.
                     let over = at(*from) + lasts.0 + Duration::from_secs(1);
                     agenda.add(over.min(at(case.heal)), of, Order::Start { renamed: false }, None);
                     (who, Order::Pose(Guise::Of(of)))
@@ -137,7 +138,7 @@ impl Agenda {
 }
 
 impl Run {
-    /// Plays on to this time, while nothing is broken.
+    /// Runs the simulation until time `end`, or until an invariant is violated.
     pub(super) fn until(&mut self, end: Span) {
         let end = at(end);
         while self.broken.is_none() && self.world.now() < end {
@@ -151,7 +152,7 @@ impl Run {
             self.bury();
             while self.agenda.next_at().is_some_and(|at| at <= self.world.now()) {
                 let (_, errand) = self.agenda.orders.pop_first().expect("there is one");
-                // Whoever is dead already is beyond it.
+                // A fault has no effect on a process that has already exited.
                 let there = self.cast.now(errand.member).is_some();
                 self.agenda.befell.extend(errand.of.filter(|_| there));
                 self.carry_out(errand.member, errand.order);
@@ -160,20 +161,20 @@ impl Run {
         }
     }
 
-    /// Plays on for so long.
+    /// Runs the simulation for `span`, or until an invariant is violated.
     pub(super) fn go_on(&mut self, span: Duration) {
         let now = self.world.now().since(Instant::ZERO);
         self.until(Span(now + span));
     }
 
-    /// Which of the case's faults have befallen anybody so far.
+    /// Returns the indexes of the case's faults that have had an effect so far.
     pub fn befell(&self) -> BTreeSet<usize> {
         let mut befell = self.world.net().felt();
         befell.extend(&self.agenda.befell);
         let all = || Role::ALL.into_iter().flat_map(|role| self.cast.of(role));
         for (of, fault) in self.case.faults.iter().enumerate() {
             let felt = match fault {
-                // Whoever was there meanwhile has felt it.
+                // These faults affect any matching process that ran during their period.
                 Fault::Pause { who, at: from, lasts }
                 | Fault::Slow { who, at: from, lasts, .. }
                 | Fault::WrongDate { who, at: from, lasts, .. } => {
@@ -184,7 +185,7 @@ impl Run {
                     };
                     all().any(there)
                 }
-                // Whoever was started since believes it.
+                // This fault affects only processes started after it.
                 Fault::ClockBack { who, at: from, .. } => all()
                     .any(|life| self.case.shape.means(who, life.member) && life.born >= at(*from)),
                 Fault::Drift { .. } => true,
@@ -211,7 +212,8 @@ impl Run {
         befell
     }
 
-    /// Whoever was to come back later comes back now.
+    /// Ends the fault phase: performs pending restarts and token grants now, and drops all other
+    /// scheduled actions.
     pub(super) fn heal(&mut self) {
         let orders = core::mem::take(&mut self.agenda.orders);
         for Errand { member, order, .. } in orders.into_values() {
@@ -224,7 +226,7 @@ impl Run {
         }
     }
 
-    /// Tells everybody who can be told to stop.
+    /// Starts a graceful shutdown of all nodes and agents.
     pub(super) fn stop_all(&mut self) {
         let alive: Vec<Member> = self.cast.alive().map(|life| life.member).collect();
         let can = |member: &Member| matches!(member.role, Role::Node | Role::Agent);
@@ -267,7 +269,7 @@ impl Run {
         }
     }
 
-    /// A process dies, if it lives, and is started as something else.
+    /// Crashes a process if it is running, and restarts it under the given identity.
     fn start_anew(&mut self, member: Member, guise: Guise) {
         self.carry_out(member, Order::Crash { back: None, renamed: false });
         self.boot(member, guise);
@@ -281,7 +283,7 @@ impl Run {
         }
     }
 
-    /// Tells a process to stop. Whoever does not know how just ends.
+    /// Starts a graceful shutdown of a process. Roles that cannot drain exit immediately.
     fn stop(&mut self, member: Member, back: Option<Span>) {
         let now = self.world.now();
         let Some(life) = self.cast.now_mut(member).filter(|life| life.told.is_none()) else {
@@ -303,8 +305,8 @@ impl Run {
         self.agenda.stopping.push((member, back));
     }
 
-    /// Ends the processes whose machines are all done: they were told to stop, or had no reason
-    /// to go on.
+    /// Terminates processes whose state machines have all finished, whether after a requested
+    /// shutdown or on their own.
     fn bury(&mut self) {
         let stopping = core::mem::take(&mut self.agenda.stopping);
         for (member, back) in stopping {
@@ -326,7 +328,7 @@ impl Run {
         self.bury_namesakes();
     }
 
-    /// Ends the processes of nodes that have ended though nobody told them to.
+    /// Terminates nodes that finished without a shutdown request, as after a duplicate node ID.
     fn bury_namesakes(&mut self) {
         let nodes = self.cast.alive().filter(|life| life.member.role == Role::Node);
         let done = |life: &&super::Life| {

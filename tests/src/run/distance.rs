@@ -1,8 +1,8 @@
-//! What one stream carries over a long way, alone and through a tunnel.
+//! Measures single-stream throughput over a high-latency link, with and without Pico.
 //!
-//! A client in one zone and a service in another: once they are connected as if there were nobody
-//! between them, and once by a node beside the client and an agent beside the service, so that
-//! the tunnel, or a link and not the tunnel, is what covers the distance.
+//! The client is in one zone and the service in another. The baseline connects them directly. The
+//! second measurement uses a node next to the client and an agent next to the service, so that
+//! either the tunnel or a node-to-node link crosses the zones.
 
 use super::Run;
 use super::boot::{NAME, PORTS, SERVICE};
@@ -16,50 +16,50 @@ use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::{Instant, Machine, Outbox};
 use std::collections::VecDeque;
 
-/// A way, and how it is used.
+/// The parameters of a throughput measurement over a high-latency link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Distance {
-    /// There and back.
+    /// The round-trip time between the zones.
     pub round_trip: Span,
-    /// Bytes a second that a line takes.
+    /// The link bandwidth in bytes per second.
     pub rate: u64,
-    /// Bytes that TCP has on its way and unread at once.
+    /// The TCP window: maximum bytes in flight or unread at the receiver.
     pub window: usize,
-    /// Which of both talks.
+    /// Which side sends the body.
     pub talks: Talks,
-    /// What covers the distance.
+    /// Which of Pico's connections crosses the zones.
     pub by: By,
 }
 
-/// Which end of a call sends the body.
+/// The side of a call that sends the body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Talks {
-    /// The client, a request.
+    /// The client uploads a request body.
     Client,
-    /// The service, a response.
+    /// The service sends a response body.
     Service,
 }
 
-/// What covers a distance.
+/// The connection that crosses the high-latency link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum By {
-    /// The tunnel from the agent to the client's node.
+    /// The tunnel between the agent and the entry node.
     Tunnel,
-    /// The link from the client's node to the agent's.
+    /// The link between the entry node and the owning node.
     Link,
 }
 
-/// Bytes that arrived within the same time.
+/// Bytes delivered in the same duration with and without Pico.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Carried {
-    /// By a stream between client and service.
+    /// Bytes delivered over a direct connection between client and service.
     pub alone: u64,
-    /// By Pico.
+    /// Bytes delivered through Pico.
     pub through: u64,
 }
 
 impl Distance {
-    /// Measures it for so long, once the stream has had the time to come to its speed.
+    /// Measures the bytes delivered during `lasts`, after the stream has reached full speed.
     pub fn carries(&self, lasts: Duration) -> Carried {
         Carried { alone: self.arrive(true, lasts), through: self.arrive(false, lasts) }
     }
@@ -92,8 +92,8 @@ impl Distance {
         heard(&run) - before
     }
 
-    /// Agent and service 1, which serve endpoint 1, are in the zone in which the client is not, and
-    /// so is node 1.
+    /// Builds the case. Agent 1 and service 1 (serving endpoint 1) and node 1 are in the zone
+    /// opposite the client.
     fn case(&self) -> Case {
         let nodes = match self.by {
             By::Tunnel => 1,
@@ -129,13 +129,13 @@ impl Run {
     }
 }
 
-/// One end of a call: says its head, and then zeros for ever if it is the one that talks.
+/// A minimal client or service. It sends an HTTP head, then endless zeros if it is the sender.
 #[derive(Debug)]
 struct End {
     head: &'static [u8],
     talks: bool,
     conns: ConnMap<(Outbox, Interest)>,
-    /// Bytes that came, on all connections.
+    /// Total bytes received on all connections.
     heard: u64,
     actions: VecDeque<Action<()>>,
 }
@@ -182,7 +182,8 @@ impl Machine for End {
             Input::Received { conn, bytes } => {
                 let is_first = self.heard == 0;
                 self.heard += bytes.len() as u64;
-                // A service answers; one that only listens does so when the request has ended.
+                // A sending service responds to the first bytes. A receiving service never
+                // responds, because the request does not end.
                 if is_first && self.talks {
                     self.begin(conn);
                 }
@@ -231,17 +232,17 @@ impl Host for End {
     }
 }
 
-/// Which agent is in the other zone.
+/// Index of the agent and service in the remote zone.
 const FAR: usize = 1;
 const DOWNLOAD: &[u8] = b"GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: endpoint-1\r\n\r\n";
 const UPLOAD: &[u8] = b"PUT / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: endpoint-1\r\n\
                         content-length: 1000000000000\r\n\r\n";
 const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";
-/// For windows that double with each round trip to be as large as they get.
+/// Warm-up time for flow-control windows that double each round trip to reach their maximum.
 const SETTLE: Duration = Duration::from_millis(2_500);
-/// For a stream whose windows are what they are, to arrive at all.
+/// Warm-up time for the direct connection, whose window is fixed, to start delivering data.
 const SETTLE_ALONE: Duration = Duration::from_secs(1);
-/// Whoever talks has so much ready.
+/// Number of bytes that the sender keeps queued in its outbox.
 const AHEAD: usize = 1024 * 1024;
 const PIECE: usize = 64 * 1024;
 const ROOM: usize = 64 * 1024;

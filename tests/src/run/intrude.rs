@@ -1,4 +1,4 @@
-//! Whoever sends datagrams to nodes without belonging to them.
+//! Simulates an outsider that sends forged and replayed gossip datagrams to nodes.
 
 use super::{Run, at, nodes};
 use crate::case::{Fault, Intrusion, Role};
@@ -8,14 +8,14 @@ use core::net::SocketAddr;
 use pico_core::gossip::wire::{Envelope, open};
 use pico_core::{Dice, Seed};
 
-/// Who is at it, and what came of it so far.
+/// The intruder's RNG and the number of datagrams that it has sent.
 #[derive(Debug)]
 pub(super) struct Intruder {
     dice: Dice,
     sent: u64,
 }
 
-/// A datagram, from and to where it pretends to go.
+/// A forged datagram: claimed source address, destination address and payload.
 type Forged = (SocketAddr, SocketAddr, Vec<u8>);
 
 impl Intruder {
@@ -29,7 +29,8 @@ impl Intruder {
 }
 
 impl Run {
-    /// Sends what intruders send between two looks.
+    /// Sends one batch of datagrams for each active intruder fault. Called once per simulation
+    /// step.
     pub(super) fn intrude(&mut self) {
         let (now, heal) = (self.world.now(), at(self.case.heal));
         let on = |fault: &Fault| {
@@ -53,8 +54,10 @@ impl Run {
         }
     }
 
-    /// One datagram for whoever gossips at `door`. Only what a cluster without keys can tell from
-    /// its own is forged here: to one that has keys, well-formed lies in its name are strange too.
+    /// Forges one datagram for the node with this gossip address.
+    ///
+    /// It forges only datagrams that a cluster without keys can recognize as invalid. A cluster
+    /// with keys also rejects well-formed forgeries that use its name.
     fn forge(&mut self, how: Intrusion, door: SocketAddr) -> Option<Forged> {
         let dice = &mut self.intruder.dice;
         let heard = self.world.net().overheard();
@@ -64,7 +67,7 @@ impl Run {
         let said = dice.pick(heard);
         Some(match how {
             Intrusion::Replay => {
-                // Also to whom it was not meant for.
+                // Half of the replays go to this node instead of the original recipient.
                 let to = if dice.chance(1, 2) { door } else { said.to };
                 (said.from, to, said.bytes.to_vec())
             }
@@ -74,7 +77,8 @@ impl Run {
                     bytes.truncate(dice.index(ENVELOPE));
                 } else {
                     bytes = (0..dice.index(1_400)).map(|_| byte(dice)).collect();
-                    // What has the right version and cluster may mean something.
+                    // Invalidate the version byte, so that the random bytes cannot parse as a
+                    // message.
                     bytes.iter_mut().take(1).for_each(|first| *first |= 0x80);
                 }
                 (said.from, door, bytes)
@@ -95,10 +99,10 @@ impl Run {
             Intrusion::Future => {
                 let mut bytes = said.bytes.to_vec();
                 if dice.chance(1, 2) {
-                    // Another version.
+                    // Use an unknown protocol version.
                     bytes.iter_mut().take(1).for_each(|version| *version = 2);
                 } else {
-                    // A message that there is not, behind no other.
+                    // Replace all messages with one of an unknown type.
                     let (envelope, _) = open(&said.bytes).ok()?;
                     bytes.truncate(envelope_bytes(&envelope));
                     let len = dice.index(60);
@@ -115,14 +119,14 @@ fn byte(dice: &mut Dice) -> u8 {
     u8::try_from(dice.below(256)).expect("below 256")
 }
 
-/// Bytes of what comes before the messages.
+/// Returns the encoded size of the envelope that precedes the messages.
 fn envelope_bytes(envelope: &Envelope<'_>) -> usize {
     let mut bytes = BytesMut::new();
     envelope.put(&mut bytes);
     bytes.len()
 }
 
-/// Datagrams to each, between two looks.
+/// Number of forged datagrams sent to each node per simulation step.
 const EACH: usize = 4;
-/// Fewer bytes than any datagram has before its messages.
+/// A length in bytes that is shorter than any valid envelope.
 const ENVELOPE: usize = 10;

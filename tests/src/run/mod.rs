@@ -1,9 +1,14 @@
-//! One run: a case played from the first start of a process to the end of the last.
+//! One simulation run of a case, from the first process start to the last exit.
 //!
-//! The world is calm until the clients begin, then things go wrong as the case says, then
-//! everything heals, the clients come to an end and ask for a little more, all rests, and all is
-//! told to stop. The judges look on from beginning to end, and the run is over when one of them
-//! finds an invariant broken.
+//! A run has these phases:
+//!
+//! 1. Warm-up, before the clients start.
+//! 2. The fault phase, in which clients make requests and the case's faults are injected.
+//! 3. Recovery, in which all faults end and the clients finish, then make a few more requests.
+//! 4. An idle period.
+//! 5. Graceful shutdown of all nodes and agents.
+//!
+//! The invariant checkers run throughout, and the first violation ends the run.
 
 mod boot;
 mod cast;
@@ -41,51 +46,51 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A run, under way or over.
+/// A simulation run, in progress or finished.
 pub struct Run {
-    /// What it is made from.
+    /// The case that defines the run.
     pub case: Case,
-    /// The world.
+    /// The simulated processes, network and time.
     pub world: World,
-    /// Who takes part.
+    /// All process instances that have taken part.
     pub cast: Cast,
-    /// What the clients ask for.
+    /// The requests that the clients make.
     pub work: Workload,
-    /// How far it has come.
+    /// The current phase of the run.
     pub moment: Moment,
     agenda: Agenda,
     intruder: Intruder,
-    /// What each node shows its clients, if it speaks TLS.
+    /// The TLS configuration of each node's ports, if the case uses TLS.
     shown: BTreeMap<Member, Vec<Arc<TlsPort>>>,
-    /// When agents get new tokens.
+    /// When the agents' tokens are next renewed.
     tokens_due: Instant,
-    /// Whose tokens an operator has ended.
+    /// The token revocations so far.
     ended: Vec<Ended>,
-    /// How many changes nodes that only gossip were told to make.
+    /// Number of endpoint changes processed for gossip-only nodes.
     churned: u64,
-    /// Who was there when the load had ended.
+    /// The cluster snapshot taken after the load ended.
     census: Option<Census>,
     judges: Vec<Box<dyn Judge>>,
     broken: Option<Broken>,
 }
 
-/// How far a run has come.
+/// The phase of a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Moment {
-    /// Things go wrong.
+    /// Faults are being injected.
     Chaos,
-    /// Nothing goes wrong any more.
+    /// All faults have ended.
     Healed,
-    /// All clients are done, or out of patience, and everything has come to rest.
+    /// All clients have finished or timed out, and the system is idle.
     Rest,
-    /// Everybody was told to stop.
+    /// All nodes and agents have been asked to shut down.
     Stopping,
-    /// And had the time to.
+    /// The time allowed for shutdown has passed.
     Over,
 }
 
 impl Run {
-    /// A run of `case` that has yet to be played, with everybody started but the clients.
+    /// Creates a run of `case` at time zero, with all processes started except the clients.
     pub fn new(mut case: Case, trace: Trace) -> Self {
         if case.shape.token_lifetime.0.is_zero() {
             case.load.kinds.remove(&Kind::Unauthorized);
@@ -119,29 +124,33 @@ impl Run {
         run
     }
 
-    /// Plays `case` to its end, or to the first broken invariant.
+    /// Simulates `case` to its end, or to the first invariant violation.
     pub fn play(case: Case, trace: Trace) -> Self {
         let mut run = Self::new(case, trace);
         run.live();
         run
     }
 
-    /// What was found broken.
+    /// Returns the invariant violation that ended the run, if any.
     pub fn broken(&self) -> Option<&Broken> {
         self.broken.as_ref()
     }
 
-    /// Whether nothing goes wrong in this case but what clients and services do.
+    /// Returns whether the case has no packet loss and no faults other than certificate renewals.
+    /// Clients and services may still misbehave.
     pub fn is_calm(&self) -> bool {
         let harmless = |fault: &Fault| matches!(fault, Fault::Renewal { .. });
         self.case.faults.iter().all(harmless) && self.case.link.loss.millionths() == 0
     }
 
-    /// Whether clients began before the agents had a chance to register: a balancer lets them in
-    /// once it has found a node ready, which it asks every second. Where there are several nodes,
-    /// each is ready once it has caught up with another, which takes 3 s where 16 start at once,
-    /// and then has to tell whom it serves; and an agent that a balancer has turned away for 4 s
-    /// may wait for 12 s, three times as long as before, until it dials again.
+    /// Returns whether the warm-up is too short to guarantee that agents register before clients
+    /// start.
+    ///
+    /// A load balancer admits agents only after its readiness check, which runs every second, finds
+    /// a ready node. In a cluster, a node is ready once it has synced with another, which takes 3 s
+    /// when 16 start together, and it must then advertise its endpoints. An agent that the load
+    /// balancer has rejected for 4 s may back off for three times as long, 12 s, before it
+    /// reconnects.
     pub fn is_cold(&self) -> bool {
         let shape = &self.case.shape;
         self.case.warm_up
@@ -153,7 +162,7 @@ impl Run {
             }
     }
 
-    /// Plays on to the end.
+    /// Runs all phases of the simulation.
     pub fn live(&mut self) {
         self.disturb();
         self.heal();
@@ -162,10 +171,12 @@ impl Run {
         self.until_clients_are_done();
         self.add_clients(true);
         self.until_clients_are_done();
-        // Half-open tunnels need two heartbeats, and half-open clients the idle time-out.
+        // Detecting a half-open tunnel takes two heartbeats, and a half-open client the idle
+        // timeout.
         let peace = PEACE + check::gossipers::bound(self);
         self.go_on(if self.case.shape.gossip_only { peace } else { REST });
-        // Nobody tells a process that its last word has not arrived, until its system gives up.
+        // A process detects undeliverable data only when TCP retransmission times out, so wait for
+        // it.
         let latest = self.world.now() + UNHEARD;
         while self.broken.is_none() && self.world.net().sends_in_vain() && self.world.now() < latest
         {
@@ -181,32 +192,32 @@ impl Run {
         self.look();
     }
 
-    /// Plays until the clients are to begin.
+    /// Runs the simulation until the clients are due to start.
     pub fn warm_up(&mut self) {
         self.until(self.case.warm_up);
     }
 
-    /// Plays only as far as things go wrong.
+    /// Runs the warm-up and the fault phase, up to the heal time.
     pub fn disturb(&mut self) {
         self.warm_up();
         self.add_clients(false);
         self.until(self.case.heal);
     }
 
-    /// Whether all requests that clients began or are to begin are over.
+    /// Returns whether all started clients have finished all their requests.
     fn clients_are_done(&self) -> bool {
         let mut clients = self.cast.of(Role::Client).flat_map(|life| &life.seats);
         clients.all(|seat| self.world.host::<Client>(*seat).is_over())
     }
 
-    /// Requests that are over.
+    /// Returns the number of finished requests.
     fn ended(&self) -> usize {
         let clients = self.cast.of(Role::Client).flat_map(|life| &life.seats);
         clients.map(|seat| self.world.host::<Client>(*seat).records().len()).sum()
     }
 
-    /// Plays on until the clients are done, or none of their requests has ended for as long as they
-    /// have patience: where all machines are gone, each takes minutes.
+    /// Runs until the clients finish, or until no request has finished for the case's `patience`.
+    /// If all nodes are down, each request takes minutes to fail.
     fn until_clients_are_done(&mut self) {
         let mut moved = (self.world.now(), self.ended());
         while self.broken.is_none()
@@ -221,18 +232,18 @@ impl Run {
         }
     }
 
-    /// The control plane of a node's life, unless it does nothing but gossip.
+    /// Returns the control plane of a node instance, or `None` for a gossip-only node.
     pub fn node(&self, life: &Life) -> Option<&Node> {
         let seat = life.seats.first().filter(|_| life.member.role == Role::Node)?;
         (!self.case.shape.gossip_only).then(|| self.world.host::<Node>(*seat))
     }
 
-    /// The control plane that has this seat.
+    /// Returns the node control plane at `seat`, if that state machine is one.
     pub fn node_at(&self, seat: SeatId) -> Option<&Node> {
         self.cast.whose(seat).filter(|life| life.seats[0] == seat).and_then(|life| self.node(life))
     }
 
-    /// The gossip of a node's life, unless it is alone for good.
+    /// Returns the gossip state machine of a node instance, or `None` for a standalone node.
     pub fn gossip(&self, life: &Life) -> Option<&gossip::Machine> {
         let seat = life.seats.first().filter(|_| life.member.role == Role::Node)?;
         if self.case.shape.gossip_only {
@@ -241,13 +252,13 @@ impl Run {
         self.world.host::<Node>(*seat).gossip()
     }
 
-    /// The agent of this life.
+    /// Returns the agent state machine if this process instance is an agent.
     pub fn agent(&self, life: &Life) -> Option<&Agent> {
         let seat = life.seats.first().filter(|_| life.member.role == Role::Agent)?;
         Some(self.world.host::<Agent>(*seat))
     }
 
-    /// Who is at the other end of a connection, be there a balancer between.
+    /// Returns the member at the other end of a connection, looking through the load balancer.
     pub fn peer(&self, seat: SeatId, conn: ConnId) -> Option<Member> {
         let (far, other) = self.world.net().other_end(seat, conn)?;
         let life = self.cast.whose(far)?;
@@ -265,17 +276,17 @@ impl Run {
         self.cast.whose(peer).map(|life| life.member)
     }
 
-    /// Whose tokens an operator has ended.
+    /// Returns the token revocations so far.
     pub fn ended_tokens(&self) -> &[Ended] {
         &self.ended
     }
 
-    /// Datagrams that strangers have sent.
+    /// Returns the number of datagrams that the intruder has sent.
     pub const fn intrusions(&self) -> u64 {
         self.intruder.sent()
     }
 
-    /// Has the judges look.
+    /// Runs the invariant checkers and stores the first violation.
     fn look(&mut self) {
         if self.broken.is_some() {
             return;
@@ -286,28 +297,28 @@ impl Run {
     }
 }
 
-/// How far the run has come that is being played, for whoever waits for it: nothing else may
-/// look, for there may be several.
+/// Returns the simulation time of the current run, for progress reports only. Concurrent runs all
+/// update this value, so nothing else may depend on it.
 pub fn simulated() -> Duration {
     Duration::from_nanos(SIMULATED.load(Ordering::Relaxed))
 }
 
 static SIMULATED: AtomicU64 = AtomicU64::new(0);
 
-/// The instant that lies so far behind the beginning.
+/// Converts an offset from the start of the simulation to an instant.
 fn at(span: Span) -> Instant {
     Instant::from_nanos(span.as_nanos())
 }
 
-/// How often the judges look.
+/// Interval between invariant checks, in simulation time.
 const LOOK: Duration = Duration::from_millis(250);
-/// How long after everything has healed agents may take to be back.
+/// Time allowed for agents to reconnect after all faults have ended.
 const RECOVERY: Duration = Duration::from_secs(30);
-/// Longer than any connection lives on that nobody uses.
+/// Length of the idle period, which exceeds the lifetime of any unused connection.
 const REST: Duration = Duration::from_mins(6);
-/// So long a system sends again what nobody acknowledges, as Linux does.
+/// Upper bound on how long TCP retransmits unacknowledged data, as on Linux.
 const UNHEARD: Duration = Duration::from_mins(16);
-/// Long enough for judges to see whether nodes that only gossip keep their peace.
+/// Extra idle time for the invariant checkers to verify that a gossip-only cluster stays stable.
 const PEACE: Duration = Duration::from_mins(1);
-/// How much longer than its grace period a drain may take.
+/// Time that a drain may take beyond its grace period.
 const AFTER: Duration = Duration::from_secs(10);

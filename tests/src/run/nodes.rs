@@ -1,4 +1,4 @@
-//! Starts nodes: whole ones, and those that do nothing but gossip.
+//! Starts simulated nodes, both full and gossip-only.
 
 use super::Run;
 use super::boot::PORTS;
@@ -13,7 +13,7 @@ use pico_core::id::{Boot, WorkerId};
 use pico_core::server::{Membership, Node, Settings, Worker};
 use std::sync::Arc;
 
-/// What nodes call each other, if they look for each other by a name.
+/// The host name that resolves to all nodes, used when nodes join by DNS.
 pub(super) const NAME: &str = "nodes.pico.test";
 
 impl Run {
@@ -58,7 +58,7 @@ impl Run {
             let make = |seed: &Seed, now| Worker::new(now, id, Arc::clone(&settings), seed);
             seats.push(self.world.seat(place, &format!("{name}/{}", id.0), make));
         }
-        // Whoever only has the address of a node is not found by clients and agents.
+        // A node of another cluster that reuses the address does not accept clients or agents.
         let opens = |port| !foreign && (port != Port::Upstream || shape.takes_agents(member));
         for (port, number) in PORTS.into_iter().filter(|(port, _)| opens(*port)) {
             let address = SocketAddr::new(member.ip(), number);
@@ -75,7 +75,7 @@ impl Run {
         seats
     }
 
-    /// A node that does nothing but gossip.
+    /// Starts a gossip-only node.
     fn peer_seat(
         &mut self,
         member: Member,
@@ -95,12 +95,12 @@ impl Run {
         seat
     }
 
-    /// What a node is called that would be called so.
+    /// Returns the node ID for `name`, padded to the length that the case requires.
     pub(super) fn node_name(&self, name: &str) -> String {
         pad(name, self.case.shape.name_bytes)
     }
 
-    /// The name of a node's life among others; one that is alone has none.
+    /// Returns the instance ID for a node that starts now, or zero for a standalone node.
     fn boot_of(&self, member: Member) -> Boot {
         if self.case.shape.nodes == 1 && !self.case.shape.gossip_only {
             return Boot(0);
@@ -110,13 +110,13 @@ impl Run {
         Boot(seed.fork("boot").roll().long().max(1))
     }
 
-    /// What the nodes of a cluster share.
+    /// Returns the cluster keys, which differ for a foreign cluster and are empty if disabled.
     fn keys(&self, foreign: bool) -> gossip::Ring {
         let key = || gossip::Key::new([if foreign { 8 } else { 7 }; 32]);
         self.case.shape.keys.then(key).into_iter().collect()
     }
 
-    /// What a node says of itself when it starts now.
+    /// Returns the gossip settings for a node that starts now.
     fn gossip_of(&self, member: Member, name: &str, foreign: bool) -> gossip::Settings {
         let mut notes = vec![(NOTE_PROGRAM, "0.1.0".into())];
         if self.case.shape.mixed && member.at % 2 == 1 {
@@ -137,7 +137,8 @@ impl Run {
         }
     }
 
-    /// What a machine takes for the time since 1970, in milliseconds.
+    /// Returns a node's Unix time in milliseconds, including `clock-back` faults, for use as its
+    /// gossip generation.
     fn calendar(&self, member: Member) -> u64 {
         let now = self.world.now().as_nanos() / 1_000_000;
         let back = self.case.faults.iter().filter_map(|fault| {
@@ -148,7 +149,7 @@ impl Run {
         (GENERATION + now).saturating_sub(back.sum())
     }
 
-    /// The first three, as an operator would write them down; or all, as a name has them.
+    /// Returns the seed nodes: the first three for a static join list, or all nodes for DNS.
     fn seeds(&self) -> Vec<Member> {
         let hosts = self.case.shape.hosts();
         let nodes = hosts.into_iter().filter(|host| host.role == Role::Node);
@@ -158,7 +159,7 @@ impl Run {
         }
     }
 
-    /// Whether a node that started now would find one that lives.
+    /// Returns whether any seed node is running, so that a new node could join the cluster.
     pub fn can_be_joined(&self) -> bool {
         let seeds = self.seeds();
         let mut lives = self.cast.of(Role::Node);
@@ -175,12 +176,12 @@ impl Run {
     }
 }
 
-/// Where a node gossips.
+/// Returns a node's gossip address.
 pub(super) fn door(member: Member) -> SocketAddr {
     SocketAddr::new(member.ip(), GOSSIP)
 }
 
-/// A name of so many bytes at least.
+/// Pads `name` to at least `bytes` bytes.
 pub(super) fn pad(name: &str, bytes: usize) -> String {
     let mut name = name.to_owned();
     while name.len() < bytes {
@@ -189,12 +190,12 @@ pub(super) fn pad(name: &str, bytes: usize) -> String {
     name
 }
 
-/// What a node's cluster is called.
+/// Returns the cluster name for a local or foreign node.
 const fn cluster(foreign: bool) -> &'static str {
     if foreign { "other" } else { CLUSTER }
 }
 
-/// What the cluster is called.
+/// The name of the simulated cluster.
 pub(super) const CLUSTER: &str = "sim";
-/// Where nodes hear of each other.
+/// The gossip port of every node.
 const GOSSIP: u16 = 8004;

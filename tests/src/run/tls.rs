@@ -1,4 +1,4 @@
-//! TLS at the ports of nodes, and who dials them so.
+//! Configures TLS for the nodes' ports and for the hosts that connect to them.
 
 use super::Run;
 use super::boot::PORTS;
@@ -12,12 +12,12 @@ use pico_shell::wire::DialProfile;
 use std::sync::Arc;
 
 impl Run {
-    /// How nodes are spoken with.
+    /// Returns the transport for connections to nodes: TLS or plain TCP.
     pub(super) const fn wire(&self) -> Wire {
         if self.case.shape.tls { Wire::Profile(0) } else { Wire::Plain }
     }
 
-    /// Lets somebody dial by TLS, who trusts the nodes.
+    /// Configures a state machine to connect with TLS and trust the nodes, if the case uses TLS.
     pub(super) fn trust(&mut self, seat: SeatId) -> SeatId {
         if self.case.shape.tls {
             let profile = DialProfile::Tls(Profile::ready(tls::client(), tls::name()));
@@ -26,7 +26,7 @@ impl Run {
         seat
     }
 
-    /// Gives the ports of a node certificates.
+    /// Installs certificates on a node's ports, if the case uses TLS.
     pub(super) fn secure(&mut self, member: Member, workers: &[SeatId]) {
         if self.case.shape.tls {
             let config = tls::server(self.term());
@@ -38,7 +38,7 @@ impl Run {
         }
     }
 
-    /// A node gets new certificates.
+    /// Renews a node's certificates.
     pub(super) fn renew(&mut self, member: Member) {
         let config = tls::server(self.term());
         for port in self.shown.get(&member).into_iter().flatten() {
@@ -46,7 +46,7 @@ impl Run {
         }
     }
 
-    /// From when until when a certificate holds that is issued now.
+    /// Returns the validity period of a certificate issued now.
     fn term(&self) -> Term {
         let now = BEGINNING + self.world.now().as_nanos() / 1_000_000_000;
         let [from, until] = [now - DAY, now + 90 * DAY].map(Wall::from_unix);
@@ -54,8 +54,9 @@ impl Run {
     }
 }
 
-/// Connections that a worker may hold before handshakes wait for others: few, so that it happens.
+/// A worker's connection limit, from which its handshake limit derives. It is small so that
+/// simulations reach it.
 const CONNECTIONS: usize = 64;
-/// Handshakes that may be under way at one port of a worker.
+/// Maximum number of concurrent TLS handshakes on one port of a worker.
 pub const HANDSHAKES: usize = CONNECTIONS / 2;
 const DAY: u64 = 86_400;

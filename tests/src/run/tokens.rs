@@ -1,4 +1,4 @@
-//! Tokens at the ports of nodes: who verifies them, and who has which.
+//! Token authentication in a run: starts verifiers, and issues, renews and revokes tokens.
 
 use super::{Life, Run, at};
 use crate::case::{Member, Role, Span};
@@ -13,33 +13,33 @@ use pico_core::server::Letter;
 use pico_shell::auth::{AuthPort, Verifier, sign};
 use serde_json::json;
 
-/// What an operator has ended, and when the one whom it concerns got another token.
+/// A record of one revocation of an agent's tokens.
 #[derive(Clone, Debug)]
 pub struct Ended {
-    /// Whose tokens.
+    /// The agent whose tokens were revoked.
     pub who: Member,
-    /// When.
+    /// When the tokens were revoked.
     pub at: Instant,
-    /// Until when there was no other.
+    /// When the agent gets a new token.
     pub until: Instant,
 }
 
-/// What a client has to show.
+/// The tokens that a client can present.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
-    /// A token that covers all endpoints.
+    /// A valid token for all endpoints.
     pub valid: Option<String>,
-    /// Tokens that cover none of them, or are not valid.
+    /// Tokens that nodes must reject: forged, expired, or for another endpoint or port.
     pub vain: Vec<String>,
 }
 
 impl Run {
-    /// Whether the ports of nodes ask for tokens.
+    /// Returns whether the nodes' ports require tokens.
     pub(super) fn asks_for_tokens(&self) -> bool {
         !self.case.shape.token_lifetime.0.is_zero() && !self.case.shape.gossip_only
     }
 
-    /// Who verifies the tokens that a node is shown, and at which ports.
+    /// Starts a node's token verifier if the case uses tokens. Returns the ports that require them.
     pub(super) fn verifier(&mut self, process: ProcessId, name: &str) -> Vec<Port> {
         if !self.asks_for_tokens() {
             return Vec::new();
@@ -53,21 +53,21 @@ impl Run {
         PORTS.map(|(_, port)| port).into()
     }
 
-    /// What an agent shows, if it has to.
+    /// Issues a token for an agent, if the case uses tokens.
     pub(super) fn agent_token(&self, member: Member) -> Option<String> {
         let endpoint = &self.work.endpoints[member.at % self.work.endpoints.len()];
-        // Once all is healed everything is to come to rest, tunnels too.
+        // After the heal time, use long-lived tokens so that tunnels can become idle too.
         let healed = self.world.now() >= at(self.case.heal);
         let lasts = if healed { LONG } else { self.case.shape.token_lifetime.0 };
         self.asks_for_tokens().then(|| self.token("upstream", &member.name(), endpoint, lasts))
     }
 
-    /// What an operator shows, if he has to.
+    /// Issues a token for the operator, if the case uses tokens.
     pub(super) fn operator_token(&self) -> Option<String> {
         self.asks_for_tokens().then(|| self.token("admin", "operator", "*", LONG))
     }
 
-    /// What a client has to show, if anything.
+    /// Issues the valid and invalid tokens for a client, if the case uses tokens.
     pub(super) fn credentials(&self, name: &str) -> Credentials {
         if !self.asks_for_tokens() {
             return Credentials::default();
@@ -83,11 +83,12 @@ impl Run {
         Credentials { valid: Some(valid), vain }
     }
 
-    /// One that was issued now.
+    /// Signs a token issued now. A lifetime of zero produces an expired token.
     fn token(&self, port: &str, subject: &str, endpoint: &str, lasts: Duration) -> String {
         let now = self.unix();
         let from = if lasts.is_zero() { now - 2 * LEEWAY } else { now };
-        // Tokens and revocations tell seconds only: what is issued behind one must not look as old.
+        // Timestamps have one-second resolution. Add a second to `iat` so that a token issued just
+        // after a revocation is newer than the revocation.
         let claims = json!({
             "aud": format!("pico-{port}"),
             "sub": subject,
@@ -98,12 +99,12 @@ impl Run {
         sign(&KEY, &claims).expect("a key of 32 bytes can sign")
     }
 
-    /// What time of day it is, in seconds since 1970.
+    /// Returns the true wall-clock time, in seconds since the Unix epoch.
     fn unix(&self) -> u64 {
         BEGINNING + self.world.now().as_nanos() / 1_000_000_000
     }
 
-    /// Gives agents new tokens, some time before the old ones end.
+    /// Renews the tokens of agents that are not revoked, halfway through the token lifetime.
     pub(super) fn renew_tokens(&mut self) {
         let now = self.world.now();
         if !self.asks_for_tokens() || now < self.tokens_due {
@@ -120,7 +121,7 @@ impl Run {
         }
     }
 
-    /// An agent gets a new token.
+    /// Gives an agent a new token, ending any revocation period.
     pub(super) fn permit(&mut self, member: Member) {
         let now = self.world.now();
         for ended in self.ended.iter_mut().filter(|ended| ended.who == member) {
@@ -128,14 +129,14 @@ impl Run {
         }
         let seat = self.cast.now(member).map(|life| life.seats[0]);
         if let Some((seat, token)) = seat.zip(self.agent_token(member)) {
-            // A process has few of them, and so has a run.
+            // The token must be `'static`. Leaking is acceptable because a run issues few tokens.
             let token = agent::Token(token.leak());
             self.world.tell(seat, agent::Letter::Token(token));
         }
     }
 
-    /// An operator ends an agent's tokens, at the first node that can be asked. Returns whether there
-    /// is one.
+    /// Revokes an agent's tokens at the first available node. Returns `false` if there is no such
+    /// node or the case does not use tokens.
     pub(super) fn revoke(&mut self, member: Member, back: Option<Span>) -> bool {
         let can =
             |life: &&Life| life.member.role == Role::Node && !life.foreign && life.told.is_none();
@@ -154,12 +155,12 @@ impl Run {
     }
 }
 
-/// The ports of a node, as tokens for them are called.
+/// The ports of a node, with the names used in token audiences.
 const PORTS: [(&str, Port); 3] =
     [("proxy", Port::Proxy), ("upstream", Port::Upstream), ("admin", Port::Admin)];
-/// What signs all tokens.
+/// The key that signs all tokens.
 const KEY: Key = Key::new([9; 32]);
-/// Longer than any run.
+/// A token lifetime that exceeds the length of any run.
 const LONG: Duration = Duration::from_hours(24);
-/// By how many seconds clocks may differ.
+/// Allowed clock skew for token validation, in seconds.
 const LEEWAY: u64 = 60;

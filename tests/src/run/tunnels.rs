@@ -1,14 +1,16 @@
-//! Where an agent has its tunnels, as it says itself.
+//! Tracks an agent's tunnels from the events that the agent reports.
 
 use pico_core::note::Note;
 
-/// The nodes by which an agent of one listener is online, the oldest tunnel first. There may be two
-/// to one node: one to a run of it that is over, which the agent does not know yet.
+/// The nodes to which a single-listener agent has tunnels, oldest tunnel first.
+///
+/// A node can appear twice if it restarted and the agent has not yet detected that the old tunnel
+/// is dead.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Tunnels(Vec<String>);
 
 impl Tunnels {
-    /// Takes in what the agent says. Returns whether it changes anything.
+    /// Applies an event from the agent. Returns whether the set of tunnels changed.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few notes are about tunnels")]
     pub fn hear(&mut self, note: &Note) -> bool {
         let before = self.0.clone();
@@ -16,7 +18,7 @@ impl Tunnels {
             Note::Online { node, .. } => self.0 = vec![node.clone()],
             Note::TunnelUp { node, .. } => self.0.push(node.clone()),
             Note::TunnelDown { node, .. } => self.remove(node),
-            // The last one serves until there is another.
+            // An agent's last tunnel keeps serving until its replacement is connected.
             Note::Moving { node, .. } if self.0.len() > 1 => self.remove(node),
             Note::Offline { .. } => self.0.clear(),
             _ => {}
@@ -24,22 +26,22 @@ impl Tunnels {
         before != self.0
     }
 
-    /// Whether it is online at all.
+    /// Returns whether the agent has at least one tunnel.
     pub fn is_online(&self) -> bool {
         !self.0.is_empty()
     }
 
-    /// Whether it has a tunnel to this node.
+    /// Returns whether the agent has a tunnel to this node.
     pub fn is_at(&self, node: &str) -> bool {
         self.0.iter().any(|at| at == node)
     }
 
-    /// Whether it is online by this node alone.
+    /// Returns whether the agent is online and all its tunnels go to this node.
     pub fn is_only_at(&self, node: &str) -> bool {
         self.is_online() && self.0.iter().all(|at| at == node)
     }
 
-    /// How many tunnels it has.
+    /// Returns the number of tunnels.
     pub fn count(&self) -> usize {
         self.0.len()
     }

@@ -1,4 +1,4 @@
-//! Certificates that say only from when until when they hold, and keys that sign by a sum.
+//! Fake certificates that contain only a validity period, and keys that sign with a checksum.
 
 use super::{absorb, digest};
 use crate::hash::Hash;
@@ -10,23 +10,23 @@ use rustls::sign::{CertifiedKey, Signer, SigningKey};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureAlgorithm, SignatureScheme};
 use std::sync::Arc;
 
-/// From when until when a certificate holds.
+/// The validity period of a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Term {
-    /// The first moment.
+    /// The start of the period (inclusive).
     pub from: Wall,
-    /// The first one after it.
+    /// The end of the period (exclusive).
     pub until: Wall,
 }
 
-/// A certificate as it is shown, which is its own key.
+/// An encoded fake certificate, which also serves as its own signing key.
 #[derive(Clone, Debug)]
 struct Shown([u8; 16]);
 
 #[derive(Debug)]
 struct Verifier;
 
-/// No keys are read from files.
+/// A key provider that rejects all keys, because simulations load none from files.
 #[derive(Debug)]
 pub(super) struct NoFiles;
 
@@ -121,5 +121,5 @@ impl KeyProvider for NoFiles {
     }
 }
 
-/// What it pretends to be.
+/// The signature scheme that the fake keys claim to implement.
 const SCHEME: SignatureScheme = SignatureScheme::ED25519;

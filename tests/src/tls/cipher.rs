@@ -1,5 +1,5 @@
-//! A suite of ciphers that hides nothing: records are as they were, with a sum behind them by
-//! which a change is noticed, and another key.
+//! A fake cipher suite without encryption. Records stay in plaintext, followed by a keyed checksum
+//! that detects modified records and mismatched keys.
 
 use super::{absorb, digest};
 use crate::hash::Hash;
@@ -15,7 +15,7 @@ use rustls::{
     SupportedCipherSuite, Tls13CipherSuite,
 };
 
-/// The only suite.
+/// The only cipher suite that simulations support.
 pub(super) const SUITE: SupportedCipherSuite = SupportedCipherSuite::Tls13(&TLS13);
 
 static TLS13: Tls13CipherSuite = Tls13CipherSuite {
@@ -29,15 +29,15 @@ static TLS13: Tls13CipherSuite = Tls13CipherSuite {
     quic: None,
 };
 
-/// Records after which a key is made anew: few, so that it happens.
+/// Number of records after which the key is updated. It is small so that simulations reach it.
 const RECORDS: u64 = 500;
-/// Bytes of the sum behind each record.
+/// Length in bytes of the checksum after each record.
 const TAG: usize = 8;
 
-/// Everything is done by the same sum.
+/// Implements the hash, HMAC and AEAD algorithms with one non-cryptographic checksum.
 struct Sum;
 
-/// What was summed up so far, or is summed up before all that follows.
+/// A checksum state, used either as a running hash or as a key that prefixes later input.
 #[derive(Clone)]
 struct Summed(Hash);
 

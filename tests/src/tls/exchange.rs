@@ -1,4 +1,4 @@
-//! A key exchange that anybody could undo: each end shows a number, and both add them up.
+//! A fake, insecure key exchange: each side sends random bytes, and the secret is their sum.
 
 use super::Around;
 use rustls::crypto::{ActiveKeyExchange, SecureRandom as _, SharedSecret, SupportedKxGroup};

@@ -1,7 +1,8 @@
-//! TLS as simulations speak it: rustls, and the code that drives it, are those that ship; its
-//! cryptography is not. What is said is signed, sealed and checked, but by sums that protect
-//! nothing, cost little and have the same length each time. All that is random comes from the
-//! run's seed, and the time of day from the world: so a run replays.
+//! Deterministic TLS for simulations: production rustls and driver code with fake cryptography.
+//!
+//! Signatures and record protection use checksums that are insecure, cheap and of fixed length.
+//! Randomness comes from the run's seed and time from the simulated wall clock, so runs are
+//! reproducible.
 
 mod certificate;
 mod cipher;
@@ -22,17 +23,17 @@ use rustls::{ClientConfig, ServerConfig};
 use std::sync::Arc;
 
 thread_local! {
-    /// What rustls finds around it. It asks by way of statics, and there may be a run on each
-    /// thread.
+    /// The RNG state and Unix time for rustls. They are thread-local because rustls accesses them
+    /// through statics, and each thread may execute a different run.
     static AROUND: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
 }
 
-/// From now on what is random on this thread follows from `seed`, and it is so late.
+/// Sets the RNG seed and wall-clock time that rustls uses on this thread.
 pub fn surround(seed: u64, now: Wall) {
     AROUND.set((seed, now.as_unix()));
 }
 
-/// What a port shows its clients: a certificate that holds from then until then.
+/// Returns a server configuration whose certificate is valid during `term`.
 pub fn server(term: Term) -> Arc<ServerConfig> {
     let builder = ServerConfig::builder_with_details(provider(), Arc::new(Around));
     let builder = builder.with_protocol_versions(&[&TLS13]).expect("there is a suite for it");
@@ -42,7 +43,7 @@ pub fn server(term: Term) -> Arc<ServerConfig> {
     Arc::new(config)
 }
 
-/// How somebody dials who takes such certificates, while they hold.
+/// Returns a client configuration that accepts any fake certificate within its validity period.
 pub fn client() -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_details(provider(), Arc::new(Around));
     let builder = builder.with_protocol_versions(&[&TLS13]).expect("there is a suite for it");
@@ -52,7 +53,7 @@ pub fn client() -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-/// The name that everybody has here.
+/// Returns the server name (SNI) used for all simulated TLS connections.
 pub fn name() -> ServerName<'static> {
     ServerName::try_from("pico.test").expect("it is a host name")
 }
@@ -90,7 +91,7 @@ impl TimeProvider for Around {
     }
 }
 
-/// 32 bytes that follow from what was summed up.
+/// Expands a checksum state into a 32-byte digest.
 fn digest(hash: Hash) -> [u8; 32] {
     let mut digest = [0; 32];
     for (lane, part) in (0..).zip(digest.chunks_exact_mut(8)) {
@@ -101,7 +102,7 @@ fn digest(hash: Hash) -> [u8; 32] {
     digest
 }
 
-/// Adds bytes in such a way that it does not matter how they are cut.
+/// Hashes bytes one at a time, so that the result does not depend on how the input is split.
 fn absorb(hash: &mut Hash, bytes: &[u8]) {
     for byte in bytes {
         hash.number(u64::from(*byte));

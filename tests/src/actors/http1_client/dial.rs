@@ -1,4 +1,4 @@
-//! How a client finds somebody to talk to.
+//! DNS lookup and connection setup for the HTTP/1.1 client.
 
 use super::{Exit, Http1Client, Key, Visit};
 use crate::actors::addresses::CONNECT;
@@ -9,7 +9,7 @@ use pico_core::host::{Action, Fault, Raw};
 use pico_core::id::{AskId, ConnId};
 
 impl Http1Client {
-    /// Makes a connection for a lane.
+    /// Starts a new connection for a lane.
     pub(super) fn connect(&mut self, lane: usize) -> ConnId {
         let conn = self.io.reserve(Raw::default(), Visit::new(lane));
         self.lanes[lane].conn = Some(conn);
@@ -25,7 +25,7 @@ impl Http1Client {
         conn
     }
 
-    /// A name was looked up.
+    /// Handles the result of a DNS lookup.
     pub(super) fn resolved(&mut self, ask: AskId, result: Result<Vec<SocketAddr>, Fault>) {
         let Some(conn) = self.asks.remove(&ask) else { return };
         match result {
@@ -34,7 +34,7 @@ impl Http1Client {
         }
     }
 
-    /// Dials the addresses, one after the other.
+    /// Starts trying the addresses, one at a time.
     fn try_all(&mut self, conn: ConnId, addresses: Vec<SocketAddr>) {
         let left = self.addresses.order(self.io.clock.now(), addresses);
         if let Some(visit) = self.io.conns.get_mut(conn) {
@@ -53,14 +53,14 @@ impl Http1Client {
         self.io.actions.push_back(Action::Dial { conn, to, wire: self.orders.wire });
     }
 
-    /// The address that is being dialled does not answer.
+    /// Records that the address of this connection attempt timed out.
     pub(super) fn mistrust(&mut self, conn: ConnId) {
         if let Some(to) = self.io.conns.get(conn).and_then(|visit| visit.place.to) {
             self.addresses.mistrust(self.io.clock.now(), to);
         }
     }
 
-    /// An address does not answer: tries the next one, on a connection of another name.
+    /// Handles a failed connection attempt by trying the next address under a new connection ID.
     pub(super) fn unreachable(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
         if visit.left.is_empty() {

@@ -1,5 +1,4 @@
-//! A client with several connections, each of which makes one request after the other, or a few
-//! at once.
+//! An HTTP/1.1 client with several connections, each carrying sequential or pipelined requests.
 
 mod dial;
 mod talk;
@@ -18,19 +17,19 @@ use pico_core::{Instant, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use visit::{Exit, Visit};
 
-/// A client.
+/// A simulated HTTP/1.1 client.
 ///
-/// Requests that break leave their connection behind; the next one uses another. It ends in good
-/// order whatever it does not mean to cut: by FIN, and waits a moment for the peer's.
+/// After a failed request, the client discards the connection and uses a new one. Unless it aborts
+/// on purpose, it closes gracefully: it sends a FIN and waits briefly for the peer's FIN.
 #[derive(Debug)]
 pub struct Http1Client {
     orders: Orders,
     seed: Seed,
     watch: Watch,
     lanes: Vec<Lane>,
-    /// Requests that begin at their time, if there are such.
+    /// Open-loop requests that wait for their scheduled start time.
     due: VecDeque<u64>,
-    /// Those whose time has come, while every connection is in use.
+    /// Requests that are due but wait for a free connection.
     waiting: VecDeque<(u64, Instant)>,
     io: Io<Self>,
     asks: BTreeMap<AskId, ConnId>,
@@ -39,7 +38,7 @@ pub struct Http1Client {
     strays: Vec<Stray>,
 }
 
-/// A place for one connection at a time.
+/// A connection slot with its queue of requests. Holds at most one connection at a time.
 #[derive(Debug, Default)]
 struct Lane {
     queue: VecDeque<u64>,
@@ -49,11 +48,11 @@ struct Lane {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Key {
-    /// The time of the next request has come.
+    /// The next open-loop request is due.
     Due,
-    /// A lane makes its next request.
+    /// This lane starts its next request.
     Begin(usize),
-    /// This address does not answer.
+    /// The DNS lookup or connection attempt timed out.
     Connect(ConnId),
     Write(ConnId),
     Read(ConnId),
@@ -63,7 +62,7 @@ pub enum Key {
 }
 
 impl Http1Client {
-    /// A client that does as it is told.
+    /// Creates a client that makes the requests in `orders`.
     pub fn new(watch: Watch, seed: &Seed, orders: Orders) -> Self {
         let every = orders.work.load.every.0;
         let (mut lanes, mut due) = (Vec::new(), VecDeque::new());
@@ -95,17 +94,17 @@ impl Http1Client {
         client
     }
 
-    /// What became of the requests that are over.
+    /// Returns the records of all finished requests.
     pub fn records(&self) -> &[Record] {
         &self.records
     }
 
-    /// What came that nobody had asked for.
+    /// Returns the unsolicited data that the client received.
     pub fn strays(&self) -> &[Stray] {
         &self.strays
     }
 
-    /// Whether all requests are over.
+    /// Returns whether all requests have finished.
     pub fn is_over(&self) -> bool {
         self.due.is_empty()
             && self.waiting.is_empty()
@@ -113,7 +112,7 @@ impl Http1Client {
             && self.io.conns.iter().all(|(_, visit)| visit.line.is_empty())
     }
 
-    /// Lets a lane make its next request in a while.
+    /// Schedules a lane's next request after a short random delay.
     fn pause(&mut self, lane: usize) {
         let Some(id) = self.lanes[lane].queue.front() else { return self.dismiss(lane) };
         let mut dice = self.seed.fork_at("pause", *id).roll();
@@ -122,7 +121,7 @@ impl Http1Client {
         self.io.timers.set(Key::Begin(lane), self.io.clock.now() + span);
     }
 
-    /// Waits for the time of the next request.
+    /// Sets the timer for the next open-loop request.
     fn await_due(&mut self) {
         let every = self.orders.work.load.every.0;
         if let Some(id) = self.due.front() {
@@ -134,7 +133,7 @@ impl Http1Client {
         }
     }
 
-    /// Lets go of a connection for which there is nothing left to do.
+    /// Closes a lane's connection if no more requests need it.
     fn dismiss(&mut self, lane: usize) {
         let needed = !self.due.is_empty() || !self.waiting.is_empty() || self.lanes[lane].busy;
         if !needed && let Some(conn) = self.lanes[lane].conn {
@@ -142,7 +141,7 @@ impl Http1Client {
         }
     }
 
-    /// The time of a request has come.
+    /// Starts the open-loop request that is due, or queues it if no lane is free.
     fn fall_due(&mut self) {
         if let Some(id) = self.due.pop_front() {
             let now = self.io.clock.now();
@@ -156,7 +155,7 @@ impl Http1Client {
         self.await_due();
     }
 
-    /// Sends a request behind one that is not answered yet, if there is one that leads others.
+    /// Pipelines a request on a connection that allows it. Returns whether it was pipelined.
     fn join(&mut self, id: u64, due: Instant) -> bool {
         let mut conns = self.lanes.iter().filter_map(|lane| lane.conn);
         let leads = |conn: &ConnId| self.io.conns.get(*conn).is_some_and(|visit| visit.leads());
@@ -172,7 +171,7 @@ impl Http1Client {
         false
     }
 
-    /// A lane without a request, one with a connection if there is one.
+    /// Returns an idle lane, preferring one with an open connection.
     fn free_lane(&mut self) -> Option<usize> {
         let lanes = || self.lanes.iter().enumerate().filter(|(_, lane)| !lane.busy);
         let connected = lanes().find(|(_, lane)| lane.conn.is_some());
@@ -186,7 +185,7 @@ impl Http1Client {
         Some(self.lanes.len() - 1)
     }
 
-    /// A lane makes its next request, and those that go with it.
+    /// Starts a lane's next request, along with any requests pipelined after it.
     fn next(&mut self, lane: usize) {
         if let Some(id) = self.lanes[lane].queue.pop_front() {
             self.begin(lane, id, self.io.clock.now());
@@ -219,7 +218,7 @@ impl Http1Client {
         self.pump(conn);
     }
 
-    /// A lane has nothing under way any more.
+    /// Marks a lane as idle and gives it the next request, if any.
     fn rest(&mut self, lane: usize) {
         self.lanes[lane].busy = false;
         if self.orders.work.load.every.0.is_zero() {
@@ -287,14 +286,14 @@ impl App for Http1Client {
     }
 }
 
-/// What an actor takes at once.
+/// Maximum number of bytes that the client reads at once.
 const ROOM: usize = 64 * 1024;
 
-/// How long the peer has to send its FIN behind ours.
+/// How long the client waits for the peer's FIN after sending its own.
 const LEAVE: Duration = Duration::from_secs(2);
 
-/// As much as an actor puts before its socket.
+/// The client stops queuing request bytes when the outbox reaches this size.
 const OUTBOX_MAX: usize = 16 * 1024;
 
-/// Connections at once where requests begin at their times.
+/// Connection limit for open-loop load, unless the client is configured with more lanes.
 const OPEN_LANES_MAX: usize = 64;

@@ -1,4 +1,4 @@
-//! What comes back to a client, and what it makes of it.
+//! Response handling for the HTTP/1.1 client.
 
 use super::visit::Exit;
 use super::{Http1Client, Key};
@@ -30,20 +30,20 @@ impl Http1Client {
         self.tell(conn);
     }
 
-    /// Takes what the reader has.
+    /// Processes the response events that the parser has ready.
     fn read(&mut self, conn: ConnId) {
         while let Some(visit) = self.io.conns.get_mut(conn)
             && visit.leaving.is_none()
             && let Some(event) = visit.reader.find()
         {
             if visit.line.is_empty() {
-                // Whatever it is, it answers nothing.
+                // No request is in flight, so this data is unsolicited.
                 self.stray(conn, &format!("{event:?}"));
                 return self.cut(conn);
             }
             self.found(conn, event);
         }
-        // Behind the last answer there must be nothing.
+        // No data may follow the last response.
         if let Some(visit) = self.io.conns.get(conn)
             && visit.leaving == Some(true)
             && !visit.reader.is_between()
@@ -74,8 +74,8 @@ impl Http1Client {
             }
             Event::End(trailers) => {
                 let outcome = front.outcome(&trailers);
-                // Who spoke before an upgrade that did not come about has said what is no request,
-                // and may be told so.
+                // If the upgrade was refused, bytes sent ahead of it look like an invalid request,
+                // so an error response may still follow.
                 let leave = Exit::Leave { clean: !front.plan.eager };
                 let parting = if front.keeps() { Exit::Keep } else { leave };
                 self.over(conn, outcome, parting);
@@ -91,7 +91,7 @@ impl Http1Client {
         }
     }
 
-    /// The client goes on reading.
+    /// Resumes reading after a pause.
     pub(super) fn wake(&mut self, conn: ConnId) {
         let now = self.io.clock.now();
         if let Some(visit) = self.io.conns.get_mut(conn) {
@@ -103,7 +103,7 @@ impl Http1Client {
         self.tell(conn);
     }
 
-    /// The peer sent its FIN.
+    /// Handles the peer's FIN.
     pub(super) fn eof(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         if visit.leaving.is_some() {
@@ -112,7 +112,7 @@ impl Http1Client {
         match visit.line.front_mut() {
             None => self.part(conn, Exit::Leave { clean: true }),
             Some(front) if front.talks() => {
-                // FIN is the end of the talk; at another place it is a cut that looks like one.
+                // A FIN ends an upgraded stream. If bytes are missing, the stream was truncated.
                 let outcome = front.outcome(&[]);
                 if matches!(outcome, Outcome::Complete { .. }) {
                     self.end_talk(conn);
@@ -127,7 +127,7 @@ impl Http1Client {
         }
     }
 
-    /// Ends a tunnel both of whose directions have ended.
+    /// Completes an upgraded request once both directions have ended.
     pub(super) fn end_talk(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         let over = |visit: &Held<Self>| {
@@ -142,7 +142,7 @@ impl Http1Client {
         }
     }
 
-    /// The connection broke.
+    /// Handles a broken connection.
     pub(super) fn lost(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
         match visit.line.front().map(Exchange::broken) {

@@ -1,4 +1,4 @@
-//! One connection of a client: how it begins, is written to, and ends.
+//! Per-connection state of the HTTP/1.1 client: writing requests and closing.
 
 use super::{Http1Client, Key, LEAVE, OUTBOX_MAX};
 use crate::actors::body::Step;
@@ -11,43 +11,43 @@ use pico_core::host::{App as _, Held};
 use pico_core::id::ConnId;
 use std::collections::VecDeque;
 
-/// One connection.
+/// The state of one client connection.
 #[derive(Debug)]
 pub struct Visit {
     pub(super) lane: usize,
-    /// Addresses that were not tried yet.
+    /// Addresses that have not been tried yet.
     pub(super) left: VecDeque<SocketAddr>,
     pub(super) place: Place,
     pub(super) reader: Reader,
-    /// Requests under way: the first is being answered.
+    /// Requests in flight, oldest first. The next response belongs to the first.
     pub(super) line: VecDeque<Exchange>,
     pub(super) paused: bool,
-    /// Nothing is expected any more but the peer's FIN; `Some(true)` if nothing else may come.
+    /// Set while the client waits for the peer's FIN. `Some(true)` makes any further data an error.
     pub(super) leaving: Option<bool>,
-    /// Requests so far, and the last of them.
+    /// Number of requests made on this connection, and the ID of the last finished one.
     asked: usize,
     last: Option<u64>,
-    /// How many more may go behind the first of the line.
+    /// Number of additional requests that may be pipelined after the first in flight.
     invites: usize,
 }
 
-/// Where a connection leads.
+/// The remote address of a connection, and the failed attempts that preceded it.
 #[derive(Debug, Default)]
 pub(super) struct Place {
     pub(super) tried: Vec<ConnId>,
     pub(super) to: Option<SocketAddr>,
 }
 
-/// How a client parts from a connection.
+/// What the client does with a connection after a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Exit {
-    /// It does not.
+    /// Keep the connection open for reuse.
     Keep,
-    /// In good order: by FIN. `clean` says that nothing of the peer's is left to come.
+    /// Close gracefully with a FIN. If `clean` is set, the peer must send no more data.
     Leave { clean: bool },
-    /// At once, so that the peer sees a reset.
+    /// Close immediately, so that the peer receives a reset.
     Cut,
-    /// The connection is gone already.
+    /// The connection is already closed.
     Gone,
 }
 
@@ -67,26 +67,26 @@ impl Visit {
         }
     }
 
-    /// Whether another request may go behind those under way.
+    /// Returns whether another request may be pipelined on this connection.
     pub(super) fn leads(&self) -> bool {
         self.invites > 0 && !self.line.is_empty()
     }
 
-    /// Says what the reader must know of the response that comes next.
+    /// Configures the parser for the next response, which has no body if the request was HEAD.
     fn face_front(&mut self) {
         if let Some(front) = self.line.front() {
             self.reader.expect_no_body(front.plan.method == "HEAD");
         }
     }
 
-    /// The request that is being written, or is to be written next.
+    /// Returns the first request that is not yet fully written.
     fn current(&mut self) -> Option<&mut Exchange> {
         self.line.iter_mut().find(|exchange| !exchange.is_written())
     }
 }
 
 impl Http1Client {
-    /// Puts a request behind those that are under way on a connection.
+    /// Appends a request to those in flight on a connection.
     pub(super) fn enqueue(&mut self, conn: ConnId, mut exchange: Exchange) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         exchange.before = visit.asked;
@@ -100,7 +100,7 @@ impl Http1Client {
         visit.face_front();
     }
 
-    /// Writes more of the requests.
+    /// Queues more request bytes in the connection's outbox.
     pub(super) fn pump(&mut self, conn: ConnId) {
         let now = self.io.clock.now();
         while self.io.timers.get(Key::Write(conn)).is_none()
@@ -128,7 +128,7 @@ impl Http1Client {
         self.tell(conn);
     }
 
-    /// Sends FIN behind a request, or at our end of a tunnel.
+    /// Sends a FIN after a half-close request, or at the end of the client's upgraded stream.
     fn finish_if_due(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
         if visit.line.back().is_some_and(Exchange::is_finished) {
@@ -137,7 +137,7 @@ impl Http1Client {
         }
     }
 
-    /// The socket took bytes.
+    /// Handles the socket accepting `count` bytes.
     pub(super) fn sent(&mut self, conn: ConnId, count: usize) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         visit.line.iter_mut().fold(count, |left, exchange| left - exchange.took(left));
@@ -145,14 +145,14 @@ impl Http1Client {
         self.pump(conn);
     }
 
-    /// Something moves: patience begins anew.
+    /// Restarts the inactivity timeout after progress on a connection.
     pub(super) fn moved(&mut self, conn: ConnId) {
         if self.io.timers.get(Key::GiveUp(conn)).is_some() {
             self.io.timers.set(Key::GiveUp(conn), self.io.clock.now() + GIVE_UP);
         }
     }
 
-    /// The client gives up, as planned.
+    /// Aborts the current request, as its plan requires.
     pub(super) fn abort(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
         let rude = visit.line.front().is_none_or(|front| front.plan.rude);
@@ -161,7 +161,7 @@ impl Http1Client {
         self.over(conn, Outcome::Aborted, parting);
     }
 
-    /// Notes how the first request of a connection ended, and goes on.
+    /// Records the outcome of a connection's oldest request, then reuses or closes the connection.
     pub(super) fn over(&mut self, conn: ConnId, outcome: Outcome, parting: Exit) {
         let nobody = outcome == Outcome::Unreachable;
         self.note(conn, Some(outcome));
@@ -172,7 +172,7 @@ impl Http1Client {
             return self.moved(conn);
         }
         if parting != Exit::Keep {
-            // What was sent behind it is not answered any more.
+            // Requests pipelined after the finished one will get no response.
             while self.io.conns.get(conn).is_some_and(|visit| !visit.line.is_empty()) {
                 self.note(conn, nobody.then_some(Outcome::Unreachable));
             }
@@ -184,20 +184,20 @@ impl Http1Client {
         self.rest(lane);
     }
 
-    /// Writes down the first request of a connection: that it is broken, without an outcome.
+    /// Removes and records a connection's oldest request. `None` records it as broken.
     fn note(&mut self, conn: ConnId, outcome: Option<Outcome>) {
         let (now, watch) = (self.io.clock.now(), self.watch);
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         let Some(exchange) = visit.line.pop_front() else { return };
         visit.last = Some(exchange.plan.id);
-        // The vain dials belong to the first request only.
+        // Attribute failed connection attempts to the first request only.
         let tried = std::mem::take(&mut visit.place.tried);
         let place = Where { conn, tried, to: visit.place.to };
         let outcome = outcome.unwrap_or_else(|| exchange.broken());
         self.records.push(exchange.record(place, now, outcome, |at| watch.read(at)));
     }
 
-    /// Parts from a connection that carries no request, and frees its lane.
+    /// Applies `parting` to a connection with no requests in flight. Closing frees its lane.
     pub(super) fn part(&mut self, conn: ConnId, parting: Exit) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         match parting {
@@ -222,7 +222,8 @@ impl Http1Client {
         }
     }
 
-    /// Closes a connection whatever waits. Behind both sides' FIN this is a good end.
+    /// Closes a connection and discards unsent data. The close is graceful only if both sides have
+    /// already sent a FIN.
     pub(super) fn cut(&mut self, conn: ConnId) {
         self.clear(conn);
         self.close(conn);
@@ -233,7 +234,7 @@ impl Http1Client {
         self.io.forget(conn)
     }
 
-    /// Frees the lane of a connection that is over.
+    /// Cancels a closed connection's timers and DNS lookup, and frees its lane.
     fn clear(&mut self, conn: ConnId) {
         self.asks.retain(|_, asker| *asker != conn);
         for key in [Key::Connect, Key::Write, Key::Read, Key::Abort, Key::GiveUp, Key::Leave] {
@@ -245,7 +246,7 @@ impl Http1Client {
         }
     }
 
-    /// Something came that nobody asked for.
+    /// Records unsolicited data received on a connection.
     pub(super) fn stray(&mut self, conn: ConnId, what: &str) {
         let at = self.watch.read(self.io.clock.now());
         let behind = self.io.conns.get(conn).and_then(|visit| visit.last);

@@ -1,4 +1,4 @@
-//! How a client finds somebody to talk to, and lets go of its connections.
+//! DNS lookup, connection setup and shutdown for the HTTP/2 client.
 
 use super::{Http2Client, Key};
 use crate::actors::addresses::CONNECT;
@@ -11,17 +11,17 @@ use pico_core::id::ConnId;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Where a connection leads.
+/// The remote address of a connection, and the state of its connection attempts.
 #[derive(Debug, Default)]
 pub struct Way {
-    /// Addresses that were not tried yet.
+    /// Addresses that have not been tried yet.
     left: VecDeque<SocketAddr>,
     pub(super) tried: Vec<ConnId>,
     pub(super) to: Option<SocketAddr>,
 }
 
 impl Http2Client {
-    /// Makes a connection.
+    /// Starts a new connection.
     pub(super) fn connect(&mut self) {
         let conn = self.reserve(Way::default());
         match self.orders.to.clone() {
@@ -60,7 +60,7 @@ impl Http2Client {
         self.io.actions.push_back(Action::Dial { conn, to, wire: self.orders.wire });
     }
 
-    /// An address does not answer: tries the next one, on a connection of another name.
+    /// Handles a failed connection attempt by trying the next address under a new connection ID.
     pub(super) fn unreachable(&mut self, conn: ConnId) {
         self.io.timers.clear(Key::Connect(conn));
         self.asks.retain(|_, asker| *asker != conn);
@@ -77,7 +77,7 @@ impl Http2Client {
         }
     }
 
-    /// Lets go of connections for which there is nothing left to do.
+    /// Closes all connections after the last request has finished.
     pub(super) fn leave(&mut self) {
         for conn in self.io.conns.iter().map(|(conn, _)| conn).collect::<Vec<_>>() {
             if self.io.conns.get(conn).is_some_and(Held::is_open) {

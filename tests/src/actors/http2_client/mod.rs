@@ -1,7 +1,8 @@
-//! A client that speaks HTTP/2, and makes several requests at once on a connection.
+//! An HTTP/2 client that multiplexes several requests on one connection.
 //!
-//! What it asks for and how it judges the answers is its own, as with HTTP/1. Frames are read and
-//! written by the client's side in core, which `tests/tests/http2` holds against another one.
+//! It builds requests and verifies responses with the same code as the HTTP/1.1 client. Framing
+//! uses the HTTP/2 client in `pico-core`, which `tests/tests/http2` tests against an independent
+//! implementation.
 
 mod dial;
 
@@ -23,43 +24,45 @@ use pico_core::{Instant, Limits, Reason, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// A client. It connects anew when the node wants no more requests on a connection or is silent, and
-/// makes those once more that the node has not taken.
+/// A simulated HTTP/2 client.
+///
+/// It opens a new connection when the node accepts no more requests on the current one or stops
+/// responding. It retries requests that the node did not start processing.
 #[derive(Debug)]
 pub struct Http2Client {
     orders: Orders,
     seed: Seed,
     watch: Watch,
     limits: Arc<Limits>,
-    /// Requests that have yet to begin.
+    /// Requests that have not started yet.
     due: VecDeque<u64>,
-    /// Those that have begun and are on no connection.
+    /// Started requests that wait for a stream.
     waiting: VecDeque<u64>,
     calls: BTreeMap<u64, Call>,
-    /// Which request has which stream.
+    /// Maps each stream to its request ID.
     streams: BTreeMap<(ConnId, StreamId), u64>,
     io: Io<Self>,
     asks: BTreeMap<AskId, ConnId>,
     addresses: Addresses,
-    /// The connection that was made last.
+    /// The most recently created connection.
     latest: Option<ConnId>,
     records: Vec<Record>,
 }
 
-/// A request under way.
+/// A request in flight.
 #[derive(Debug)]
 struct Call {
     exchange: Exchange,
     at: Option<(ConnId, StreamId)>,
-    /// Bytes that it has yet to welcome, for it pauses.
+    /// Received bytes whose flow-control credit is withheld while the reader pauses.
     owed: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Key {
-    /// The time of the next request has come.
+    /// The next request is due.
     Due,
-    /// This address does not answer.
+    /// The DNS lookup or connection attempt timed out.
     Connect(ConnId),
     Write(u64),
     Read(u64),
@@ -71,7 +74,7 @@ impl Http2Client {
     pub(super) fn new(watch: Watch, seed: &Seed, orders: Orders) -> Self {
         let due = orders.ids.iter().copied().collect();
         let patience = Duration::from_hours(1);
-        // It has a patience of its own.
+        // Make the protocol timeouts very long: the client has its own inactivity timeout.
         let limits = Arc::new(Limits {
             head_timeout: patience,
             response_timeout: patience,
@@ -107,7 +110,8 @@ impl Http2Client {
         self.due.is_empty() && self.calls.is_empty()
     }
 
-    /// Waits for the time of the next request: its own, or soon, unless enough are under way.
+    /// Sets the timer for the next request: its scheduled time under open-loop load, or otherwise a
+    /// short random delay once concurrency is below the limit.
     fn await_due(&mut self) {
         let (now, every) = (self.io.clock.now(), self.orders.work.load.every.0);
         let Some(id) = self.due.front().copied() else { return };
@@ -126,7 +130,7 @@ impl Http2Client {
         }
     }
 
-    /// The time of a request has come.
+    /// Starts the request that is due.
     fn begin(&mut self) {
         let now = self.io.clock.now();
         if let Some(id) = self.due.pop_front() {
@@ -147,7 +151,7 @@ impl Http2Client {
         Exchange::new(self.orders.work.plan(id), dice, due, began).by_http2()
     }
 
-    /// Puts those who wait on a connection, and makes one if there is none for them.
+    /// Assigns waiting requests to streams, opening a connection if none is usable.
     fn place(&mut self) {
         while let Some(id) = self.waiting.front().copied() {
             let fine = |http: &http2::Machine| !http.is_leaving() && !http.is_silent();
@@ -162,7 +166,7 @@ impl Http2Client {
         }
     }
 
-    /// Makes a request.
+    /// Sends a request on the given stream.
     fn ask(&mut self, id: u64, conn: ConnId, stream: StreamId) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         call.at = Some((conn, stream));
@@ -179,7 +183,7 @@ impl Http2Client {
         self.write(id);
     }
 
-    /// Writes more of a request's body.
+    /// Writes more of a request body.
     fn write(&mut self, id: u64) {
         let now = self.io.clock.now();
         while self.io.timers.get(Key::Write(id)).is_none()
@@ -205,7 +209,7 @@ impl Http2Client {
         }
     }
 
-    /// Something of a request has moved: patience begins anew.
+    /// Restarts a request's inactivity timeout after progress.
     fn moved(&mut self, id: u64) {
         self.io.timers.set(Key::GiveUp(id), self.io.clock.now() + GIVE_UP);
     }
@@ -238,7 +242,7 @@ impl Http2Client {
         self.look(id, end.then(Vec::new));
     }
 
-    /// Welcomes as much more as has come.
+    /// Grants flow-control credit for the response bytes received so far.
     fn welcome(&mut self, id: u64) {
         if let Some(Call { at: Some((conn, stream)), owed, .. }) = self.calls.get_mut(&id) {
             let more = core::mem::take(owed);
@@ -246,7 +250,7 @@ impl Http2Client {
         }
     }
 
-    /// Gives up if it was planned so, or ends a response that is complete with these trailers.
+    /// Aborts the request if its plan requires it, or completes it if `ended` holds the trailers.
     fn look(&mut self, id: u64, ended: Option<Vec<(String, String)>>) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         if call.exchange.is_enough() {
@@ -257,7 +261,7 @@ impl Http2Client {
         }
     }
 
-    /// A request comes to nothing. One of which the node knows nothing is made again.
+    /// Handles a failed stream. Retries the request if the node did not start processing it.
     fn failed(&mut self, id: u64, reason: Reason, started: bool) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         if started {
@@ -274,7 +278,7 @@ impl Http2Client {
         self.waiting.push_back(id);
     }
 
-    /// Tells the node, too, that a request is over.
+    /// Resets the request's stream and records the outcome.
     fn give_up(&mut self, id: u64, outcome: Outcome) {
         if let Some((conn, stream)) = self.calls.get(&id).and_then(|call| call.at) {
             self.io.say(conn, http2::Input::Abort(stream));
@@ -282,7 +286,7 @@ impl Http2Client {
         self.over(id, outcome);
     }
 
-    /// Writes down how a request ended.
+    /// Records a request's outcome and releases its state.
     fn over(&mut self, id: u64, outcome: Outcome) {
         let (now, watch) = (self.io.clock.now(), self.watch);
         let Some(mut call) = self.calls.remove(&id) else { return };
@@ -291,7 +295,7 @@ impl Http2Client {
         }
         self.waiting.retain(|other| *other != id);
         self.streams.retain(|_, other| *other != id);
-        // Without one of its own it waited for that which was made last.
+        // A request that never got a stream was waiting for the newest connection.
         let conn = call.at.map(|(conn, _)| conn).or(self.latest);
         let conn = conn.expect("who begins looks for a connection");
         call.exchange.shared = self.streams.keys().any(|(other, _)| *other == conn);
@@ -411,7 +415,8 @@ impl App for Http2Client {
     }
 }
 
-/// A head as the actors know it. What HTTP/2 delimits without a length came in chunks.
+/// Converts an HTTP/2 response head to the actors' HTTP/1.1 form. A body without `Content-Length`
+/// is reported as chunked.
 fn as_http1(head: &ResponseHead, end: bool) -> Head {
     let mut fields = as_text(&head.fields);
     if !end && head.fields.get("content-length").is_none() {
@@ -426,11 +431,11 @@ fn as_text(fields: &Fields) -> Vec<(String, String)> {
     fields.iter().map(|(name, value)| (text(name).to_ascii_lowercase(), text(value))).collect()
 }
 
-/// Requests at once, for each connection that a client of HTTP/1 has.
+/// Concurrent requests per lane. An HTTP/1.1 client would use one connection per lane.
 const AT_ONCE: usize = 4;
 
-/// Bytes of a response that are welcome ahead of those that were read.
+/// Initial flow-control credit for a response body, in bytes.
 const WELCOME: usize = 64 * 1024;
 
-/// As much of a request as waits for the node.
+/// The client stops writing a request body when this many bytes are still unsent.
 const OUTBOX_MAX: u64 = 16 * 1024;

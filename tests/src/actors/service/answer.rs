@@ -1,4 +1,4 @@
-//! How a service answers.
+//! Response generation for the simulated service.
 
 use super::job::{Job, answering};
 use super::{Defect, Key, OUTBOX_MAX, Service};
@@ -10,7 +10,7 @@ use pico_core::host::App as _;
 use pico_core::id::ConnId;
 
 impl Service {
-    /// Says that the body is welcome, unless it is not.
+    /// Sends `100 Continue`, or the final response if the plan declines the request body.
     pub(super) fn welcome(&mut self, conn: ConnId) {
         let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(answering) else {
             return;
@@ -25,7 +25,7 @@ impl Service {
         self.tell(conn);
     }
 
-    /// Begins an answer, of whatever kind was planned.
+    /// Starts the planned response or failure.
     pub(super) fn answer(&mut self, conn: ConnId) {
         let now = self.watch.read(self.io.clock.now());
         let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(answering) else {
@@ -51,7 +51,7 @@ impl Service {
         job.put += head.len() as u64;
         job.answer = Some(writing(&shown));
         if job.plan.is_upgrade() {
-            // What comes next is talk, of which the end is FIN.
+            // The upgraded stream follows, and the request is complete only at its FIN.
             job.complete = false;
             if let Some(visit) = self.io.conns.get_mut(conn) {
                 visit.reader.upgrade();
@@ -59,13 +59,13 @@ impl Service {
         }
         self.pump(conn);
         self.read(conn);
-        // A FIN that came before its time is looked at in its place.
+        // Process a FIN that arrived before the response started.
         if self.io.conns.get(conn).is_some_and(|visit| visit.ended) {
             self.eof(conn);
         }
     }
 
-    /// Writes more of the answer.
+    /// Queues more response bytes in the connection's outbox.
     pub(super) fn pump(&mut self, conn: ConnId) {
         let now = self.io.clock.now();
         let defect = self.defect;
@@ -80,7 +80,7 @@ impl Service {
                     *put += bytes.len() as u64;
                 }
                 Step::Rest(pause) => self.io.timers.set(Key::Write(conn), now + pause),
-                // A reset would destroy what waits.
+                // Delay the reset until the outbox is empty, because it would discard unsent bytes.
                 Step::Cut if plan.rude && !outbox.is_empty() => break,
                 Step::Cut => {
                     let rude = plan.rude;
@@ -92,13 +92,13 @@ impl Service {
         self.settle(conn);
     }
 
-    /// Breaks off, as planned.
+    /// Aborts the response as planned, with a reset or a FIN.
     fn break_off(&mut self, conn: ConnId, rude: bool) {
         self.end(conn, End::Broke);
         if rude { self.cut(conn) } else { self.leave(conn) }
     }
 
-    /// The socket took bytes.
+    /// Handles the socket accepting `count` bytes.
     pub(super) fn sent(&mut self, conn: ConnId, count: usize) {
         if let Some(job) = self.io.conns.get_mut(conn).and_then(|visit| visit.job.as_mut()) {
             job.taken += count as u64;
@@ -107,7 +107,7 @@ impl Service {
         self.pump(conn);
     }
 
-    /// Ends a job that is done, and looks for the next.
+    /// Finishes the current request if its response is fully sent, then starts the next one.
     pub(super) fn settle(&mut self, conn: ConnId) {
         self.tell(conn);
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
@@ -119,7 +119,7 @@ impl Service {
         };
         let (talks, complete, refused) = (job.talks(), job.complete, job.is_refused());
         if talks {
-            // Our side of the tunnel is over.
+            // The service has sent all of its upgraded stream, so half-close.
             self.finish(conn);
         }
         let sent = self.io.conns.get(conn).is_some_and(|visit| visit.machine.outbox.is_empty());
@@ -132,7 +132,7 @@ impl Service {
         }
     }
 
-    /// A job is done.
+    /// Discards the finished request, then serves the next one or closes the connection.
     fn next(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         let Some(job) = visit.job.take() else { return };
@@ -144,13 +144,13 @@ impl Service {
             return self.think(conn);
         }
         self.read(conn);
-        // Whoever has sent FIN asks for nothing more than what the reader has.
+        // After the peer's FIN, no requests can follow those already buffered.
         if self.io.conns.get(conn).is_some_and(|visit| visit.ended && visit.job.is_none()) {
             self.leave(conn);
         }
     }
 
-    /// Sends the same answer once more, and says whether it does.
+    /// Sends the same response a second time. Returns whether it did.
     fn repeat(&mut self, conn: ConnId) -> bool {
         let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(answering) else {
             return false;
@@ -166,7 +166,7 @@ impl Service {
     }
 }
 
-/// The body of the response that is planned.
+/// Returns the writer for the planned response body.
 fn writing(plan: &Plan) -> Writing {
     let bodiless = plan.method == "HEAD" || plan.status == 204;
     if bodiless {
@@ -180,7 +180,7 @@ fn writing(plan: &Plan) -> Writing {
 }
 
 impl Defect {
-    /// What a service with this defect takes for the plan.
+    /// Returns the plan as modified by this defect.
     fn applied(self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         if self == Self::PretendsComplete {
@@ -189,7 +189,7 @@ impl Defect {
         plan
     }
 
-    /// What it sends in the place of these bytes of the response.
+    /// Returns `len` response bytes from offset `at`, as modified by this defect.
     fn bytes(self, plan: &Plan, at: usize, len: usize) -> Vec<u8> {
         let mut bytes = plan.response_bytes(at, len);
         let middle = plan.response.len / 2;

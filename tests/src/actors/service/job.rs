@@ -1,4 +1,4 @@
-//! How requests come in to a service.
+//! Request parsing and verification for the simulated service.
 
 use super::{Defect, Key, Service};
 use crate::actors::body::Writing;
@@ -14,7 +14,7 @@ use pico_core::id::ConnId;
 use pico_core::{Dice, Outbox};
 use std::rc::Rc;
 
-/// One request being served.
+/// A request that the service is handling.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Job {
@@ -22,34 +22,34 @@ pub(super) struct Job {
     pub(super) dice: Dice,
     pub(super) flow: Flow,
     pub(super) complete: bool,
-    /// Whether it was said that the body is welcome, if that was asked.
+    /// Whether the peer may send the body: `100 Continue` was sent or was not requested.
     pub(super) welcomed: bool,
-    /// Whether the client's side said that the connection ends behind the answer.
+    /// Whether the request had `Connection: close`.
     pub(super) closes: bool,
-    /// Whether the answer has begun.
+    /// Whether the response has started.
     pub(super) begun: bool,
     pub(super) answer: Option<Writing>,
-    /// Whether the answer is the second one, by a service with that defect.
+    /// Whether this is the duplicate response of `Defect::AnswersTwice`.
     pub(super) again: bool,
-    /// Bytes of the answer that were put before the socket, and those that it took.
+    /// Response bytes queued for sending (`put`) and accepted by the socket (`taken`).
     pub(super) put: u64,
     pub(super) taken: u64,
-    /// Where it is among the arrivals.
+    /// Index of this request's record in `Service::arrivals`.
     pub(super) arrival: usize,
 }
 
 impl Job {
-    /// Whether it has become a tunnel.
+    /// Returns whether the connection has been upgraded.
     pub(super) fn talks(&self) -> bool {
         self.begun && self.plan.is_upgrade() && self.answer.is_some()
     }
 
-    /// Whether all of the answer was put before the socket.
+    /// Returns whether the whole response has been queued for sending.
     pub(super) fn is_said(&self) -> bool {
         self.answer.as_ref().is_some_and(Writing::is_ended)
     }
 
-    /// Whether its connection is that of a request whose body may be left unread.
+    /// Returns whether the service declines `Expect: 100-continue`, leaving the body unread.
     pub(super) fn is_refused(&self) -> bool {
         self.plan.refuses && self.plan.is(Kind::Expects)
     }
@@ -64,7 +64,7 @@ impl Service {
         }
     }
 
-    /// Takes what the reader has, up to the end of one request.
+    /// Processes the events that the parser has ready, up to the end of one request.
     pub(super) fn read(&mut self, conn: ConnId) {
         while let Some(visit) = self.io.conns.get_mut(conn)
             && !visit.leaving
@@ -155,13 +155,13 @@ impl Service {
         }
     }
 
-    /// The request is whole.
+    /// Handles the end of a request message.
     fn complete(&mut self, conn: ConnId, trailers: &[(String, String)]) {
         let reorders = self.defect == Defect::Reorders;
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         let Some(job) = visit.job.as_mut() else { return };
         if job.plan.is_upgrade() {
-            // Its end is FIN.
+            // An upgraded request is recorded as complete only when its FIN arrives.
             job.complete = true;
             return self.think(conn);
         }
@@ -175,7 +175,7 @@ impl Service {
         if early { self.settle(conn) } else { self.think(conn) }
     }
 
-    /// Writes down that all of a request came, and whether it is all that was sent.
+    /// Records that the whole request arrived, and verifies its length and trailers.
     pub(super) fn completed(&mut self, conn: ConnId, trailers: &[(String, String)]) {
         let at = self.watch.read(self.io.clock.now());
         let Some(job) = self.io.conns.get_mut(conn).and_then(|v| v.job.as_mut()) else { return };
@@ -201,7 +201,7 @@ impl Service {
         }
     }
 
-    /// Writes down how a request was over.
+    /// Records how the requests in flight on a connection ended.
     pub(super) fn end(&mut self, conn: ConnId, end: End) {
         let at = self.watch.read(self.io.clock.now());
         let Some(visit) = self.io.conns.get(conn) else { return };
@@ -218,7 +218,7 @@ impl Service {
         self.io.timers.set(Key::Answer(conn), self.io.clock.now() + job.plan.think);
     }
 
-    /// The client's side has nothing more to say.
+    /// Handles the peer's FIN.
     pub(super) fn eof(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
         if visit.leaving {
@@ -230,7 +230,8 @@ impl Service {
                 self.completed(conn, &[]);
                 self.settle(conn);
             }
-            // Whoever waits for an answer that never comes has given up.
+            // A half-close after a complete request is fine. If the service hangs, the FIN means
+            // that the peer gave up.
             Some(job) if job.complete && !job.plan.is(Kind::ServiceHangs) => {}
             Some(job) if job.is_said() && visit.machine.outbox.is_empty() => {
                 self.end(conn, End::Answered);
@@ -250,7 +251,7 @@ impl Service {
     }
 }
 
-/// What is otherwise in a head than planned.
+/// Describes how a request head differs from its plan, if it does.
 fn unlike(plan: &Plan, head: &Head) -> Option<String> {
     let Plan { id, method, .. } = plan;
     if *id == u64::MAX || head.method != *method {
@@ -271,7 +272,7 @@ fn unlike(plan: &Plan, head: &Head) -> Option<String> {
         .then(|| format!("another request ID: {head:?}"))
 }
 
-/// The job whose answer is being written, until all is said.
+/// Returns the current request and the outbox, unless the connection is closing.
 pub(super) fn answering(visit: &mut Held<Service>) -> Option<(&mut Job, &mut Outbox)> {
     let job = visit.own.job.as_mut().filter(|_| !visit.own.leaving)?;
     Some((job, &mut visit.machine.outbox))

@@ -1,4 +1,4 @@
-//! A service: what an agent forwards to.
+//! The simulated service, to which an agent forwards requests.
 
 mod answer;
 mod job;
@@ -12,7 +12,7 @@ use pico_core::Seed;
 use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::ConnId;
 
-/// A service. It answers as planned, and writes down all that reaches it.
+/// A simulated service that responds according to each request's plan and records every request.
 #[derive(Debug)]
 pub struct Service {
     served: Served,
@@ -25,38 +25,38 @@ pub struct Service {
     arrivals: Vec<Arrival>,
 }
 
-/// What a service does wrong, so that its clients can show that they find it.
+/// A deliberate bug in a service, used to test that clients detect incorrect responses.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum Defect {
-    /// Nothing.
+    /// The service behaves correctly.
     #[default]
     None,
-    /// A bit in the middle of each body.
+    /// The service flips one bit in the middle of each response body.
     FlipsBit,
-    /// It sends half of each body and ends it as if that were all.
+    /// The service sends half of each response body, framed as if it were complete.
     PretendsComplete,
-    /// It sends each response again.
+    /// The service sends each response twice.
     AnswersTwice,
-    /// It answers the second of two pipelined requests first.
+    /// The service responds to the second of two pipelined requests first.
     Reorders,
 }
 
-/// One connection.
+/// The state of one connection to the service.
 #[derive(Debug)]
 pub struct Visit {
     reader: Reader,
     job: Option<Job>,
-    /// Jobs so far.
+    /// Number of requests received on this connection.
     served: usize,
-    /// All is said; what comes is thrown away.
+    /// The connection is closing, and incoming data is discarded.
     leaving: bool,
-    /// A job that is answered behind the next one, by a service with that defect.
+    /// A request that `Defect::Reorders` holds back until the next one has its response.
     held: Option<Job>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Key {
-    /// To say that the body is welcome.
+    /// Time to send `100 Continue`.
     Continue(ConnId),
     Answer(ConnId),
     Write(ConnId),
@@ -64,7 +64,7 @@ pub enum Key {
 }
 
 impl Service {
-    /// A life of a service of endpoint number `endpoint`.
+    /// Creates a service instance for the endpoint with index `endpoint`.
     pub fn new(watch: Watch, seed: &Seed, work: Workload, served: Served, endpoint: usize) -> Self {
         let mut io = Io::default();
         io.clock.advance(watch.local());
@@ -80,24 +80,24 @@ impl Service {
         }
     }
 
-    /// One that does something wrong.
+    /// Gives the service a deliberate bug.
     #[must_use]
     pub fn with(mut self, defect: Defect) -> Self {
         self.defect = defect;
         self
     }
 
-    /// The requests that reached it.
+    /// Returns the records of all requests that the service received.
     pub fn arrivals(&self) -> &[Arrival] {
         &self.arrivals
     }
 
-    /// Its name and life, as they are in its responses.
+    /// Returns the instance identifier that the service sends in `X-Served`.
     pub fn served(&self) -> &Served {
         &self.served
     }
 
-    /// Ends a connection in good order: by FIN, then by the peer's or after a moment.
+    /// Closes gracefully: sends a FIN, then closes on the peer's FIN or after a short timeout.
     fn leave(&mut self, conn: ConnId) {
         self.finish(conn);
         self.clear(conn);
@@ -109,7 +109,8 @@ impl Service {
         self.io.timers.set(Key::Leave(conn), self.io.clock.now() + LEAVE);
     }
 
-    /// Closes a connection whatever waits. Behind both sides' FIN this is a good end.
+    /// Closes a connection and discards unsent data. The close is graceful only if both sides have
+    /// already sent a FIN.
     fn cut(&mut self, conn: ConnId) {
         self.clear(conn);
         self.close(conn);
@@ -163,8 +164,8 @@ impl App for Service {
     }
 }
 
-/// As much as an actor puts before its socket.
+/// The service stops queuing response bytes when the outbox reaches this size.
 const OUTBOX_MAX: usize = 16 * 1024;
 
-/// How long the peer has to send its FIN behind ours.
+/// How long the service waits for the peer's FIN after sending its own.
 const LEAVE: Duration = Duration::from_secs(2);

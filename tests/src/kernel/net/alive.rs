@@ -1,5 +1,5 @@
-//! How the system of a host finds out that a silent peer is gone (TCP keep-alive): Pico asks for it
-//! on all of its connections, balancers do too, and nobody else does.
+//! Simulated TCP keepalive, which detects dead peers on idle connections. Nodes, agents and load
+//! balancers enable it on all their connections. Other hosts do not.
 
 use super::link::{Flow, Link};
 use super::{Happening, Net, Socket};
@@ -9,7 +9,7 @@ use core::time::Duration;
 use pico_core::Instant;
 
 impl Net {
-    /// Whether a host of this role has its connections looked after.
+    /// Returns whether hosts with this role enable TCP keepalive.
     pub(super) const fn asks(role: Role) -> bool {
         match role {
             Role::Node | Role::Agent | Role::Balancer => true,
@@ -17,8 +17,8 @@ impl Net {
         }
     }
 
-    /// Looks whether a peer has been silent for so long that it is asked whether it is there, as
-    /// it was already `asked` times in a row.
+    /// Handles a socket's keepalive timer, and sends a probe if the connection has been idle long
+    /// enough. `asked` is the number of consecutive unanswered probes.
     pub(in crate::kernel) fn look_after(
         &mut self,
         now: Instant,
@@ -30,7 +30,7 @@ impl Net {
         let (end, far_end) = (link.end(socket.way), link.end(socket.way.other()));
         let there = self.hosts[far.0].on;
         let open = far_end.open && far_end.broken.is_none();
-        // What was sent and never acknowledged is sent again instead, until that is given up.
+        // With unacknowledged data, retransmission detects the dead peer instead of keepalive.
         if !end.open || end.broken.is_some() || link.flow(socket.way).doomed {
             return;
         }
@@ -58,8 +58,8 @@ impl Net {
         }
     }
 
-    /// Whether the system of any host still sends again what nobody acknowledges, for a process that
-    /// has not closed the connection and is looked after.
+    /// Returns whether any host with keepalive enabled is still retransmitting unacknowledged data
+    /// on a connection that its process has not closed.
     pub fn sends_in_vain(&self) -> bool {
         self.links.iter().any(|(_, link)| {
             [Way::Up, Way::Down].into_iter().any(|way| {
@@ -71,7 +71,7 @@ impl Net {
         })
     }
 
-    /// Begins to look after a stream that was just opened, at each end that wants it.
+    /// Starts the keepalive timer at each end of a new connection that enables keepalive.
     pub(super) fn begin_to_look_after(&self, now: Instant, socket: Socket, events: Happening<'_>) {
         let Some(link) = self.links.get(socket.link) else { return };
         for way in [Way::Down, Way::Up] {
@@ -84,14 +84,14 @@ impl Net {
 }
 
 impl Link {
-    /// When the end that writes in this direction heard from the other one last.
+    /// Returns when the sender in direction `way` last received a packet from its peer.
     const fn heard(&self, way: Way) -> Instant {
         self.flow(way.other()).heard
     }
 }
 
 impl Flow {
-    /// Something of the writer reaches the reader then.
+    /// Records that a packet from the sender reaches the receiver at time `at`.
     pub(super) fn be_heard(&mut self, at: Instant) {
         if !self.silent {
             self.heard = at.max(self.heard);
@@ -99,9 +99,9 @@ impl Flow {
     }
 }
 
-/// For so long a connection is silent before the system asks, and so often it asks again: what
-/// `core/shell` tells it for every listener.
+/// Idle time before the first keepalive probe, and the interval between probes. Both match the
+/// socket options that `core/shell` sets.
 const SILENCE: Duration = Duration::from_mins(1);
 const AGAIN: Duration = Duration::from_secs(10);
-/// After so many questions without an answer the connection is lost, as Linux has it by default.
+/// Number of unanswered keepalive probes after which the connection fails (the Linux default).
 const QUESTIONS: u32 = 9;

@@ -1,4 +1,4 @@
-//! Datagrams: lost, late, doubled, overtaken or changed, each on its own.
+//! Simulated UDP: each datagram can be lost, delayed, duplicated, reordered or corrupted.
 
 use super::{Happening, Net, SeatId};
 use crate::case::Traffic;
@@ -10,7 +10,8 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Instant;
 
-/// When a datagram lands, when it does so again, and what of it is changed.
+/// A datagram's arrival time, the arrival time of its duplicate, and its corruption (byte offset
+/// and XOR mask).
 #[derive(Debug)]
 struct Flight {
     land: Instant,
@@ -18,35 +19,35 @@ struct Flight {
     change: Option<(usize, u8)>,
 }
 
-/// A datagram on its way.
+/// A datagram in transit.
 #[derive(Debug)]
 pub(in crate::kernel) struct Datagram {
     pub(in crate::kernel) from: SocketAddr,
     pub(in crate::kernel) to: SocketAddr,
     pub(in crate::kernel) bytes: BytesMut,
-    /// The turn that sent it.
+    /// The driver turn that sent the datagram.
     pub(in crate::kernel) cause: u64,
 }
 
-/// A datagram that somebody listened to.
+/// A datagram captured from the simulated network.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Overheard {
-    /// Who sent it.
+    /// The source address.
     pub from: SocketAddr,
-    /// To whom.
+    /// The destination address.
     pub to: SocketAddr,
-    /// All of it.
+    /// The complete payload.
     pub bytes: Bytes,
 }
 
 impl Net {
-    /// From now on datagrams are overheard: the first ones, and then one in a few takes the place
-    /// of an older one.
+    /// Starts capturing datagrams. Once the capture buffer is full, a sample of later datagrams
+    /// replaces older entries.
     pub(in crate::kernel) fn overhear(&mut self) {
         self.overheard.get_or_insert_default();
     }
 
-    /// What was overheard.
+    /// Returns the captured datagrams.
     pub fn overheard(&self) -> &[Overheard] {
         self.overheard.as_deref().unwrap_or_default()
     }
@@ -63,17 +64,17 @@ impl Net {
         }
     }
 
-    /// Lets a seat have what is sent to `addr`.
+    /// Delivers datagrams for `addr` to the state machine `seat`.
     pub(in crate::kernel) fn bind(&mut self, addr: SocketAddr, seat: SeatId) {
         self.bound.insert(addr, seat);
     }
 
-    /// Who has what is sent to `addr`.
+    /// Returns the state machine that receives datagrams for `addr`.
     pub(in crate::kernel) fn bound(&self, addr: SocketAddr) -> Option<SeatId> {
         self.bound.get(&addr).copied()
     }
 
-    /// These seats have no socket any more.
+    /// Closes all UDP sockets of a process.
     pub(in crate::kernel) fn unbind(&mut self, process: ProcessId) {
         let ip = self.hosts[process.0].ip;
         self.bound.retain(|addr, _| addr.ip() != ip);
@@ -137,8 +138,8 @@ impl Net {
     }
 }
 
-/// By how much a datagram is later that is overtaken, at most.
+/// Maximum extra delay of a reordered datagram.
 const REORDER_MAX: Duration = Duration::from_millis(50);
-/// Datagrams that are remembered by whoever listens in, and of how many later ones one is.
+/// Capacity of the capture buffer, and the sampling interval once it is full.
 const OVERHEARD: usize = 512;
 const OVERHEARD_EVERY: usize = 7;

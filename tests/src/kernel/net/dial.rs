@@ -1,4 +1,4 @@
-//! How streams begin: a handshake, whose packets are lost and sent again, or a refusal.
+//! Simulated TCP connection setup: the handshake, SYN retransmission and refusal.
 
 use super::link::Link;
 use super::listener::BACKLOG;
@@ -13,30 +13,30 @@ use pico_core::Instant;
 use pico_core::host::Fault;
 use pico_core::id::ConnId;
 
-/// A stream that is not there yet.
+/// A TCP connection attempt in progress.
 #[derive(Debug)]
 pub(super) struct Dial {
     from: (SeatId, ConnId),
     process: ProcessId,
     peer: SocketAddr,
     to: SocketAddr,
-    /// The way there and the way back; none to an address that nobody has.
+    /// The target process and the forward and return paths. `None` if no host has the address.
     ways: Option<(ProcessId, PathId, PathId)>,
     fate: Fate,
     rng: Rng,
     hit: bool,
     tries: u32,
-    /// When it is tried again, should this try come to nothing.
+    /// When the SYN is retransmitted if the current one gets no response.
     again: Instant,
-    /// The turn that dialled.
+    /// The driver turn that started the attempt.
     cause: u64,
 }
 
-/// A dial, to take it back.
+/// A handle to a connection attempt, which can be used to cancel it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::kernel) struct Dialling(Key);
 
-/// What came of a dial.
+/// The result of a connection attempt.
 #[derive(Debug)]
 pub(in crate::kernel) enum DialOutcome {
     Connected { seat: SeatId, conn: ConnId, socket: Socket, cause: u64 },
@@ -44,7 +44,7 @@ pub(in crate::kernel) enum DialOutcome {
 }
 
 impl Net {
-    /// Begins to dial.
+    /// Starts a connection attempt.
     pub(in crate::kernel) fn dial(
         &mut self,
         now: Instant,
@@ -96,12 +96,12 @@ impl Net {
         Dialling(key)
     }
 
-    /// Nobody waits for this dial any more.
+    /// Cancels a connection attempt.
     pub(in crate::kernel) fn cancel(&mut self, dialling: Dialling) {
         self.dials.remove(dialling.0);
     }
 
-    /// Sends the SYN, for the first time or again.
+    /// Sends or retransmits the SYN. Fails the attempt after the last retransmission times out.
     pub(in crate::kernel) fn try_dial(
         &mut self,
         now: Instant,
@@ -125,7 +125,7 @@ impl Net {
         None
     }
 
-    /// The SYN is there.
+    /// Handles a SYN arriving at the target host.
     pub(in crate::kernel) fn knock(
         &mut self,
         now: Instant,
@@ -153,7 +153,7 @@ impl Net {
         events.add(at, Event::Answer(Dialling(key), link));
     }
 
-    /// The answer to the SYN is there.
+    /// Handles the SYN-ACK arriving at the connecting host.
     pub(in crate::kernel) fn answer(
         &mut self,
         now: Instant,
@@ -162,7 +162,7 @@ impl Net {
         events: Happening<'_>,
     ) -> Option<DialOutcome> {
         let Some(dial) = self.dials.remove(key) else {
-            // It was closed meanwhile.
+            // The attempt was canceled while the SYN-ACK was in transit.
             self.leave_queue(link.link);
             self.links.remove(link.link);
             return None;
@@ -177,7 +177,7 @@ impl Net {
         Some(DialOutcome::Connected { seat, conn, socket: link, cause: dial.cause })
     }
 
-    /// It is refused.
+    /// Fails a connection attempt with "connection refused".
     pub(in crate::kernel) fn refuse(&mut self, Dialling(key): Dialling) -> Option<DialOutcome> {
         self.unreachable(key, Fault::Refused)
     }
@@ -187,7 +187,7 @@ impl Net {
         Some(DialOutcome::Unreachable { seat, conn, fault, cause })
     }
 
-    /// When a packet of a handshake that leaves now arrives, if it does.
+    /// Returns the arrival time of a handshake packet sent now, or `None` if it is lost.
     fn packet(&mut self, now: Instant, key: Key, way: PathId) -> Option<Instant> {
         let dial = self.dials.get_mut(key)?;
         let mut rng = dial.rng.split();
@@ -204,7 +204,7 @@ impl Net {
         }
     }
 
-    /// The stream as the side that was dialled has it.
+    /// Creates the connection on receipt of a SYN, and reserves a slot in the listener's backlog.
     fn make_link(&mut self, now: Instant, key: Key) -> Socket {
         let dial = self.dials.get_mut(key).expect("whoever knocks is dialling");
         let (target, there, back) = dial.ways.expect("whoever knocks found the way");
@@ -218,7 +218,7 @@ impl Net {
         Socket { link: self.links.insert(link), way: Way::Up }
     }
 
-    /// All dials of a process are over.
+    /// Cancels all connection attempts of a process.
     pub(super) fn cancel_all(&mut self, process: ProcessId) {
         let its = self.dials.iter().filter(|(_, dial)| dial.process == process);
         for key in its.map(|(key, _)| key).collect::<Vec<_>>() {
@@ -227,11 +227,11 @@ impl Net {
     }
 }
 
-/// The first wait before a SYN is sent again; doubles each time.
+/// Initial SYN retransmission timeout, which doubles after each attempt.
 const SYN_AGAIN: Duration = Duration::from_secs(1);
-/// So many SYNs are sent.
+/// Maximum number of SYNs sent per connection attempt.
 const SYNS: u32 = 7;
-/// How long a refusal takes that nobody but the net makes.
+/// Delay before an injected `refuse` fault fails the connection attempt.
 const REFUSAL: Duration = Duration::from_millis(1);
-/// The ports from which hosts dial.
+/// The inclusive range of ephemeral source ports.
 const PORTS: (u16, u16) = (32_768, 65_535);

@@ -1,4 +1,4 @@
-//! Hosts that end, with a word or without, and come back.
+//! Network effects of process crashes, power loss and power restoration.
 
 use super::{Happening, Net, Socket};
 use crate::case::Way;
@@ -6,8 +6,7 @@ use crate::kernel::ProcessId;
 use pico_core::Instant;
 
 impl Net {
-    /// A process has ended: nobody listens there any more, and the peers of its streams see
-    /// resets.
+    /// Handles a process exit: closes its listeners and resets its connections.
     pub(in crate::kernel) fn crash(
         &mut self,
         now: Instant,
@@ -21,7 +20,7 @@ impl Net {
         }
     }
 
-    /// A machine has lost its power: nobody hears of it.
+    /// Handles a power loss: the host's connections disappear without notifying their peers.
     pub(in crate::kernel) fn power_off(&mut self, now: Instant, process: ProcessId) {
         self.hosts[process.0].on = false;
         for socket in self.leave(process) {
@@ -34,12 +33,13 @@ impl Net {
         }
     }
 
-    /// A machine has power again.
+    /// Restores power to a host.
     pub(in crate::kernel) fn power_on(&mut self, process: ProcessId) {
         self.hosts[process.0].on = true;
     }
 
-    /// Closes its listeners and takes back its dials; says which of its sockets are open.
+    /// Closes a process's listeners and UDP sockets, cancels its connection attempts, and returns
+    /// its open TCP sockets.
     fn leave(&mut self, process: ProcessId) -> Vec<Socket> {
         self.cancel_all(process);
         self.unbind(process);

@@ -1,4 +1,4 @@
-//! A stream as the systems of both its ends have it.
+//! The state of a simulated TCP connection, as held by the operating systems at both ends.
 
 use super::path::{PathId, Paths};
 use super::stream::Socket;
@@ -22,77 +22,78 @@ pub(super) struct Link {
     pub(super) down: Flow,
     pub(super) dialler: End,
     pub(super) acceptor: End,
-    /// Who dialled.
+    /// Address of the connecting side.
     pub(super) peer: SocketAddr,
-    /// Whom they dialled.
+    /// Address of the accepting side.
     pub(super) to: SocketAddr,
-    /// The turn that dialled.
+    /// The driver turn that opened the connection.
     pub(super) cause: u64,
-    /// It takes a place in a listener's queue.
+    /// Whether the connection occupies a slot in a listener's backlog.
     pub(super) queued: bool,
     pub(super) hit: bool,
-    /// For questions whether the peer is there.
+    /// RNG for the loss of keepalive probes.
     pub(super) questions: Rng,
 }
 
 #[derive(Debug)]
 pub(super) struct End {
     pub(super) process: ProcessId,
-    /// Nobody, while it waits to be accepted.
+    /// The state machine that owns this socket. `None` before it is accepted and after it is
+    /// closed.
     pub(super) owner: Option<(SeatId, ConnId)>,
     pub(super) open: bool,
-    /// It was closed without a word that the peer would take for the end.
+    /// Whether the socket was closed abortively instead of with a FIN.
     pub(super) aborted: bool,
-    /// Why it is of no use any more, and by which turn.
+    /// The error that broke the socket, and the driver turn that caused it.
     pub(super) broken: Option<(Fault, u64)>,
 }
 
-/// One direction.
+/// One direction of a TCP connection.
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 #[derive(Debug)]
 pub(super) struct Flow {
     pub(super) path: PathId,
     pub(super) rng: Rng,
-    /// How much may be on its way and unread at once.
+    /// The TCP window: maximum bytes in flight or unread at the receiver.
     pub(super) window: u64,
-    /// Bytes written so far, and read so far.
+    /// Total bytes written by the sender, and total bytes read by the receiver.
     pub(super) sent: u64,
     pub(super) read: u64,
-    /// Up to which byte the writer knows that it may write, and what it will hear of that.
+    /// The offset up to which the sender may write, and the window updates in transit.
     pub(super) edge: u64,
     pub(super) edges: VecDeque<(Instant, u64)>,
     pub(super) flights: VecDeque<Flight>,
-    /// When the reader last had anything of the writer: bytes, or word that its own have come.
+    /// When the receiver last got a packet from the sender, either data or an acknowledgment.
     pub(super) heard: Instant,
-    /// When the last of them lands.
+    /// Arrival time of the last segment in flight.
     pub(super) last: Instant,
-    /// What the reader's socket holds.
+    /// The contents of the receive buffer.
     pub(super) arrived: VecDeque<BytesMut>,
     pub(super) held: usize,
     pub(super) cause: u64,
-    /// The FIN is behind `arrived`; by which turn.
+    /// The turn that sent the FIN, once the FIN has arrived. It follows the data in `arrived`.
     pub(super) ended: Option<u64>,
-    /// The writer has sent its FIN.
+    /// Whether the sender has sent its FIN.
     pub(super) finished: bool,
-    /// The writer found the window full and wants to hear of room.
+    /// Whether the sender is blocked on a full window and must be woken when it opens.
     pub(super) blocked: bool,
     pub(super) poked: bool,
     pub(super) burst: bool,
-    /// What is lost now is sent again then, with all that was lost before.
+    /// Time of the pending retransmission. Segments lost before then are retransmitted with it.
     pub(super) stuck: Instant,
-    /// Nothing leaves before.
+    /// No segment is sent before this time, because of a stall fault.
     pub(super) stalled: Instant,
-    /// Nothing lands any more.
+    /// Whether this direction drops all further segments.
     pub(super) silent: bool,
-    /// The writer will give up.
+    /// Whether the sender has data that will never be acknowledged, so its connection will fail.
     pub(super) doomed: bool,
     pub(super) hits: VecDeque<(u64, Hit)>,
 }
 
-/// A segment on its way.
+/// A TCP segment in transit.
 #[derive(Debug)]
 pub(super) struct Flight {
-    /// When the copy of it was sent that lands.
+    /// When the successful transmission of this segment is sent.
     pub(super) leave: Instant,
     pub(super) land: Instant,
     pub(super) what: Segment,
@@ -101,11 +102,11 @@ pub(super) struct Flight {
 
 #[derive(Debug)]
 pub(super) enum Segment {
-    /// The last packet of the handshake.
+    /// The final ACK of the three-way handshake.
     Open,
     Bytes(BytesMut),
     Fin,
-    /// Breaks the reader's socket, with or without what it holds.
+    /// A TCP reset. `purge` also discards unread data in the receive buffer.
     Reset {
         purge: bool,
     },
@@ -165,7 +166,7 @@ impl Link {
         }
     }
 
-    /// The end that writes in this direction.
+    /// Returns the end of the connection that sends in direction `way`.
     pub(super) const fn end(&self, way: Way) -> &End {
         match way {
             Way::Up => &self.dialler,
@@ -194,7 +195,7 @@ impl Link {
         }
     }
 
-    /// The direction `way`, and the other one.
+    /// Returns the flow in direction `way` and the opposite flow.
     pub(super) const fn both_ways(&mut self, way: Way) -> (&mut Flow, &mut Flow) {
         match way {
             Way::Up => (&mut self.up, &mut self.down),
@@ -202,7 +203,7 @@ impl Link {
         }
     }
 
-    /// Notes that something befell it; says whether it is the first thing.
+    /// Marks the connection as affected by a fault. Returns whether this is the first time.
     pub(super) const fn hit(&mut self) -> bool {
         !std::mem::replace(&mut self.hit, true)
     }
@@ -217,7 +218,8 @@ impl Link {
 }
 
 impl Flow {
-    /// When the copy of a segment leaves that arrives, and when it lands; `None` if none does.
+    /// Simulates loss and retransmission of a segment. Returns the send and arrival times of the
+    /// successful transmission, or `None` if the sender times out first.
     pub(super) fn carry(
         &mut self,
         paths: &Paths,
@@ -232,10 +234,10 @@ impl Flow {
             if left == 0 {
                 break;
             }
-            // What was lost before is sent again first, and what comes behind it then.
+            // Join the pending retransmission if there is one, or else wait for the timeout.
             at = if self.stuck > at { self.stuck } else { at + wait };
             wait = (wait * 2).min(RETRY_MAX);
-            // A row of losses is over by then.
+            // A loss burst does not outlast the retransmission timeout.
             self.burst = false;
             if at.since(depart) > PATIENCE {
                 return None;
@@ -248,8 +250,8 @@ impl Flow {
         Some((at, self.last))
     }
 
-    /// What was not sent for the last time yet never will be, and what is behind it stays behind
-    /// the hole. A reset needs nothing before it.
+    /// Cancels segments whose successful transmission is still in the future, and all segments
+    /// after them, which could not be delivered in order. Resets are kept: they need no ordering.
     pub(super) fn ground(&mut self, now: Instant) {
         let mut whole = true;
         self.flights.retain(|flight| {
@@ -259,7 +261,7 @@ impl Flow {
         self.last = self.flights.back().map_or(now, |flight| flight.land);
     }
 
-    /// There is nobody to land at: it is sent again and again.
+    /// Drops all segments in flight because no reply can come, and starts retransmitting.
     pub(super) fn vanish(&mut self, since: Instant, socket: Socket, events: Happening<'_>) {
         self.silent = true;
         self.flights.clear();
@@ -268,29 +270,29 @@ impl Flow {
         }
     }
 
-    /// The writer will hear nothing of what it sent.
+    /// Schedules the sender's timeout for data that will never be acknowledged.
     pub(super) fn doom(&mut self, since: Instant, socket: Socket, events: Happening<'_>) {
         if !std::mem::replace(&mut self.doomed, true) {
             events.add(since + PATIENCE, Event::GiveUp(socket));
         }
     }
 
-    /// Hears what was acknowledged by now.
+    /// Applies the window updates that have reached the sender by `now`.
     pub(super) fn hear(&mut self, now: Instant) {
         while let Some((_, edge)) = self.edges.pop_front_if(|(at, _)| *at <= now) {
             self.edge = edge;
         }
     }
 
-    /// Lets the writer know, at `at`, that it may write up to `edge`.
+    /// Schedules a window update that reaches the sender at `at` and allows writing up to `edge`.
     pub(super) fn grant(&mut self, now: Instant, at: Instant, edge: u64) {
         self.hear(now);
-        // An acknowledgement says all that earlier ones said.
+        // Acknowledgments are cumulative, so this one supersedes any that would arrive later.
         while self.edges.pop_back_if(|(later, _)| *later >= at).is_some() {}
         self.edges.push_back((at, edge));
     }
 
-    /// Wakes the writer when there will be room, if it is to be.
+    /// Schedules a wakeup of the sender for the next window update, if one is in transit.
     pub(super) fn poke_writer(&mut self, writer: Socket, events: Happening<'_>) {
         if let Some((at, _)) = self.edges.front().filter(|_| !self.poked) {
             self.poked = true;
@@ -298,7 +300,7 @@ impl Flow {
         }
     }
 
-    /// What the reader's socket holds, up to `most` bytes.
+    /// Removes up to `most` bytes from the receive buffer.
     pub(super) fn take(&mut self, most: usize) -> Option<BytesMut> {
         let mut taken = self.arrived.pop_front()?;
         if taken.len() > most {
@@ -318,8 +320,8 @@ impl Flow {
     }
 }
 
-/// When whoever sent something hears that it was taken at `at`: the answer may be lost, and is
-/// asked for again, which may be lost too.
+/// Returns when the sender gets the acknowledgment for data received at `at`, or `None` on timeout.
+/// A lost acknowledgment causes a retransmission, which can also be lost.
 pub(super) fn echo(
     paths: &Paths,
     [there, back]: [PathId; 2],
@@ -342,13 +344,13 @@ pub(super) fn narrow(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// What is drawn for questions is drawn apart.
+/// Fork key that gives keepalive probes an independent RNG stream.
 const QUESTIONS: u64 = 1;
-/// Bytes of one packet.
+/// Payload bytes per packet (the maximum segment size).
 const SEGMENT: usize = 1400;
-/// The first wait before a segment is sent again; doubles each time.
+/// Initial retransmission timeout, which doubles after each attempt.
 pub(super) const RETRY: Duration = Duration::from_millis(200);
-/// The longest such wait.
+/// Maximum retransmission timeout.
 pub(super) const RETRY_MAX: Duration = Duration::from_mins(2);
-/// For so long it is tried.
+/// Total time that a sender retransmits before the connection fails.
 pub(super) const PATIENCE: Duration = Duration::from_mins(15);

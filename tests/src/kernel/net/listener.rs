@@ -1,4 +1,4 @@
-//! Where hosts listen: who waits there, and who lets them in.
+//! Simulated listening sockets and their accept backlogs.
 
 use super::{Key, Net, SeatId, Socket};
 use crate::draw::Draw as _;
@@ -9,28 +9,28 @@ use pico_core::Instant;
 use pico_core::host::Port;
 use pico_core::id::ConnId;
 
-/// A listening socket, which several machines of a process may share.
+/// A listening socket, which several state machines of one process can share.
 #[derive(Debug)]
 pub(in crate::kernel) struct Listener {
     pub(super) process: ProcessId,
     port: Port,
     seats: Vec<SeatId>,
-    /// Who has dialled and was not yet accepted.
+    /// Number of connections in the backlog that have not been accepted yet.
     pub(super) waiting: usize,
 }
 
-/// Somebody who waits to be accepted.
+/// An established connection that waits to be accepted.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kernel) struct Incoming {
     pub(in crate::kernel) socket: Socket,
     pub(in crate::kernel) peer: SocketAddr,
     pub(in crate::kernel) port: Port,
-    /// The turn that dialled.
+    /// The driver turn that opened the connection.
     pub(in crate::kernel) cause: u64,
 }
 
 impl Net {
-    /// Lets `seats` of a process accept what is dialled at `addr`.
+    /// Opens a listener at `addr` whose connections are accepted by `seats`.
     pub(in crate::kernel) fn listen(
         &mut self,
         process: ProcessId,
@@ -41,7 +41,7 @@ impl Net {
         self.listeners.insert(addr, Listener { process, port, seats, waiting: 0 });
     }
 
-    /// One seat no longer accepts at this port; without a port, at none.
+    /// Stops a state machine from accepting on `port`, or on all ports if `port` is `None`.
     pub(in crate::kernel) fn unlisten(&mut self, seat: SeatId, port: Option<Port>) {
         self.listeners.retain(|_, listener| {
             if port.is_none_or(|port| listener.port == port) {
@@ -51,7 +51,8 @@ impl Net {
         });
     }
 
-    /// A handshake is complete: gives it to one of those who accept.
+    /// Assigns an established connection to a random state machine among those sharing the
+    /// listener.
     pub(super) fn enqueue(&mut self, link: Key) -> Option<(SeatId, Incoming)> {
         let found = self.links.get_mut(link)?;
         let listener = self.listeners.get(&found.to)?;
@@ -60,7 +61,7 @@ impl Net {
         Some((seat, Incoming { socket, peer: found.peer, port: listener.port, cause: found.cause }))
     }
 
-    /// Somebody is let in.
+    /// Accepts a connection on behalf of `owner`.
     pub(in crate::kernel) fn accept(&mut self, socket: Socket, owner: (SeatId, ConnId)) {
         self.leave_queue(socket.link);
         let Some(link) = self.links.get_mut(socket.link) else { return };
@@ -73,7 +74,7 @@ impl Net {
         }
     }
 
-    /// Frees the place in the queue that a stream takes, if it does.
+    /// Frees the connection's slot in the listener's backlog, if it has one.
     pub(super) fn leave_queue(&mut self, link: Key) {
         if let Some(link) = self.links.get_mut(link)
             && std::mem::take(&mut link.queued)
@@ -83,7 +84,7 @@ impl Net {
         }
     }
 
-    /// Turns away somebody for whom nobody is left.
+    /// Resets a connection that no state machine remains to accept.
     pub(in crate::kernel) fn turn_away(
         &mut self,
         now: Instant,
@@ -96,6 +97,6 @@ impl Net {
     }
 }
 
-/// How many may wait at one listener, which is what Linux allowed before 5.4 if it was not told
-/// otherwise; whoever comes then is not heard, and tries again.
+/// Size of a listener's backlog (the Linux default before 5.4). When the backlog is full, SYNs are
+/// dropped and the peer retransmits them.
 pub(super) const BACKLOG: usize = 128;

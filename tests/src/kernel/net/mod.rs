@@ -1,4 +1,4 @@
-//! The net between the hosts: ways that lose, delay and cut, streams and datagrams on them, names.
+//! The simulated network: paths with loss, latency and partitions, and TCP, UDP and DNS on top.
 
 mod alive;
 mod datagram;
@@ -32,7 +32,7 @@ use pico_core::id::ConnId;
 use pico_core::{Instant, Seed};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Everything between the hosts.
+/// The simulated network that connects all hosts.
 #[derive(Debug)]
 pub struct Net {
     hosts: Vec<Host>,
@@ -43,50 +43,50 @@ pub struct Net {
     listeners: BTreeMap<SocketAddr, Listener>,
     bound: Table<SocketAddr, SeatId>,
     names: BTreeMap<String, Vec<IpAddr>>,
-    /// Bytes between which each direction of a stream draws its window.
+    /// The range, in bytes, from which each direction of a connection picks its TCP window.
     windows: (usize, usize),
     heal: Instant,
     rng: Rng,
     hit: BTreeSet<(SeatId, ConnId)>,
-    /// Which of the case's faults have befallen a dial or a stream.
+    /// Indexes of the case's faults that have affected a connection or connection attempt.
     struck: BTreeSet<usize>,
     met: BTreeMap<(SeatId, ConnId), (SeatId, ConnId)>,
     counts: Counts,
-    /// Datagrams that somebody listened to, if anybody does.
+    /// Captured datagrams, or `None` if capture is off.
     overheard: Option<Vec<Overheard>>,
 }
 
-/// What the net has moved, and lost.
+/// Traffic and loss counters of the simulated network.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
-    /// Streams that were dialled.
+    /// Number of TCP connection attempts.
     pub dials: u64,
-    /// Segments of streams that were sent.
+    /// Number of TCP segments sent.
     pub segments: u64,
-    /// Bytes in them.
+    /// Total payload bytes in TCP segments.
     pub stream_bytes: u64,
-    /// Segments of which a part was lost, and sent again.
+    /// Number of TCP segments delayed by retransmission.
     pub late: u64,
-    /// Streams and dials that a fault befell.
+    /// Number of connections and connection attempts affected by a fault.
     pub hits: u64,
-    /// Datagrams that were sent.
+    /// Number of datagrams sent.
     pub datagrams: u64,
-    /// Those of them that were lost on their way.
+    /// Number of datagrams dropped for any reason.
     pub datagrams_lost: u64,
-    /// Those of them that no way would carry.
+    /// Number of datagrams dropped for exceeding the path's MTU.
     pub datagrams_too_long: u64,
 }
 
-/// What the net knows of a host.
+/// The network state of one host.
 #[derive(Debug)]
 struct Host {
     ip: IpAddr,
     key: u64,
     zone: usize,
     sides: Vec<Sides>,
-    /// It has power.
+    /// Whether the host has power.
     on: bool,
-    /// Its system asks silent peers whether they are there.
+    /// Whether the host enables TCP keepalive.
     asks: bool,
     dials: u64,
     port: u16,
@@ -123,7 +123,7 @@ impl Net {
         }
     }
 
-    /// A host, which must be the next process.
+    /// Adds a host. Hosts must be added in the order of their process IDs.
     pub(super) fn host(&mut self, plan: &Plan, member: Member) {
         let ip = member.ip();
         self.ips.insert(ip, ProcessId(self.hosts.len()));
@@ -145,7 +145,7 @@ impl Net {
         self.names.insert(name.to_owned(), ips);
     }
 
-    /// What the resolver of a host says: `None` is nothing at all.
+    /// Resolves a host name for `process`. Returns `None` if the lookup never completes.
     pub(super) fn resolve(
         &self,
         now: Instant,
@@ -155,7 +155,7 @@ impl Net {
     ) -> Option<Vec<IpAddr>> {
         let mut rng = rng.split();
         let mut ips = self.names.get(host).cloned().unwrap_or_default();
-        // Name servers name all that they know, each time beginning with another.
+        // Like round-robin DNS, return all addresses, starting at a random one.
         let first = rng.index(ips.len().max(1));
         ips.rotate_left(first);
         let lookups = self.hosts[process.0].lookups.iter();
@@ -173,35 +173,34 @@ impl Net {
         Some(ips)
     }
 
-    /// How many streams are open at either end.
+    /// Returns the number of TCP connections that are open at one or both ends.
     pub fn open(&self) -> usize {
         self.links.len()
     }
 
-    /// Whether a fault befell this connection of this host: anything that a case has, and packets
-    /// that were lost.
+    /// Returns whether an injected fault or packet loss affected this connection.
     pub fn was_hit(&self, seat: SeatId, conn: ConnId) -> bool {
         self.hit.contains(&(seat, conn))
     }
 
-    /// Which of the case's faults of the net and of names have befallen anything.
+    /// Returns the indexes of the case's network and DNS faults that have had an effect.
     pub fn felt(&self) -> BTreeSet<usize> {
         let lookups = self.hosts.iter().flat_map(|host| &host.lookups);
         let lookups = lookups.filter(|lookup| lookup.felt.get()).map(|lookup| lookup.of);
         self.struck.iter().copied().chain(lookups).chain(self.paths.felt()).collect()
     }
 
-    /// The other end of a connection, as its host calls it, if it was ever accepted.
+    /// Returns the peer's state machine and connection ID, if the connection was ever accepted.
     pub fn other_end(&self, seat: SeatId, conn: ConnId) -> Option<(SeatId, ConnId)> {
         self.met.get(&(seat, conn)).copied()
     }
 
-    /// All connections of a machine that ever had another end.
+    /// Returns all connections of a state machine that were ever fully established and accepted.
     pub fn conns_of(&self, seat: SeatId) -> impl Iterator<Item = ConnId> {
         self.met.keys().filter(move |(of, _)| *of == seat).map(|(_, conn)| *conn)
     }
 
-    /// What was moved so far.
+    /// Returns the traffic counters.
     pub const fn counts(&self) -> Counts {
         self.counts
     }
@@ -214,7 +213,7 @@ impl Net {
         self.paths.between(from, to)
     }
 
-    /// Notes that something befell a stream.
+    /// Marks a connection as affected by a fault.
     fn hit(&mut self, key: Key) {
         if let Some(link) = self.links.get_mut(key)
             && link.hit()
@@ -225,7 +224,7 @@ impl Net {
     }
 }
 
-/// An address that nobody has.
+/// An address that belongs to no host, returned as a stale DNS record.
 const NOBODY: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 255, 255, 1));
 
 type Happening<'a> = &'a mut Events<Event>;

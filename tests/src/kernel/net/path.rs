@@ -1,4 +1,4 @@
-//! The way from one host to another: how long it takes, what is lost on it, and when it is cut.
+//! One-way network paths between hosts, with latency, bandwidth, loss and partitions.
 
 use crate::case::{Link, Traffic};
 use crate::draw::Draw as _;
@@ -8,30 +8,30 @@ use crate::kernel::rng::Rng;
 use core::time::Duration;
 use pico_core::Instant;
 
-/// All ways, each of which is made when it is first taken.
+/// All network paths. Each path is created on first use.
 #[derive(Debug)]
 pub(super) struct Paths {
-    /// By where they begin, and then by where they end: many are taken for each event, so that
-    /// looking for one must cost nothing.
+    /// Paths indexed by source and then by destination. Each event looks up many paths, so lookups
+    /// must be cheap.
     rows: Vec<Vec<Option<Path>>>,
     usual: Wire,
-    /// With the wire that each puts up, if it does.
+    /// All path faults, each with the link parameters that it substitutes, if any.
     spells: Vec<(Spell, Option<Wire>)>,
     rng: Rng,
 }
 
-/// One of them.
+/// Identifies the one-way path from one process to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct PathId {
     from: ProcessId,
     to: ProcessId,
 }
 
-/// What a way must know of its ends.
+/// The properties of a host that are needed to create a path to or from it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Terminal<'a> {
     pub(super) process: ProcessId,
-    /// The same in every world in which this host is, whoever else is.
+    /// RNG fork key for this host, independent of which other hosts exist.
     pub(super) key: u64,
     pub(super) zone: usize,
     pub(super) sides: &'a [Sides],
@@ -39,21 +39,21 @@ pub(super) struct Terminal<'a> {
 
 #[derive(Debug)]
 struct Path {
-    /// Within one host nothing is slow, lost or cut.
+    /// Whether this is a loopback path, which has no loss, rate limit or partitions.
     inside: bool,
     between_zones: bool,
-    /// Which of all there are.
+    /// Indexes of the path faults that apply to this path.
     spells: Vec<usize>,
-    /// Until when the line is taken by streams, and by datagrams.
+    /// Until when TCP traffic occupies the path. Datagrams are tracked in `datagrams_busy`.
     busy: Instant,
-    /// When the last datagram lands.
+    /// Arrival time of the last in-order datagram.
     last: Instant,
     datagrams_busy: Instant,
     burst: bool,
     rng: Rng,
 }
 
-/// A link, in numbers that are quick to count with.
+/// The parameters of a link, converted to integers for fast arithmetic.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wire {
     latency: u64,
@@ -68,13 +68,13 @@ pub(super) struct Wire {
     queue: u64,
 }
 
-/// Two states, between which each packet decides (Gilbert's model): as much is lost as without
-/// bursts, but in rows.
+/// The Gilbert model of bursty packet loss: a two-state Markov chain with the same average loss
+/// rate as independent loss.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Loss {
-    /// Millionths in which a row begins.
+    /// Probability that a packet starts a loss burst, in parts per million.
     begin: u64,
-    /// One in so many packets ends it.
+    /// Mean burst length: each packet ends the burst with a probability of one in this number.
     row: u64,
 }
 
@@ -82,7 +82,7 @@ impl Loss {
     const fn new(millionths: u64, row: u64) -> Self {
         let row = if row == 0 { 1 } else { row };
         let kept = 1_000_000 - millionths;
-        // All is lost: no packet ends the row.
+        // With 100% loss, the burst never ends.
         if kept == 0 {
             return Self { begin: 1_000_000, row: u64::MAX };
         }
@@ -96,7 +96,7 @@ impl Loss {
         self.begin == 0
     }
 
-    /// Whether the next packet is lost.
+    /// Advances the loss model and returns whether the next packet is lost.
     pub(super) fn next(self, burst: &mut bool, rng: &mut Rng) -> bool {
         if self.row == 1 {
             *burst = false;
@@ -123,7 +123,7 @@ impl Wire {
         }
     }
 
-    /// How long what waits in a full queue waits.
+    /// Returns the queuing delay when the link's queue is full.
     fn queue_time(&self) -> Duration {
         Duration::from_nanos(nanos_for(self.queue, self.rate))
     }
@@ -140,7 +140,7 @@ impl Paths {
         Self { rows: Vec::new(), usual: Wire::new(usual), spells, rng }
     }
 
-    /// The way from one host to another.
+    /// Returns the path from one host to another, creating it if necessary.
     pub(super) fn between(&mut self, from: Terminal<'_>, to: Terminal<'_>) -> PathId {
         let id = PathId { from: from.process, to: to.process };
         if self.rows.len() <= id.from.0 {
@@ -181,7 +181,7 @@ impl Paths {
         self.rows[id.from.0][id.to.0].as_mut().expect(MADE)
     }
 
-    /// What the way is like now.
+    /// Returns the link parameters in effect on a path at time `at`.
     pub(super) fn wire(&self, id: PathId, at: Instant) -> &Wire {
         let wires = self.spells(id).filter(|(spell, _)| spell.is_on(at));
         let changed = wires.filter_map(|(spell, wire)| {
@@ -192,22 +192,22 @@ impl Paths {
         changed.last().unwrap_or(&self.usual)
     }
 
-    /// Whether nothing of this kind passes now.
+    /// Returns whether a partition drops traffic of type `what` at time `at`.
     pub(super) fn is_cut(&self, id: PathId, at: Instant, what: Traffic) -> bool {
         self.spells(id).any(|(spell, _)| spell.cuts(at, what))
     }
 
-    /// Which of the case's faults have befallen anything.
+    /// Returns the indexes of the case's path faults that have affected any traffic.
     pub(super) fn felt(&self) -> impl Iterator<Item = usize> {
         self.spells.iter().filter(|(spell, _)| spell.felt.get()).map(|(spell, _)| spell.of)
     }
 
-    /// Whether anything but the usual is ever to befall it.
+    /// Returns whether any fault applies to this path at any time.
     pub(super) fn has_spells(&self, id: PathId) -> bool {
         !self.path(id).spells.is_empty()
     }
 
-    /// Whether it is not as usual now.
+    /// Returns whether a fault is active on this path at time `at`.
     pub(super) fn is_odd(&self, id: PathId, at: Instant) -> bool {
         self.spells(id).any(|(spell, _)| spell.is_on(at))
     }
@@ -216,7 +216,7 @@ impl Paths {
         self.path(id).spells.iter().map(|at| &self.spells[*at])
     }
 
-    /// How many are lost of so many packets of a stream that leave now.
+    /// Returns how many of `packets` TCP packets sent at time `at` are lost.
     pub(super) fn losses(
         &self,
         id: PathId,
@@ -239,7 +239,7 @@ impl Paths {
         (0..packets).filter(|_| chance.next(burst, rng)).count()
     }
 
-    /// When what leaves now arrives.
+    /// Returns the arrival time of a packet sent at time `at`.
     pub(super) fn arrival(&self, id: PathId, at: Instant, rng: &mut Rng) -> Instant {
         let path = self.path(id);
         if path.inside {
@@ -251,8 +251,8 @@ impl Paths {
         at + Duration::from_nanos(nanos)
     }
 
-    /// When the last of so many bytes of a stream has left, behind all that streams sent before.
-    /// Streams are taken to keep to the rate, so the queue does not overflow by them.
+    /// Returns when `len` bytes of TCP data finish transmitting, after all earlier TCP data on the
+    /// path. TCP is assumed to adapt to the link rate, so it never overflows the queue.
     pub(super) fn depart(&mut self, id: PathId, now: Instant, len: usize) -> Instant {
         let path = self.path(id);
         if path.inside || (path.spells.is_empty() && self.usual.rate == 0) {
@@ -263,8 +263,8 @@ impl Paths {
         end
     }
 
-    /// When the last of so many bytes has left that begin to leave at `at`, whatever the rate is
-    /// by and by.
+    /// Returns when `len` bytes that start transmitting at `at` finish, allowing for changes of the
+    /// link rate in between.
     fn serialise(&self, id: PathId, mut at: Instant, len: u64) -> Instant {
         let mut left = len;
         loop {
@@ -282,8 +282,8 @@ impl Paths {
         }
     }
 
-    /// When a datagram of so many bytes has left; `None` if it found the queue full. What streams
-    /// have queued delays it by no more than a full queue.
+    /// Returns when a datagram of `len` bytes finishes transmitting, or `None` if the queue is
+    /// full. Queued TCP data delays the datagram by at most the delay of a full queue.
     pub(super) fn depart_datagram(
         &mut self,
         id: PathId,
@@ -306,20 +306,20 @@ impl Paths {
         Some(end + streams)
     }
 
-    /// The random numbers of the next datagram, and whether a row of losses is on.
+    /// Returns the RNG for the next datagram and the path's loss-burst state.
     pub(super) fn toss(&mut self, id: PathId) -> (Rng, &mut bool) {
         let path = self.path_mut(id);
         (path.rng.split(), &mut path.burst)
     }
 
-    /// When a datagram lands that does not overtake those before it.
+    /// Delays an arrival time as needed to keep the datagram behind earlier ones.
     pub(super) fn behind(&mut self, id: PathId, land: Instant) -> Instant {
         let last = &mut self.path_mut(id).last;
         *last = land.max(*last);
         *last
     }
 
-    /// Whether it is within one host.
+    /// Returns whether this is a loopback path.
     pub(super) fn is_inside(&self, id: PathId) -> bool {
         self.path(id).inside
     }
@@ -332,5 +332,5 @@ fn nanos_for(bytes: u64, rate: u64) -> u64 {
 
 const MADE: &str = "a way has its number once it is made";
 const SECOND: u64 = 1_000_000_000;
-/// How long anything takes within a host.
+/// Latency of a loopback path.
 const INSIDE: Duration = Duration::from_micros(20);

@@ -1,9 +1,8 @@
-//! Byte streams between hosts, as TCP behaves: ordered, late, cut anywhere, bounded by windows,
-//! closed by halves, reset at any byte, sent again when lost.
+//! Simulated TCP byte streams: in-order delivery, latency, arbitrary segmentation, flow control,
+//! half-close, resets at any byte, and retransmission.
 //!
-//! A segment's way is known when it is sent, because everything that can befall it is: whether
-//! it is lost, when it is sent again, and when it lands. Only what its far end is like by then
-//! is not.
+//! All network faults are scheduled in advance, so a segment's losses, retransmissions and arrival
+//! time are computed when it is sent. Only the state of the receiver is evaluated on arrival.
 
 use super::link::{Flight, PATIENCE, RETRY_MAX, Segment, echo, narrow};
 use super::{Happening, Incoming, Key, Net};
@@ -18,36 +17,36 @@ use pico_core::host::Fault;
 use pico_core::id::ConnId;
 use pico_core::{Instant, Outbox};
 
-/// One end of a stream.
+/// One end of a TCP connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::kernel) struct Socket {
     pub(in crate::kernel) link: Key,
-    /// The direction in which this end writes.
+    /// The direction in which this end sends.
     pub(in crate::kernel) way: Way,
 }
 
-/// What a read gave, and the turn that it comes from.
+/// The result of reading from a socket, with the number of the driver turn that caused it.
 #[derive(Debug)]
 pub(in crate::kernel) enum Read {
     Bytes(BytesMut, u64),
-    /// Nothing yet.
+    /// No data is available yet.
     Later,
     Eof(u64),
     Lost(Fault, u64),
 }
 
-/// What came of a segment that landed.
+/// The notification that results from a segment's arrival.
 #[derive(Debug)]
 pub(in crate::kernel) enum Landed {
     Nothing,
-    /// Somebody has something to read.
+    /// This connection has become readable.
     Poke(SeatId, ConnId),
-    /// Somebody wants to be accepted.
+    /// A new connection is ready to be accepted.
     Knock(SeatId, Incoming),
 }
 
 impl Net {
-    /// Sends the last packet of the handshake.
+    /// Sends the final ACK of the three-way handshake.
     pub(super) fn complete(
         &mut self,
         now: Instant,
@@ -58,7 +57,7 @@ impl Net {
         self.send(now, socket, Segment::Open, cause, events);
     }
 
-    /// Offers what waits in `outbox`; says how much the socket took.
+    /// Writes data from `outbox` and returns the number of bytes that the socket accepted.
     pub(in crate::kernel) fn write(
         &mut self,
         now: Instant,
@@ -95,7 +94,7 @@ impl Net {
         Ok(count)
     }
 
-    /// What waits at this byte happens now.
+    /// Applies the faults planned for the stream's current byte offset.
     fn strike(&mut self, now: Instant, socket: Socket, cause: u64, events: Happening<'_>) {
         loop {
             let Some(link) = self.links.get_mut(socket.link) else { return };
@@ -127,14 +126,14 @@ impl Net {
         }
     }
 
-    /// What is written from here on lands nowhere.
+    /// Drops everything that this socket sends from now on.
     fn hush(&mut self, socket: Socket) {
         if let Some(link) = self.links.get_mut(socket.link) {
             link.flow_mut(socket.way).silent = true;
         }
     }
 
-    /// Puts a segment on its way, behind all before it.
+    /// Sends a segment, ordered after all earlier segments.
     fn send(
         &mut self,
         now: Instant,
@@ -159,7 +158,7 @@ impl Net {
             flow.doom(depart, socket, events);
             return self.hit(socket.link);
         };
-        // What nobody acknowledges has not arrived, as far as its sender knows.
+        // Without an acknowledgment, the sender times out even if the segment arrived.
         let mut rng = flow.rng.split();
         if back.silent {
             flow.doom(depart, socket, events);
@@ -178,7 +177,7 @@ impl Net {
         }
     }
 
-    /// Takes up to `most` bytes.
+    /// Reads up to `most` bytes from a socket.
     pub(in crate::kernel) fn read(
         &mut self,
         now: Instant,
@@ -213,7 +212,7 @@ impl Net {
         ended.map_or(Read::Later, Read::Eof)
     }
 
-    /// Sends the FIN.
+    /// Sends a FIN, unless one was already sent or the socket is broken.
     pub(in crate::kernel) fn finish(
         &mut self,
         now: Instant,
@@ -228,8 +227,8 @@ impl Net {
         }
     }
 
-    /// Closes a socket as the driver does on its machine's word: the peer sees a reset, unless
-    /// our FIN was sent before and there is nothing that we have not read.
+    /// Closes a socket as a driver does for `Action::Close`. The peer receives a reset unless a FIN
+    /// was already sent and no received data is unread.
     pub(in crate::kernel) fn close(
         &mut self,
         now: Instant,
@@ -245,8 +244,8 @@ impl Net {
         self.shut(socket);
     }
 
-    /// Closes a socket as the system does when its driver ends: with a FIN, unless something was
-    /// left unread.
+    /// Closes a socket as the operating system does when its driver exits: with a FIN, or with a
+    /// reset if received data is unread.
     pub(in crate::kernel) fn let_go(
         &mut self,
         now: Instant,
@@ -258,7 +257,7 @@ impl Net {
         self.close(now, socket, cause, events);
     }
 
-    /// Tells the peer, as well as the net lets it, that this end is no more.
+    /// Aborts a connection by sending a reset, which the network may lose.
     pub(super) fn abort(
         &mut self,
         now: Instant,
@@ -281,7 +280,7 @@ impl Net {
         }
     }
 
-    /// Sends a reset that is not lost.
+    /// Sends a reset that is guaranteed to arrive.
     pub(super) fn reset(
         &mut self,
         now: Instant,
@@ -300,7 +299,7 @@ impl Net {
         events.add(land, Event::Arrive(socket));
     }
 
-    /// This end is closed, whatever its peer was told.
+    /// Releases this end of a connection without notifying the peer.
     pub(super) fn shut(&mut self, socket: Socket) {
         if socket.way == Way::Down {
             self.leave_queue(socket.link);
@@ -316,7 +315,7 @@ impl Net {
         }
     }
 
-    /// Lands what is due.
+    /// Delivers the segments sent by `socket` whose arrival time has passed.
     pub(in crate::kernel) fn arrive(
         &mut self,
         now: Instant,
@@ -374,7 +373,7 @@ impl Net {
         landed
     }
 
-    /// The handshake is complete: whoever dialled waits to be accepted.
+    /// Queues an established connection for accept, or resets it if the listener is gone.
     fn admit(&mut self, now: Instant, socket: Socket, cause: u64, events: Happening<'_>) -> Landed {
         if let Some((seat, incoming)) = self.enqueue(socket.link) {
             return Landed::Knock(seat, incoming);
@@ -383,7 +382,7 @@ impl Net {
         Landed::Nothing
     }
 
-    /// Answers what came for a socket that is no more.
+    /// Responds with a reset to a segment for a closed socket.
     fn refuse_segment(&mut self, now: Instant, socket: Socket, cause: u64, events: Happening<'_>) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         let (flow, back) = link.both_ways(socket.way);
@@ -397,7 +396,7 @@ impl Net {
         self.reset(now, Socket { way: socket.way.other(), ..socket }, cause, events);
     }
 
-    /// Sends again what nobody answered.
+    /// Retransmits unacknowledged data. A peer that is reachable again responds with a reset.
     pub(in crate::kernel) fn retry(
         &mut self,
         now: Instant,
@@ -424,7 +423,7 @@ impl Net {
         events.add(now + wait, Event::Retry(socket, since, wait));
     }
 
-    /// Nobody has acknowledged anything for too long.
+    /// Fails a connection with a timeout after retransmissions or keepalive probes went unanswered.
     pub(in crate::kernel) fn give_up(
         &mut self,
         now: Instant,
@@ -440,7 +439,7 @@ impl Net {
         self.hit(socket.link);
     }
 
-    /// Whose socket this is, while it is open.
+    /// Clears a socket's pending wakeup and returns its owner, if the socket is open.
     pub(in crate::kernel) fn owner(&mut self, socket: Socket) -> Option<(SeatId, ConnId)> {
         let link = self.links.get_mut(socket.link)?;
         link.flow_mut(socket.way).poked = false;
