@@ -29,7 +29,7 @@ impl Addresses {
     pub(super) fn order(&self, now: Instant, all: Vec<SocketAddr>) -> VecDeque<SocketAddr> {
         let mut left = VecDeque::from(all);
         let first = self.dials % (left.len().max(1) as u64);
-        left.rotate_left(usize::try_from(first).expect("below a usize"));
+        left.rotate_left(usize::try_from(first).expect("the value fits in a usize"));
         let (mute, mut left): (VecDeque<_>, VecDeque<_>) =
             left.into_iter().partition(|to| self.is_mute(now, *to));
         let some = if left.is_empty() { 1 } else { mute.len() };

@@ -98,10 +98,12 @@ impl Exchange {
         self.asked = true;
         let mut reader = Reader::requests();
         reader.push(self.plan.request_head(endpoint, credentials).as_bytes());
-        let Some(Event::Head(head)) = reader.find() else { panic!("no head of {:?}", self.plan) };
+        let Some(Event::Head(head)) = reader.find() else {
+            panic!("cannot parse the request head of {:?}", self.plan)
+        };
         let mut fields = Fields::new();
         head.fields.iter().for_each(|(name, value)| fields.push(name.as_bytes(), value.as_bytes()));
-        let method = head.method.parse().expect("a method");
+        let method = head.method.parse().expect("the planned method is valid");
         RequestHead::new(method, head.target.as_bytes(), fields)
     }
 
@@ -169,7 +171,7 @@ impl Exchange {
     pub(super) fn took(&mut self, count: usize) -> usize {
         let of_this = (self.put - self.sent).min(count as u64);
         self.sent += of_this;
-        usize::try_from(of_this).expect("at most what the socket took")
+        usize::try_from(of_this).expect("the result is at most `count`")
     }
 
     pub(super) fn interim(&mut self, now: Instant, head: &Head) {
@@ -187,7 +189,7 @@ impl Exchange {
             _ => false,
         };
         if !expected {
-            self.blame(format!("an interim response {}", head.status));
+            self.blame(format!("unexpected interim response {}", head.status));
         }
     }
 
@@ -199,7 +201,7 @@ impl Exchange {
         if head.status == 101 {
             let agreed = head.field("upgrade") == Some(PROTOCOL);
             if !agreed || !self.plan.is_upgrade() {
-                self.blame(format!("an upgrade that was not asked for: {head:?}"));
+                self.blame(format!("unrequested upgrade: {head:?}"));
             }
             self.blame_if_another(&head);
         }
@@ -211,7 +213,7 @@ impl Exchange {
         if !self.served() {
             self.error.extend(bytes.iter().take(1000 - self.error.len().min(1000)));
         } else if self.plan.response_bytes(at, bytes.len()) != bytes {
-            self.blame(format!("wrong bytes behind byte {at}"));
+            self.blame(format!("body differs at or after byte {at}"));
         }
         self.flow.moved(now, bytes.len(), &self.plan.response.pace);
     }
@@ -269,25 +271,27 @@ impl Exchange {
     /// returns the outcome.
     pub(super) fn outcome(&mut self, trailers: &[(String, String)]) -> Outcome {
         self.leaked.extend(leaked(trailers, false));
-        let Some(head) = self.head.clone() else { return Outcome::Wrong("no head".into()) };
+        let Some(head) = self.head.clone() else {
+            return Outcome::Wrong("missing response head".into());
+        };
         let Some(served) = head.field("x-served") else { return self.error(&head) };
         self.blame_if_another(&head);
         let body = self.plan.response;
         let (got, len) = (self.flow.got, self.plan.body_len());
         if got != len || self.plan.cut.is_some() {
-            self.blame(format!("{got} bytes of {len} look complete"));
+            self.blame(format!("body ended cleanly after {got} of {len} bytes"));
         }
         let trailer = trailers.iter().find(|(name, _)| name == TRAILER).map(|(_, v)| v.as_str());
         let framed = head.field("transfer-encoding").is_some() && body.chunked && body.trailer;
         let due = (framed && self.plan.method != "HEAD").then(|| self.plan.trailer());
         if trailer != due.as_deref() {
-            self.blame(format!("the trailers {trailers:?}"));
+            self.blame(format!("unexpected trailers {trailers:?}"));
         }
         let service = served.parse::<Served>();
         match (self.wrong.clone(), service) {
             (Some(wrong), _) => Outcome::Wrong(wrong),
             (None, Ok(service)) => Outcome::Complete { service },
-            (None, Err(())) => Outcome::Wrong(format!("served by {served:?}")),
+            (None, Err(())) => Outcome::Wrong(format!("invalid X-Served header {served:?}")),
         }
     }
 
@@ -303,7 +307,7 @@ impl Exchange {
             None if self.plan.method == "HEAD" => {
                 Outcome::Error { status: head.status, code: String::new() }
             }
-            None => Outcome::Wrong(format!("an error without a code: {text}")),
+            None => Outcome::Wrong(format!("error response without a code: {text}")),
         }
     }
 

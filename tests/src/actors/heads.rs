@@ -103,7 +103,7 @@ pub(super) const TRAILER: &str = "x-trail";
 
 /// Appends formatted text to `head`.
 fn put(head: &mut String, text: Arguments) {
-    head.write_fmt(text).expect("a string takes any text");
+    head.write_fmt(text).expect("writing to a String cannot fail");
 }
 
 /// Returns the received headers or trailers that a proxy should have removed: hop-by-hop headers

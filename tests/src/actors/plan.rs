@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 /// that the load disables are removed. Disabling one kind therefore changes nothing else about this
 /// request, and leaves requests without that kind unchanged.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a property of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Plan {
     /// The request ID.
     pub id: u64,

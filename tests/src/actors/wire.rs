@@ -117,7 +117,7 @@ impl Reader {
                     match usize::from_str_radix(digits, 16) {
                         Ok(0) => self.state = State::Trailers,
                         Ok(size) => self.state = State::Chunk(size),
-                        Err(_) => return Some(self.bad(&format!("chunk size {line:?}"))),
+                        Err(_) => return Some(self.bad(&format!("invalid chunk size {line:?}"))),
                     }
                 }
                 State::Chunk(0) => self.state = State::ChunkEnd,
@@ -129,7 +129,7 @@ impl Reader {
                 State::ChunkEnd => {
                     let line = self.line()?;
                     if !line.is_empty() {
-                        return Some(self.bad(&format!("{line:?} behind a chunk")));
+                        return Some(self.bad(&format!("unexpected {line:?} after a chunk")));
                     }
                     self.state = State::ChunkLine;
                 }
@@ -179,22 +179,27 @@ impl Reader {
         let count = |name| head.fields.iter().filter(|(n, _)| n == name).count();
         let (lengths, codings) = (count("content-length"), count("transfer-encoding"));
         if lengths + codings > 1 {
-            return Err(format!("{lengths} lengths and {codings} codings"));
+            return Err(format!(
+                "{lengths} Content-Length and {codings} Transfer-Encoding headers"
+            ));
         }
         if !self.requests && (self.bodiless || matches!(head.status, 204 | 304)) {
             return Ok(State::End);
         }
         if let Some(coding) = head.field("transfer-encoding") {
             let chunked = coding.eq_ignore_ascii_case("chunked");
-            return chunked.then_some(State::ChunkLine).ok_or(format!("coding {coding:?}"));
+            return chunked
+                .then_some(State::ChunkLine)
+                .ok_or(format!("unsupported transfer coding {coding:?}"));
         }
         match head.field("content-length") {
             Some(length) => {
-                let length = length.parse().map_err(|_| format!("length {length:?}"))?;
+                let length =
+                    length.parse().map_err(|_| format!("invalid Content-Length {length:?}"))?;
                 Ok(State::Length(length))
             }
             None if self.requests => Ok(State::End),
-            None => Err("a response that ends with its connection".into()),
+            None => Err("a response delimited only by connection close".into()),
         }
     }
 

@@ -41,7 +41,7 @@ impl Cluster {
             cluster.start(at, &seeds);
         }
         let met = cluster.until(Duration::from_mins(5), Cluster::agrees);
-        assert!(met.is_some(), "{} peers do not find each other", case.shape.nodes);
+        assert!(met.is_some(), "the cluster of {} peers did not converge", case.shape.nodes);
         cluster
     }
 
@@ -65,7 +65,7 @@ impl Cluster {
             keys: self.keys.clone(),
             boot,
             generation,
-            id: NodeId::parse(id.as_bytes()).expect("a fine name"),
+            id: NodeId::parse(id.as_bytes()).expect("the generated name is valid"),
             addr,
             notes: Vec::new(),
             pace: self.pace.clone(),
@@ -85,7 +85,7 @@ impl Cluster {
 
     /// Sets the number of upstreams that a peer has for an endpoint.
     pub fn serve(&mut self, at: usize, endpoint: &str, upstreams: u32) {
-        let endpoint = EndpointId::parse(endpoint.as_bytes()).expect("a fine name");
+        let endpoint = EndpointId::parse(endpoint.as_bytes()).expect("the generated name is valid");
         let truth = self.truth.entry(self.boot(at)).or_default();
         match gossip::directory::weight_of(upstreams) {
             0 => truth.remove(&endpoint),
@@ -154,7 +154,11 @@ impl Cluster {
             let peer = self.peer(at);
             let held = peer.gossip.held();
             if held.members - held.gone + 1 != boots.len() {
-                return Some(format!("node-{at} knows {} of {}", held.members, boots.len()));
+                return Some(format!(
+                    "node-{at} has {} members, with {} running",
+                    held.members,
+                    boots.len()
+                ));
             }
             let mut live: BTreeSet<Boot> = peer
                 .gossip
@@ -166,18 +170,20 @@ impl Cluster {
             if live != boots {
                 let missing = boots.difference(&live).count();
                 let more = live.difference(&boots).count();
-                return Some(format!("node-{at} misses {missing} and has {more} too many"));
+                return Some(format!(
+                    "node-{at} has {missing} missing and {more} extra live members"
+                ));
             }
             for boot in &boots {
                 let truth = self.truth.get(boot).unwrap_or(&nothing);
                 let entries = || truth.iter().map(|(endpoint, weight)| (endpoint, *weight));
                 let held = peer.gossip.directory(*boot);
                 if !held.is_some_and(|replica| replica.iter().eq(entries())) {
-                    return Some(format!("node-{at} has another directory of {boot:?}"));
+                    return Some(format!("node-{at} has the wrong directory for {boot:?}"));
                 }
                 let told = peer.routes.get(boot).unwrap_or(&nothing);
                 if *boot != peer.gossip.me().boot && told != truth {
-                    return Some(format!("node-{at} was told another directory of {boot:?}"));
+                    return Some(format!("node-{at} reported the wrong routes for {boot:?}"));
                 }
             }
         }

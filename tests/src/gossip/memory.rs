@@ -46,7 +46,7 @@ fn source(node: usize, endpoints: usize, names: Names) -> Replica {
     let op = |number| Op { endpoint: named(names.of(node, number).as_bytes()), weight: 1 };
     let mut changed = Vec::new();
     for (seq, op) in (1..).zip((0..endpoints).map(op)) {
-        replica.apply(seq, [op], &mut changed).expect("it is the next one");
+        replica.apply(seq, [op], &mut changed).expect("sequence numbers are consecutive");
         changed.clear();
     }
     replica
@@ -55,20 +55,20 @@ fn source(node: usize, endpoints: usize, names: Names) -> Replica {
 /// Copies a directory page by page, as another node would, with separately allocated names.
 fn fetch(source: &Replica) -> Replica {
     let mut fetch = Fetch::new(FetchLimits::default());
-    while let Step::Page { after } = fetch.next().expect("every answer leads further") {
+    while let Step::Page { after } = fetch.next().expect("every page advances the fetch") {
         let Page { mut entries, head, last } = source.page(after, PAGE_BYTES);
         for entry in &mut entries {
             entry.endpoint = named(entry.endpoint.as_str().as_bytes());
         }
-        fetch.page(Page { entries, head, last }).expect("it is what was asked for");
+        fetch.page(Page { entries, head, last }).expect("the page matches the request");
     }
     let mut replica = Replica::new(RingLimits::default());
-    fetch.finish(&mut replica, &mut Vec::new()).expect("it is whole");
+    fetch.finish(&mut replica, &mut Vec::new()).expect("all pages were fetched");
     replica
 }
 
 fn named(name: &[u8]) -> EndpointId {
-    EndpointId::parse(name).expect("a fine name")
+    EndpointId::parse(name).expect("the generated name is valid")
 }
 
 /// Returns this process's resident memory in bytes, as reported by Linux.
@@ -94,8 +94,8 @@ mod tests {
             assert_eq!(here.len(), 5_000, "{names:?}");
             assert!(here.iter().eq(there.iter()), "{names:?}");
             let (one, other) = (here.iter().next(), there.iter().next());
-            let texts =
-                [one, other].map(|entry| entry.expect("there are some").0.as_str().as_ptr());
+            let texts = [one, other]
+                .map(|entry| entry.expect("the directory is not empty").0.as_str().as_ptr());
             assert_ne!(texts[0], texts[1], "{names:?}");
         }
         assert_eq!(memory(0, 10, Names::Numbered), None);

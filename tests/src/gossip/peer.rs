@@ -166,7 +166,7 @@ impl Peer {
 
     fn put(&mut self, conn: ConnId, bytes: &[u8]) {
         let Some(talk) = self.conns.get_mut(conn) else { return };
-        let len = u32::try_from(bytes.len()).expect("consultations are short");
+        let len = u32::try_from(bytes.len()).expect("a sync message's length fits in a u32");
         self.consulted_bytes += carried(u64::from(len));
         talk.outbox.put(&len.to_be_bytes());
         talk.outbox.put(bytes);
@@ -178,7 +178,7 @@ impl Peer {
         talk.inbox.extend_from_slice(bytes);
         let Some((head, rest)) = talk.inbox.split_first_chunk::<4>() else { return };
         let len = u32::from_be_bytes(*head) as usize;
-        assert!(len <= CONSULT_MAX, "a consultation of {len} bytes");
+        assert!(len <= CONSULT_MAX, "a sync message of {len} bytes exceeds the limit");
         let Some(body) = rest.get(..len).map(Bytes::copy_from_slice) else { return };
         self.consulted_bytes += carried(body.len() as u64);
         let role = std::mem::replace(&mut talk.role, Role::Over);

@@ -16,7 +16,7 @@ impl Clock {
     /// thousandth of normal speed, so the clock never stops or runs backward.
     pub(super) fn new(offset: u64, ppm: i64) -> Self {
         let pace = (i64::from(MILLION) + ppm).clamp(1_000, i64::from(u32::MAX));
-        Self { offset, pace: u32::try_from(pace).expect("it was just clamped") }
+        Self { offset, pace: u32::try_from(pace).expect("the rate is clamped to the u32 range") }
     }
 
     /// Converts simulation time to this clock's time.

@@ -194,7 +194,8 @@ where
                 sockets.inbox.push_back((Input::Resolved { ask, result }, cause));
             }
             Delivery::Letter(letter, cause) => {
-                let letter = letter.downcast().expect("a process's machines share their letters");
+                let letter =
+                    letter.downcast().expect("the message has the receiver's message type");
                 sockets.inbox.push_back((Input::Letter(*letter), cause));
             }
             Delivery::Datagram(datagram) => sockets.receive(datagram),

@@ -38,7 +38,7 @@ impl Rng {
 
 impl Draw for Rng {
     fn index(&mut self, bound: usize) -> usize {
-        usize::try_from(self.below(bound as u64)).expect("below a usize")
+        usize::try_from(self.below(bound as u64)).expect("the value fits in a usize")
     }
 
     fn between(&mut self, low: u64, high: u64) -> u64 {

@@ -22,7 +22,7 @@ impl<T> Slab<T> {
     pub(super) fn insert(&mut self, value: T) -> Key {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push((0, None));
-            u32::try_from(self.slots.len() - 1).expect("fewer than four billion at once")
+            u32::try_from(self.slots.len() - 1).expect("the slot count fits in a u32")
         });
         let place = &mut self.slots[index(slot)];
         place.0 = place.0.wrapping_add(1);

@@ -172,7 +172,7 @@ impl World {
     {
         let id = SeatId(self.seats.len());
         let process = &mut self.processes[place.process.0];
-        assert!(process.running, "{name} was seated in a process that has ended");
+        assert!(process.running, "cannot add {name} to a process that has exited");
         process.seats.push(id);
         let (clock, life) = (process.clock, process.life);
         let seed = self.seed.fork(&process.member.name()).fork_at(name, life);
@@ -199,7 +199,10 @@ impl World {
     /// Opens a listener at `addr`. Each connection is accepted by one of `seats`, which must belong
     /// to the same process.
     pub fn listen(&mut self, addr: SocketAddr, port: Port, seats: Vec<SeatId>) {
-        let process = seats.first().map(|id| self.seats[id.0].process).expect("somebody listens");
+        let process = seats
+            .first()
+            .map(|id| self.seats[id.0].process)
+            .expect("a listener has at least one state machine");
         self.out.net.listen(process, addr, port, seats);
     }
 
@@ -286,9 +289,9 @@ impl World {
         let (mut since, mut within) = (self.now, 0_u64);
         while let Some(at) = self.out.events.next_at().filter(|at| *at <= until) {
             at_once = if at > self.now { 0 } else { at_once + 1 };
-            assert!(at_once < 1_000_000, "a million events at {at:?}: somebody spins");
+            assert!(at_once < 1_000_000, "busy loop: a million events at {at:?}");
             (since, within) = if at.since(since) > SECOND { (at, 0) } else { (since, within + 1) };
-            assert!(within < BUSIEST, "{BUSIEST} events within a second at {at:?}: somebody spins");
+            assert!(within < BUSIEST, "busy loop: {BUSIEST} events within a second at {at:?}");
             self.now = at;
             if let Some((_, event)) = self.out.events.pop() {
                 self.handled += 1;
@@ -306,7 +309,7 @@ impl World {
     pub fn host_mut<H: Host + 'static>(&mut self, id: SeatId) -> &mut H {
         self.wake(id);
         let seat = self.seats[id.0].driver.any_mut().downcast_mut::<Driver<H>>();
-        &mut seat.expect("the machine is of the type it was seated as").host
+        &mut seat.expect("the state machine has the requested type").host
     }
 
     fn clock(&self, member: Member, boots: u64) -> Clock {

@@ -106,7 +106,10 @@ where
 {
     for (at, step) in steps.iter().enumerate() {
         let differs = |then: &dyn Debug, now: &dyn Debug| {
-            Err(format!("step {at} of {}\n  then: {then:?}\n  now:  {now:?}", steps.len()))
+            Err(format!(
+                "step {at} of {} differs\n  recorded: {then:?}\n  replayed: {now:?}",
+                steps.len()
+            ))
         };
         match step {
             Step::Tick(now, then) => {

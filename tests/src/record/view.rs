@@ -183,7 +183,7 @@ impl View<'_> {
 }
 
 /// Returns a copy of an event without its timing and location fields.
-#[expect(clippy::wildcard_enum_match_arm, reason = "few notes say where or when")]
+#[expect(clippy::wildcard_enum_match_arm, reason = "few events contain times or addresses")]
 fn timeless(note: &Note) -> Note {
     let mut note = note.clone();
     match &mut note {

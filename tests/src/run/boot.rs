@@ -85,7 +85,7 @@ impl Run {
         let service = Member { role: Role::Service, at: member.at };
         let endpoint = &self.work.endpoints[member.at % self.work.endpoints.len()];
         let listener = agent::Listener {
-            endpoint: EndpointId::parse(endpoint.as_bytes()).expect("a fine name"),
+            endpoint: EndpointId::parse(endpoint.as_bytes()).expect("the generated name is valid"),
             service: agent::Service { host: service.ip().to_string(), port: SERVICE },
             host_header: HostHeader::Keep,
         };
@@ -101,7 +101,7 @@ impl Run {
         let limits = self.limits();
         let place = Place { process, address: Address::Worker(WorkerId(0)) };
         let seat = self.world.seat(place, name, |seed, now| {
-            Agent::new(now, settings, seed.clone(), limits).expect("settings that work")
+            Agent::new(now, settings, seed.clone(), limits).expect("the agent settings are valid")
         });
         self.trust(seat)
     }
@@ -116,7 +116,7 @@ impl Run {
         let place = Place { process, address: Address::Node };
         let work = self.work.clone();
         let endpoint = member.at % work.endpoints.len();
-        let life = u32::try_from(life).expect("a handful of lives");
+        let life = u32::try_from(life).expect("the restart count fits in a u32");
         let (served, born) = (Served { name: name.to_owned(), life }, self.world.now());
         let make =
             |seed: &Seed, now| Service::new(Watch::new(now, born), seed, work, served, endpoint);
@@ -176,7 +176,10 @@ impl Run {
             let process = self.world.process(member);
             if number > 0 {
                 self.world.revive(process);
-                self.cast.now_mut(member).expect("its last life goes on").ended = Some(born);
+                self.cast
+                    .now_mut(member)
+                    .expect("the client's previous instance is still running")
+                    .ended = Some(born);
             }
             let place = Place { process, address: Address::Node };
             let to = Target::Name { host: NAME.into(), port: PORTS[0].1 };

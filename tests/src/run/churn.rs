@@ -58,7 +58,7 @@ impl Run {
         let Some(life) = self.cast.now(member).filter(|life| !life.foreign) else { return };
         let seat = life.seats[0];
         if self.case.shape.gossip_only && !self.world.is_done(seat) {
-            let endpoint = name.parse().expect("a fine name");
+            let endpoint = name.parse().expect("the generated name is valid");
             self.world.tell(seat, Order::Serve(endpoint, upstreams));
         }
     }

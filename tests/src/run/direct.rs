@@ -151,7 +151,8 @@ impl Run {
             self.intrude();
             self.bury();
             while self.agenda.next_at().is_some_and(|at| at <= self.world.now()) {
-                let (_, errand) = self.agenda.orders.pop_first().expect("there is one");
+                let (_, errand) =
+                    self.agenda.orders.pop_first().expect("the schedule has a due action");
                 // A fault has no effect on a process that has already exited.
                 let there = self.cast.now(errand.member).is_some();
                 self.agenda.befell.extend(errand.of.filter(|_| there));
@@ -260,7 +261,7 @@ impl Run {
             Order::Renew => self.renew(member),
             Order::Revoke { back } => {
                 if member.role == Role::Agent && self.revoke(member, back) {
-                    let until = self.ended.last().expect("it is the last").until;
+                    let until = self.ended.last().expect("the revocation was just recorded").until;
                     self.agenda.add(until, member, Order::Permit, None);
                 }
             }
@@ -290,7 +291,7 @@ impl Run {
             return;
         };
         life.told = Some(now);
-        let seat = *life.seats.first().expect("every life has a machine");
+        let seat = *life.seats.first().expect("every process instance has a state machine");
         match member.role {
             Role::Node if self.case.shape.gossip_only => {
                 self.world.tell(seat, gossip::Order::Drain);

@@ -106,7 +106,7 @@ impl Run {
                     let (envelope, _) = open(&said.bytes).ok()?;
                     bytes.truncate(envelope_bytes(&envelope));
                     let len = dice.index(60);
-                    bytes.extend([99, u8::try_from(len).expect("less than 60")]);
+                    bytes.extend([99, u8::try_from(len).expect("the length is below 60")]);
                     bytes.extend((0..len).map(|_| byte(dice)));
                 }
                 (said.from, door, bytes)
@@ -116,7 +116,7 @@ impl Run {
 }
 
 fn byte(dice: &mut Dice) -> u8 {
-    u8::try_from(dice.below(256)).expect("below 256")
+    u8::try_from(dice.below(256)).expect("the value is below 256")
 }
 
 /// Returns the encoded size of the envelope that precedes the messages.

@@ -130,7 +130,8 @@ impl Run {
             keys: self.keys(foreign),
             boot: self.boot_of(member),
             generation: self.calendar(member),
-            id: NodeId::parse(self.node_name(name).as_bytes()).expect("a fine name"),
+            id: NodeId::parse(self.node_name(name).as_bytes())
+                .expect("the generated name is valid"),
             addr: door(member),
             notes,
             pace: gossip::Pace { gone: self.case.shape.remembered.0, ..gossip::Pace::default() },

@@ -96,7 +96,7 @@ impl Run {
             "iat": from + 1,
             "exp": from + lasts.as_secs(),
         });
-        sign(&KEY, &claims).expect("a key of 32 bytes can sign")
+        sign(&KEY, &claims).expect("a 32-byte key is valid for signing")
     }
 
     /// Returns the true wall-clock time, in seconds since the Unix epoch.
@@ -143,8 +143,8 @@ impl Run {
         let node = self.cast.alive().find(can).map(|life| life.seats[0]);
         let Some(node) = node.filter(|_| self.asks_for_tokens()) else { return false };
         let now = self.unix();
-        let [at_unix, until] =
-            [now, now + 86_400].map(|time| u32::try_from(time).expect("before 2106"));
+        let [at_unix, until] = [now, now + 86_400]
+            .map(|time| u32::try_from(time).expect("the Unix time fits in a u32 until 2106"));
         let name = RevokedName::new(&member.name());
         let revocation = Revocation { of: Revoked::Subject, name, at: at_unix, until };
         self.world.tell::<Letter>(node, Letter::Revoked(revocation));

@@ -11,7 +11,7 @@ pub struct Tunnels(Vec<String>);
 
 impl Tunnels {
     /// Applies an event from the agent. Returns whether the set of tunnels changed.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "few notes are about tunnels")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few events concern tunnels")]
     pub fn hear(&mut self, note: &Note) -> bool {
         let before = self.0.clone();
         match note {

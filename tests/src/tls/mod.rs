@@ -36,7 +36,8 @@ pub fn surround(seed: u64, now: Wall) {
 /// Returns a server configuration whose certificate is valid during `term`.
 pub fn server(term: Term) -> Arc<ServerConfig> {
     let builder = ServerConfig::builder_with_details(provider(), Arc::new(Around));
-    let builder = builder.with_protocol_versions(&[&TLS13]).expect("there is a suite for it");
+    let builder =
+        builder.with_protocol_versions(&[&TLS13]).expect("the provider has a TLS 1.3 cipher suite");
     let shown = SingleCertAndKey::from(certificate::shown(term));
     let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(shown));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -46,7 +47,8 @@ pub fn server(term: Term) -> Arc<ServerConfig> {
 /// Returns a client configuration that accepts any fake certificate within its validity period.
 pub fn client() -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_details(provider(), Arc::new(Around));
-    let builder = builder.with_protocol_versions(&[&TLS13]).expect("there is a suite for it");
+    let builder =
+        builder.with_protocol_versions(&[&TLS13]).expect("the provider has a TLS 1.3 cipher suite");
     let builder = builder.dangerous().with_custom_certificate_verifier(certificate::verifier());
     let mut config = builder.with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -55,7 +57,7 @@ pub fn client() -> Arc<ClientConfig> {
 
 /// Returns the server name (SNI) used for all simulated TLS connections.
 pub fn name() -> ServerName<'static> {
-    ServerName::try_from("pico.test").expect("it is a host name")
+    ServerName::try_from("pico.test").expect("pico.test is a valid host name")
 }
 
 fn provider() -> Arc<CryptoProvider> {

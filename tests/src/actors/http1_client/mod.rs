@@ -70,7 +70,9 @@ impl Http1Client {
             lanes.resize_with(orders.lanes, Lane::default);
             for id in &orders.ids {
                 let place = orders.place(*id) % orders.lanes as u64;
-                lanes[usize::try_from(place).expect("below a usize")].queue.push_back(*id);
+                lanes[usize::try_from(place).expect("the value fits in a usize")]
+                    .queue
+                    .push_back(*id);
             }
         } else {
             due.extend(&orders.ids);

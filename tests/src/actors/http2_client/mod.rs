@@ -266,7 +266,7 @@ impl Http2Client {
         let Some(call) = self.calls.get_mut(&id) else { return };
         if started {
             let outcome = if reason == Reason::BadResponse {
-                Outcome::Wrong("what it has is not HTTP/2".into())
+                Outcome::Wrong("invalid HTTP/2 response".into())
             } else {
                 call.exchange.broken()
             };
@@ -297,7 +297,7 @@ impl Http2Client {
         self.streams.retain(|_, other| *other != id);
         // A request that never got a stream was waiting for the newest connection.
         let conn = call.at.map(|(conn, _)| conn).or(self.latest);
-        let conn = conn.expect("who begins looks for a connection");
+        let conn = conn.expect("starting a request creates a connection");
         call.exchange.shared = self.streams.keys().any(|(other, _)| *other == conn);
         let way = self.io.conns.get_mut(conn);
         let (tried, to) = way.map_or((Vec::new(), None), |way| (way.tried.clone(), way.to));

@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 /// A request that the service is handling.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Job {
     pub(super) plan: Rc<Plan>,
     pub(super) dice: Dice,
@@ -108,7 +108,7 @@ impl Service {
             request_id: head.field("x-request-id").map(str::to_owned),
             wrong: unlike(&plan, head).or_else(|| {
                 let other = plan.endpoint != self.endpoint;
-                other.then(|| format!("meant for endpoint {}", plan.endpoint))
+                other.then(|| format!("misrouted request for endpoint {}", plan.endpoint))
             }),
             leaked: leaked(&head.fields, plan.is(Kind::Upgrade)),
         });
@@ -148,10 +148,10 @@ impl Service {
         let arrival = &mut self.arrivals[job.arrival];
         (arrival.received, arrival.gap) = (job.flow.got, job.flow.gap);
         if wrong {
-            self.blame(conn, &format!("wrong bytes behind byte {at}"));
+            self.blame(conn, &format!("body differs at or after byte {at}"));
         }
         if early {
-            self.blame(conn, "a body that was not welcome yet");
+            self.blame(conn, "body sent before 100 Continue");
         }
     }
 
@@ -188,10 +188,10 @@ impl Service {
         let is_due = trailer == due.as_deref();
         self.arrivals[job.arrival].leaked.extend(leaked(trailers, false));
         if got != body.len {
-            self.blame(conn, &format!("{got} bytes of {} look complete", body.len));
+            self.blame(conn, &format!("body ended cleanly after {got} of {} bytes", body.len));
         }
         if !is_due {
-            self.blame(conn, &format!("the trailers {trailers:?}"));
+            self.blame(conn, &format!("unexpected trailers {trailers:?}"));
         }
     }
 
@@ -255,21 +255,21 @@ impl Service {
 fn unlike(plan: &Plan, head: &Head) -> Option<String> {
     let Plan { id, method, .. } = plan;
     if *id == u64::MAX || head.method != *method {
-        return Some(format!("not a request that was made: {head:?}"));
+        return Some(format!("no client sent this request: {head:?}"));
     }
     if head.field("x-check") != Some(&id.to_string()) {
-        return Some(format!("the fields of another request: {head:?}"));
+        return Some(format!("headers belong to another request: {head:?}"));
     }
     let upgrade = head.field("upgrade") == Some(PROTOCOL);
     if upgrade != plan.is(Kind::Upgrade) {
-        return Some(format!("an upgrade or none: {head:?}"));
+        return Some(format!("Upgrade header differs from the plan: {head:?}"));
     }
     if head.field("expect").is_some() != plan.is(Kind::Expects) {
-        return Some(format!("an expectation or none: {head:?}"));
+        return Some(format!("Expect header differs from the plan: {head:?}"));
     }
     let id = plan.request_id();
     (plan.own_id && head.field("x-request-id") != Some(&id))
-        .then(|| format!("another request ID: {head:?}"))
+        .then(|| format!("X-Request-Id differs from the plan: {head:?}"))
 }
 
 /// Returns the current request and the outbox, unless the connection is closing.

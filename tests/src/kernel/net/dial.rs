@@ -206,8 +206,8 @@ impl Net {
 
     /// Creates the connection on receipt of a SYN, and reserves a slot in the listener's backlog.
     fn make_link(&mut self, now: Instant, key: Key) -> Socket {
-        let dial = self.dials.get_mut(key).expect("whoever knocks is dialling");
-        let (target, there, back) = dial.ways.expect("whoever knocks found the way");
+        let dial = self.dials.get_mut(key).expect("a SYN belongs to a pending connection attempt");
+        let (target, there, back) = dial.ways.expect("a SYN that arrived has a path");
         let fate = std::mem::take(&mut dial.fate);
         let ends = [dial.process, target];
         let mut link = Link::new(now, ends, [there, back], fate, dial.rng, self.windows);

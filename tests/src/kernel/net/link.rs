@@ -49,7 +49,7 @@ pub(super) struct End {
 }
 
 /// One direction of a TCP connection.
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Debug)]
 pub(super) struct Flow {
     pub(super) path: PathId,

@@ -330,7 +330,7 @@ fn nanos_for(bytes: u64, rate: u64) -> u64 {
     u64::try_from(nanos).unwrap_or(u64::MAX)
 }
 
-const MADE: &str = "a way has its number once it is made";
+const MADE: &str = "a PathId refers to an existing path";
 const SECOND: u64 = 1_000_000_000;
 /// Latency of a loopback path.
 const INSIDE: Duration = Duration::from_micros(20);

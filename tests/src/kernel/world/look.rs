@@ -20,7 +20,7 @@ impl World {
     /// process exits.
     pub fn host<H: Host + 'static>(&self, seat: SeatId) -> &H {
         let seat = self.seats[seat.0].driver.any().downcast_ref::<Driver<H>>();
-        &seat.expect("the machine is of the type it was seated as").host
+        &seat.expect("the state machine has the requested type").host
     }
 
     /// Returns the number of connections that the driver of `seat` holds, or held when its state
