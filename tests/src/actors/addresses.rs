@@ -12,7 +12,7 @@ pub(super) struct Addresses {
     /// Number of connection attempts and DNS lookups so far.
     dials: u64,
     /// Addresses whose connection attempt timed out, with the time of the timeout.
-    mute: BTreeMap<SocketAddr, Instant>,
+    timed_out: BTreeMap<SocketAddr, Instant>,
 }
 
 impl Addresses {
@@ -30,32 +30,32 @@ impl Addresses {
         let mut left = VecDeque::from(all);
         let first = self.dials % (left.len().max(1) as u64);
         left.rotate_left(usize::try_from(first).expect("the value fits in a usize"));
-        let (mute, mut left): (VecDeque<_>, VecDeque<_>) =
-            left.into_iter().partition(|to| self.is_mute(now, *to));
-        let some = if left.is_empty() { 1 } else { mute.len() };
-        left.extend(mute.into_iter().take(some));
+        let (timed_out, mut left): (VecDeque<_>, VecDeque<_>) =
+            left.into_iter().partition(|to| self.recently_timed_out(now, *to));
+        let some = if left.is_empty() { 1 } else { timed_out.len() };
+        left.extend(timed_out.into_iter().take(some));
         left
     }
 
     /// Counts a connection attempt to `to` and returns its connect timeout.
     pub(super) fn dial(&mut self, now: Instant, to: SocketAddr) -> Duration {
         self.dials += 1;
-        if self.is_mute(now, to) { CONNECT_MUTE } else { CONNECT }
+        if self.recently_timed_out(now, to) { CONNECT_AFTER_TIMEOUT } else { CONNECT }
     }
 
     /// Returns whether a connection attempt to this address recently timed out.
-    fn is_mute(&self, now: Instant, to: SocketAddr) -> bool {
-        self.mute.get(&to).is_some_and(|since| now < *since + MUTE)
+    fn recently_timed_out(&self, now: Instant, to: SocketAddr) -> bool {
+        self.timed_out.get(&to).is_some_and(|since| now < *since + TIMEOUT_MEMORY)
     }
 
     /// Records that a connection attempt to this address timed out.
-    pub(super) fn mistrust(&mut self, now: Instant, to: SocketAddr) {
-        self.mute.insert(to, now);
+    pub(super) fn mark_timed_out(&mut self, now: Instant, to: SocketAddr) {
+        self.timed_out.insert(to, now);
     }
 
     /// Records that this address accepted a connection.
-    pub(super) fn trust(&mut self, to: SocketAddr) {
-        self.mute.remove(&to);
+    pub(super) fn mark_reachable(&mut self, to: SocketAddr) {
+        self.timed_out.remove(&to);
     }
 }
 
@@ -63,5 +63,5 @@ impl Addresses {
 pub(super) const CONNECT: Duration = Duration::from_secs(10);
 
 /// Shorter connect timeout for an address that recently timed out, and how long that applies.
-const CONNECT_MUTE: Duration = Duration::from_secs(2);
-const MUTE: Duration = Duration::from_mins(1);
+const CONNECT_AFTER_TIMEOUT: Duration = Duration::from_secs(2);
+const TIMEOUT_MEMORY: Duration = Duration::from_mins(1);

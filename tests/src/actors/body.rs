@@ -9,11 +9,11 @@ use pico_core::Dice;
 
 /// Progress of writing one body.
 #[derive(Debug)]
-pub(super) struct Writing {
+pub(super) struct BodyWriter {
     body: Body,
     at: usize,
     /// Body offset of the last pause.
-    rested: usize,
+    paused_at: usize,
     /// Body offset at which to abort instead of completing the body.
     cut: Option<usize>,
     trailer: String,
@@ -26,18 +26,18 @@ pub(super) enum Step {
     /// Write these bytes.
     Bytes(Vec<u8>),
     /// Pause for this long.
-    Rest(Duration),
+    Pause(Duration),
     /// Abort the body at this offset.
     Cut,
     /// The body is complete.
-    Over,
+    Done,
 }
 
-impl Writing {
+impl BodyWriter {
     /// Creates a writer for `body`. `trailer` is the trailer value, used if the body has one.
     pub(super) fn new(body: Body, trailer: String) -> Self {
         let ended = body.len == 0 && !body.chunked;
-        Self { body, at: 0, rested: 0, cut: None, trailer, ended }
+        Self { body, at: 0, paused_at: 0, cut: None, trailer, ended }
     }
 
     /// Creates a writer that sends no body and no framing.
@@ -65,7 +65,7 @@ impl Writing {
     ) -> Step {
         let Self { body, at, .. } = self;
         if self.ended {
-            return Step::Over;
+            return Step::Done;
         }
         if self.cut == Some(*at) {
             return Step::Cut;
@@ -75,9 +75,9 @@ impl Writing {
             return Step::Bytes(self.end());
         }
         let pause = body.pace.pause_at(*at);
-        if self.rested != *at && !pause.is_zero() {
-            self.rested = *at;
-            return Step::Rest(pause);
+        if self.paused_at != *at && !pause.is_zero() {
+            self.paused_at = *at;
+            return Step::Pause(pause);
         }
         let most = (self.cut.unwrap_or(body.len) - *at).min(PIECE_MAX);
         let bytes = content(*at, dice.piece(most.min(body.pace.until_pause(*at))));

@@ -1,6 +1,6 @@
 //! Writes one client request and verifies its response.
 
-use super::body::{Step, Writing};
+use super::body::{BodyWriter, Step};
 use super::heads::{PROTOCOL, TRAILER, leaked};
 use super::pace::Flow;
 use super::plan::{Body, Parting, Plan};
@@ -27,7 +27,7 @@ pub(super) struct Exchange {
     pub(super) shared: bool,
     /// Whether the request head has been queued for sending.
     pub(super) asked: bool,
-    writing: Writing,
+    writing: BodyWriter,
     /// Request bytes queued for sending (`put`) and accepted by the socket (`sent`).
     put: u64,
     sent: u64,
@@ -39,7 +39,7 @@ pub(super) struct Exchange {
     interim: usize,
     flow: Flow,
     /// Response body bytes received when the client last paused reading.
-    rested: usize,
+    paused_at: usize,
     paused: Duration,
     leaked: Vec<String>,
     error: Vec<u8>,
@@ -48,7 +48,7 @@ pub(super) struct Exchange {
 
 /// The connection and address that a request used.
 #[derive(Clone, Debug)]
-pub(super) struct Where {
+pub(super) struct ConnInfo {
     pub(super) conn: ConnId,
     pub(super) tried: Vec<ConnId>,
     pub(super) to: Option<SocketAddr>,
@@ -56,7 +56,7 @@ pub(super) struct Where {
 
 impl Exchange {
     pub(super) fn new(plan: Rc<Plan>, dice: Dice, due: Instant, began: Instant) -> Self {
-        let writing = Writing::new(plan.request, plan.trailer());
+        let writing = BodyWriter::new(plan.request, plan.trailer());
         Self {
             plan,
             dice,
@@ -75,7 +75,7 @@ impl Exchange {
             head: None,
             interim: 0,
             flow: Flow::default(),
-            rested: 0,
+            paused_at: 0,
             paused: Duration::ZERO,
             leaked: Vec::new(),
             error: Vec::new(),
@@ -84,17 +84,13 @@ impl Exchange {
     }
 
     /// Switches to HTTP/2, which frames the body itself and has no chunked encoding.
-    pub(super) fn by_http2(mut self) -> Self {
-        self.writing = Writing::new(Body { chunked: false, ..self.plan.request }, String::new());
+    pub(super) fn with_http2(mut self) -> Self {
+        self.writing = BodyWriter::new(Body { chunked: false, ..self.plan.request }, String::new());
         self
     }
 
     /// Returns the request head for HTTP/2. The HTTP/2 layer removes HTTP/1 hop-by-hop headers.
-    pub(super) fn ask_by_http2(
-        &mut self,
-        endpoint: &str,
-        credentials: &Credentials,
-    ) -> RequestHead {
+    pub(super) fn http2_head(&mut self, endpoint: &str, credentials: &Credentials) -> RequestHead {
         self.asked = true;
         let mut reader = Reader::requests();
         reader.push(self.plan.request_head(endpoint, credentials).as_bytes());
@@ -118,7 +114,7 @@ impl Exchange {
     }
 
     /// Returns the number of queued bytes that the socket has not yet accepted.
-    pub(super) const fn waits(&self) -> u64 {
+    pub(super) const fn unsent(&self) -> u64 {
         self.put - self.sent
     }
 
@@ -143,7 +139,7 @@ impl Exchange {
     /// Returns whether the request body must wait for a 100 or 101 response.
     pub(super) fn must_wait(&self) -> bool {
         let expects = self.plan.is(Kind::Expects) && !self.continued;
-        let offers = self.plan.is_upgrade() && !self.plan.eager && !self.talks();
+        let offers = self.plan.is_upgrade() && !self.plan.eager && !self.is_upgraded();
         expects || offers
     }
 
@@ -154,11 +150,11 @@ impl Exchange {
 
     /// Returns whether the client should now half-close the connection with a FIN.
     pub(super) fn is_finished(&self) -> bool {
-        self.is_written() && (self.plan.is_half_closed() || self.talks())
+        self.is_written() && (self.plan.is_half_closed() || self.is_upgraded())
     }
 
     /// Returns whether the connection was upgraded by a 101 response.
-    pub(super) fn talks(&self) -> bool {
+    pub(super) fn is_upgraded(&self) -> bool {
         self.head.as_ref().is_some_and(|head| head.status == 101)
     }
 
@@ -168,7 +164,7 @@ impl Exchange {
     }
 
     /// Attributes up to `count` sent bytes to this request and returns the number attributed.
-    pub(super) fn took(&mut self, count: usize) -> usize {
+    pub(super) fn mark_sent(&mut self, count: usize) -> usize {
         let of_this = (self.put - self.sent).min(count as u64);
         self.sent += of_this;
         usize::try_from(of_this).expect("the result is at most `count`")
@@ -189,7 +185,7 @@ impl Exchange {
             _ => false,
         };
         if !expected {
-            self.blame(format!("unexpected interim response {}", head.status));
+            self.note_mismatch(format!("unexpected interim response {}", head.status));
         }
     }
 
@@ -201,9 +197,9 @@ impl Exchange {
         if head.status == 101 {
             let agreed = head.field("upgrade") == Some(PROTOCOL);
             if !agreed || !self.plan.is_upgrade() {
-                self.blame(format!("unrequested upgrade: {head:?}"));
+                self.note_mismatch(format!("unrequested upgrade: {head:?}"));
             }
-            self.blame_if_another(&head);
+            self.check_response_id(&head);
         }
         self.head = Some(head);
     }
@@ -213,24 +209,24 @@ impl Exchange {
         if !self.served() {
             self.error.extend(bytes.iter().take(1000 - self.error.len().min(1000)));
         } else if self.plan.response_bytes(at, bytes.len()) != bytes {
-            self.blame(format!("body differs at or after byte {at}"));
+            self.note_mismatch(format!("body differs at or after byte {at}"));
         }
-        self.flow.moved(now, bytes.len(), &self.plan.response.pace);
+        self.flow.note_progress(now, bytes.len(), &self.plan.response.pace);
     }
 
     /// Returns whether the client has received enough of the response for its planned abort.
-    pub(super) fn is_enough(&self) -> bool {
+    pub(super) fn should_abort(&self) -> bool {
         self.has_begun() && self.plan.abort.is_some_and(|abort| self.flow.got >= abort.bytes)
     }
 
     /// Returns how long a slow reader pauses at the current offset, if a pause is due.
-    pub(super) fn rest(&mut self) -> Option<Duration> {
+    pub(super) fn due_pause(&mut self) -> Option<Duration> {
         let reads = self.plan.reads;
-        let due = reads.every > 0 && self.flow.got >= self.rested + reads.every;
+        let due = reads.every > 0 && self.flow.got >= self.paused_at + reads.every;
         if !due || reads.pause.is_zero() {
             return None;
         }
-        self.rested = self.flow.got;
+        self.paused_at = self.flow.got;
         self.paused += reads.pause;
         Some(reads.pause)
     }
@@ -243,7 +239,7 @@ impl Exchange {
     }
 
     /// Returns whether the connection can be reused after a complete response.
-    pub(super) fn keeps(&self) -> bool {
+    pub(super) fn is_reusable(&self) -> bool {
         let closes = self.head.as_ref().and_then(|head| head.field("connection"));
         let closes = closes.is_some_and(|value| value.to_ascii_lowercase().contains("close"));
         // A service that responds early may have closed the connection without announcing it.
@@ -256,14 +252,14 @@ impl Exchange {
         self.head.as_ref().is_some_and(|head| head.field("x-served").is_some())
     }
 
-    fn blame(&mut self, why: String) {
+    fn note_mismatch(&mut self, why: String) {
         self.wrong.get_or_insert(why);
     }
 
-    fn blame_if_another(&mut self, head: &Head) {
+    fn check_response_id(&mut self, head: &Head) {
         let Plan { id, status, .. } = *self.plan;
         if head.status != status || head.field("x-check") != Some(&id.to_string()) {
-            self.blame(format!("not the response to request {id}: {head:?}"));
+            self.note_mismatch(format!("not the response to request {id}: {head:?}"));
         }
     }
 
@@ -275,17 +271,17 @@ impl Exchange {
             return Outcome::Wrong("missing response head".into());
         };
         let Some(served) = head.field("x-served") else { return self.error(&head) };
-        self.blame_if_another(&head);
+        self.check_response_id(&head);
         let body = self.plan.response;
         let (got, len) = (self.flow.got, self.plan.body_len());
         if got != len || self.plan.cut.is_some() {
-            self.blame(format!("body ended cleanly after {got} of {len} bytes"));
+            self.note_mismatch(format!("body ended cleanly after {got} of {len} bytes"));
         }
         let trailer = trailers.iter().find(|(name, _)| name == TRAILER).map(|(_, v)| v.as_str());
         let framed = head.field("transfer-encoding").is_some() && body.chunked && body.trailer;
         let due = (framed && self.plan.method != "HEAD").then(|| self.plan.trailer());
         if trailer != due.as_deref() {
-            self.blame(format!("unexpected trailers {trailers:?}"));
+            self.note_mismatch(format!("unexpected trailers {trailers:?}"));
         }
         let service = served.parse::<Served>();
         match (self.wrong.clone(), service) {
@@ -322,7 +318,7 @@ impl Exchange {
     /// Builds the request's final record. `world` converts client time to simulation time.
     pub(super) fn record(
         self,
-        place: Where,
+        place: ConnInfo,
         ended: Instant,
         outcome: Outcome,
         world: impl Fn(Instant) -> Instant,

@@ -74,7 +74,7 @@ impl Plan {
         }
         head += if self.is_upgrade() {
             "Connection: Upgrade, x-hop\r\nUpgrade: pico-sim-talk\r\n"
-        } else if self.service_leaves() {
+        } else if self.service_closes() {
             "Connection: close, x-hop\r\n"
         } else {
             "Connection: x-hop\r\n"
@@ -83,7 +83,7 @@ impl Plan {
     }
 
     /// Returns whether the service sends `Connection: close` and closes after the response.
-    pub(super) fn service_leaves(&self) -> bool {
+    pub(super) fn service_closes(&self) -> bool {
         self.last || (self.refuses && self.is(Kind::Expects))
     }
 

@@ -167,7 +167,7 @@ impl Operator {
     }
 
     /// Records the result of a connection's request, unless it already has one.
-    fn note(&mut self, conn: ConnId, answer: Answer) {
+    fn record_result(&mut self, conn: ConnId, answer: Answer) {
         let at = self.watch.read(self.io.clock.now());
         let question = self.io.conns.get(conn).map(|visit| visit.question);
         let question = question.and_then(|at| self.questions.get_mut(at));
@@ -193,26 +193,26 @@ impl Operator {
                     visit.body.extend(bytes);
                     continue;
                 }
-                Event::End(_) => said(visit.status, &visit.body),
+                Event::End(_) => parse_response(visit.status, &visit.body),
                 Event::Bad(why) => Answer::Wrong(why),
             };
             visit.leaving = true;
-            self.note(conn, answer);
+            self.record_result(conn, answer);
             self.finish(conn);
-            self.io.timers.set(Key::GiveUp(conn), self.io.clock.now() + LEAVE);
+            self.io.timers.set(Key::GiveUp(conn), self.io.clock.now() + LINGER);
             return;
         }
     }
 
     /// Records the result of a connection's request and cancels its timeout.
     fn end(&mut self, conn: ConnId, answer: Answer) {
-        self.note(conn, answer);
+        self.record_result(conn, answer);
         self.io.timers.clear(Key::GiveUp(conn));
     }
 }
 
 /// Builds the result for a complete response, extracting the error code from its JSON body.
-fn said(status: u16, body: &[u8]) -> Answer {
+fn parse_response(status: u16, body: &[u8]) -> Answer {
     let value = serde_json::from_slice::<Value>(body).ok();
     let code = value.as_ref().and_then(|value| value.get("code")).and_then(Value::as_str);
     Answer::Said(status, code.unwrap_or_default().to_owned())
@@ -285,4 +285,4 @@ const PATHS: [&str; 9] = [
 /// Request timeout, longer than connecting and responding may take together.
 const GIVE_UP: Duration = Duration::from_secs(30);
 /// How long the operator waits for the peer's FIN after sending its own.
-const LEAVE: Duration = Duration::from_secs(2);
+const LINGER: Duration = Duration::from_secs(2);

@@ -51,7 +51,7 @@ impl Flow {
     }
 
     /// Records the arrival of `count` bytes that were sent on the schedule `pace`.
-    pub(super) fn moved(&mut self, now: Instant, count: usize, pace: &Pace) {
+    pub(super) fn note_progress(&mut self, now: Instant, count: usize, pace: &Pace) {
         if let Some(since) = self.since {
             let planned = pace.pause_at(self.got);
             self.gap = self.gap.max(now.since(since).saturating_sub(planned));

@@ -149,7 +149,7 @@ impl Plan {
         plan.kinds = kinds;
         for kind in first.into_iter().chain(then) {
             let mut dice = seed.fork("details").fork(&format!("{kind:?}")).roll();
-            plan.become_one(kind, &mut dice, load.body_bytes);
+            plan.apply_kind(kind, &mut dice, load.body_bytes);
         }
         plan
     }
@@ -192,7 +192,7 @@ impl Plan {
     }
 
     /// Adjusts the plan to add the behavior of `kind`.
-    fn become_one(&mut self, kind: Kind, dice: &mut Dice, most: usize) {
+    fn apply_kind(&mut self, kind: Kind, dice: &mut Dice, most: usize) {
         match kind {
             Kind::ClientAborts => {
                 let millis = *dice.pick(&[1, 30, 1000]);
@@ -220,7 +220,7 @@ impl Plan {
                 let chunked = dice.chance(3, 4);
                 let pace = Pace::new(every, pause);
                 self.response = Body { len: every * count, chunked, pace, ..self.response };
-                self.must_answer();
+                self.require_body();
             }
             Kind::Early
             | Kind::ServiceCloses
@@ -230,7 +230,7 @@ impl Plan {
             Kind::Interim => self.interim = 1 + dice.index(3),
             Kind::ServiceCuts => {
                 if !self.is_upgrade() {
-                    self.must_answer();
+                    self.require_body();
                     self.response.len = self.response.len.max(1);
                 }
                 self.cut = Some(dice.index(self.response.len));
@@ -245,7 +245,7 @@ impl Plan {
             self.request = Body { len: 0, chunked: false, ..self.request };
             return;
         }
-        (self.request, self.response) = (Body::talk(dice, most), Body::talk(dice, most));
+        (self.request, self.response) = (Body::upgraded(dice, most), Body::upgraded(dice, most));
         self.status = 101;
         self.eager = dice.chance(1, 4);
         // After an upgrade, only a reset distinguishes an abort from a normal end.
@@ -260,7 +260,7 @@ impl Plan {
     }
 
     /// Adjusts the method and status so that the response can have a body.
-    fn must_answer(&mut self) {
+    fn require_body(&mut self) {
         if self.method == "HEAD" {
             self.method = "GET";
         }
@@ -336,7 +336,7 @@ impl Body {
     }
 
     /// Generates the data that one side sends after an upgrade.
-    fn talk(dice: &mut Dice, most: usize) -> Self {
+    fn upgraded(dice: &mut Dice, most: usize) -> Self {
         let Self { len, .. } = Self::draw(dice, most);
         let pace = if dice.chance(1, 2) { slow(dice, len) } else { Pace::STEADY };
         Self { len, chunked: false, trailer: false, pace }

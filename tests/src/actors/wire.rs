@@ -50,7 +50,7 @@ enum State {
     End,
     /// The connection was upgraded, and all further bytes are opaque data.
     Raw,
-    Over,
+    Failed,
 }
 
 impl Head {
@@ -135,7 +135,7 @@ impl Reader {
                 }
                 State::Trailers => return self.trailers(),
                 State::Raw => return self.take(usize::MAX).map(Event::Body),
-                State::Over => return None,
+                State::Failed => return None,
             }
         }
     }
@@ -229,7 +229,7 @@ impl Reader {
     }
 
     fn bad(&mut self, why: &str) -> Event {
-        self.state = State::Over;
+        self.state = State::Failed;
         Event::Bad(why.to_owned())
     }
 }

@@ -22,7 +22,7 @@ pub struct Cluster {
     pace: Pace,
     /// The cluster keys given to peers that start from now on.
     pub keys: gossip::Ring,
-    lives: u64,
+    starts: u64,
 }
 
 impl Cluster {
@@ -30,7 +30,7 @@ impl Cluster {
     pub fn new(case: &Case, pace: Pace) -> Self {
         let world = World::new(case, Trace::default());
         let (seats, truth, keys) = (BTreeMap::new(), BTreeMap::new(), gossip::Ring::default());
-        Self { world, seats, truth, pace, keys, lives: 0 }
+        Self { world, seats, truth, pace, keys, starts: 0 }
     }
 
     /// Starts all peers with the first three as seeds, and runs until membership converges.
@@ -57,8 +57,8 @@ impl Cluster {
         if self.seats.contains_key(&at) {
             self.world.revive(process);
         }
-        self.lives += 1;
-        let boot = Boot(self.lives.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+        self.starts += 1;
+        let boot = Boot(self.starts.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         let addr = door(at);
         let settings = Settings {
             cluster: "test".into(),
@@ -134,7 +134,7 @@ impl Cluster {
             if self.world.now() >= begun + most {
                 return None;
             }
-            self.pass(LOOK);
+            self.pass(POLL_INTERVAL);
         }
         Some(self.world.now().since(begun))
     }
@@ -240,4 +240,4 @@ pub fn door(at: usize) -> SocketAddr {
 /// The gossip generation at the start of a simulation, in milliseconds since the Unix epoch.
 pub const GENERATION: u64 = 1_700_000_000_000;
 /// How often `Cluster::until` evaluates its condition.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);

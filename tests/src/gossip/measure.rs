@@ -161,17 +161,17 @@ fn converge(setting: &Setting) -> Option<Sample> {
         let has = |at| cluster.peer(at).gossip.directory(boot).is_some_and(|d| d.head() == 1);
         cluster.up().into_iter().all(has)
     };
-    let took = cluster.until(PATIENCE, knows)?;
+    let took = cluster.until(TIMEOUT, knows)?;
     Some(sample(vec![took], &cluster))
 }
 
 fn detect(setting: &Setting) -> Option<Sample> {
     let mut cluster = Cluster::whole(&setting.case(), Pace::default());
-    cluster.pass(acquainted(setting.nodes));
+    cluster.pass(probe_warm_up(setting.nodes));
     let who = pick(setting);
     let boot = cluster.boot(who);
     cluster.crash(who);
-    let took = cluster.until(PATIENCE, |cluster| {
+    let took = cluster.until(TIMEOUT, |cluster| {
         let dead = |at| {
             let mut members = cluster.peer(at).gossip.members();
             members.all(|member| member.boot != boot || member.state == State::Dead)
@@ -183,11 +183,11 @@ fn detect(setting: &Setting) -> Option<Sample> {
 
 fn suspect(setting: &Setting) -> Option<Sample> {
     let mut cluster = Cluster::whole(&setting.case(), Pace::default());
-    cluster.pass(acquainted(setting.nodes));
+    cluster.pass(probe_warm_up(setting.nodes));
     let who = pick(setting);
     let boot = cluster.boot(who);
     cluster.crash(who);
-    let took = cluster.until(PATIENCE, |cluster| {
+    let took = cluster.until(TIMEOUT, |cluster| {
         let suspects = |at| {
             let mut members = cluster.peer(at).gossip.members();
             members.any(|member| member.boot == boot && member.state == State::Suspect)
@@ -210,7 +210,7 @@ fn heal(setting: &Setting, lasts: Duration) -> Option<Sample> {
     }
     let now = cluster.world.now();
     cluster.pass((Instant::ZERO + at.0 + lasts).since(now));
-    let took = cluster.until(PATIENCE, |cluster| cluster.agrees() && cluster.trusts())?;
+    let took = cluster.until(TIMEOUT, |cluster| cluster.agrees() && cluster.trusts())?;
     Some(sample(vec![took], &cluster))
 }
 
@@ -218,21 +218,21 @@ fn join(setting: &Setting, endpoints: usize, names: Names) -> Option<Sample> {
     let last = setting.nodes - 1;
     let smaller = Setting { nodes: last, ..*setting };
     let mut cluster = Cluster::whole(&smaller.case(), Pace::default());
-    furnish(&mut cluster, last, endpoints, names)?;
+    populate(&mut cluster, last, endpoints, names)?;
     // Wait first: a node that has just started cannot report log positions to a joining node.
     cluster.pass(SETTLE);
     cluster.start(last, &[0, 1, 2]);
-    let took = cluster.until(PATIENCE, |cluster| cluster.peer(last).gossip.is_ready())?;
+    let took = cluster.until(TIMEOUT, |cluster| cluster.peer(last).gossip.is_ready())?;
     let whole = Told::Ready(true);
     cluster.peer(last).told.iter().find(|(_, told)| *told == whole)?;
     let ready = cluster.peer(last).bytes();
-    cluster.until(PATIENCE, Cluster::agrees)?;
+    cluster.until(TIMEOUT, Cluster::agrees)?;
     let joined = [ready, cluster.peer(last).bytes()];
     Some(Sample { joined, ..sample(vec![took], &cluster) })
 }
 
 /// Gives each of the first `nodes` nodes `endpoints` endpoints, and runs until they converge.
-fn furnish(
+fn populate(
     cluster: &mut Cluster,
     nodes: usize,
     endpoints: usize,
@@ -247,17 +247,17 @@ fn furnish(
             }
         }
     }
-    cluster.until(PATIENCE, Cluster::agrees)
+    cluster.until(TIMEOUT, Cluster::agrees)
 }
 
 fn churn(setting: &Setting, rate: u64, endpoints: usize) -> Option<Sample> {
     let mut cluster = Cluster::whole(&setting.case(), Pace::default());
-    furnish(&mut cluster, setting.nodes, endpoints, Names::Numbered)?;
+    populate(&mut cluster, setting.nodes, endpoints, Names::Numbered)?;
     cluster.pass(SETTLE);
     let before = cluster.bytes_each();
     let (mut made, mut spans) = (0, Vec::new());
     // Track a sample of the changes until they reach every node.
-    let mut followed: Vec<Followed> = Vec::new();
+    let mut tracked: Vec<TrackedChange> = Vec::new();
     let begun = cluster.world.now();
     while cluster.world.now() < begun + CHURN {
         let now = cluster.world.now();
@@ -267,15 +267,15 @@ fn churn(setting: &Setting, rate: u64, endpoints: usize) -> Option<Sample> {
             // Each node adds all its names and then removes them, so that no update is a no-op.
             let turn = made / setting.nodes as u64;
             let upstreams = u32::from((turn / NAMES).is_multiple_of(2));
-            if followed.len() < FOLLOWED {
+            if tracked.len() < TRACKED_MAX {
                 let head = cluster.peer(at).gossip.directory(cluster.boot(at))?.head();
-                followed.push(Followed { since: now, at, head, committed: false });
+                tracked.push(TrackedChange { since: now, at, head, committed: false });
             }
             cluster.serve(at, &format!("e-{}", turn % NAMES), upstreams);
             made += 1;
         }
         cluster.pass(TICK);
-        followed.retain_mut(|change| {
+        tracked.retain_mut(|change| {
             let known = change.is_known(&cluster);
             if known {
                 spans.push(cluster.world.now().since(change.since));
@@ -284,13 +284,13 @@ fn churn(setting: &Setting, rate: u64, endpoints: usize) -> Option<Sample> {
         });
     }
     // For changes that are still propagating, the elapsed time is a lower bound.
-    spans.extend(followed.iter().map(|change| cluster.world.now().since(change.since)));
+    spans.extend(tracked.iter().map(|change| cluster.world.now().since(change.since)));
     let bytes_s = (cluster.bytes_each() - before) / CHURN.as_secs();
     Some(Sample { bytes_s, ..sample(spans, &cluster) })
 }
 
 /// A change whose propagation is being timed.
-struct Followed {
+struct TrackedChange {
     since: Instant,
     /// Index of the node that made the change.
     at: usize,
@@ -299,7 +299,7 @@ struct Followed {
     committed: bool,
 }
 
-impl Followed {
+impl TrackedChange {
     /// Returns whether the change has reached every running node.
     fn is_known(&mut self, cluster: &Cluster) -> bool {
         let boot = cluster.boot(self.at);
@@ -320,7 +320,7 @@ impl Followed {
 
 /// Returns the warm-up time for every node to probe every other. Without an RTT sample, a node
 /// assumes a high-latency link and waits 200 ms longer for acknowledgments.
-fn acquainted(nodes: usize) -> Duration {
+fn probe_warm_up(nodes: usize) -> Duration {
     let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
     SETTLE.max(Pace::default().period * nodes + Duration::from_secs(5))
 }
@@ -344,11 +344,11 @@ fn sample(spans: Vec<Duration>, cluster: &Cluster) -> Sample {
 
 /// Time for the gossip traffic caused by startup to subside.
 pub const SETTLE: Duration = Duration::from_secs(20);
-const PATIENCE: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 /// Duration of the churn benchmark, and the interval at which it checks propagation.
 const CHURN: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_millis(10);
 /// Number of endpoint names that each node adds and removes in the churn benchmark.
 const NAMES: u64 = 100;
 /// Maximum number of changes tracked concurrently.
-const FOLLOWED: usize = 8;
+const TRACKED_MAX: usize = 8;

@@ -49,7 +49,7 @@ pub struct Peer {
     pub consulted_bytes: u64,
     /// The endpoints of each member, accumulated from the changes that gossip reported.
     pub routes: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
-    conns: ConnMap<Talk>,
+    conns: ConnMap<SyncConn>,
     ids: ConnIds,
     asks: u64,
     asked: BTreeMap<AskId, ConnId>,
@@ -59,9 +59,9 @@ pub struct Peer {
     now: Instant,
 }
 
-struct Talk {
+struct SyncConn {
     outbox: Outbox,
-    told: host::Interest,
+    interest: host::Interest,
     inbox: BytesMut,
     role: Role,
 }
@@ -69,11 +69,11 @@ struct Talk {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     /// This peer sent a sync request and waits for the response.
-    Asks(AskId),
+    Requester(AskId),
     /// This peer accepted the connection and waits for a sync request.
-    Asked,
+    Responder,
     /// The message has arrived, and the connection only waits to be closed.
-    Over,
+    Done,
 }
 
 impl Peer {
@@ -153,42 +153,42 @@ impl Peer {
 
     fn ask(&mut self, ask: AskId, to: SocketAddr, bytes: &[u8]) {
         let conn = self.ids.issue();
-        self.insert(conn, Role::Asks(ask));
+        self.insert(conn, Role::Requester(ask));
         self.due.push_back((self.now + Pace::default().consult, conn));
         self.actions.push_back(host::Action::Dial { conn, to, wire: host::Wire::Cluster });
         self.put(conn, bytes);
     }
 
     fn insert(&mut self, conn: ConnId, role: Role) {
-        let (outbox, told) = (Outbox::new(), host::Interest::default());
-        self.conns.insert(conn, Talk { outbox, told, inbox: BytesMut::new(), role });
+        let (outbox, interest) = (Outbox::new(), host::Interest::default());
+        self.conns.insert(conn, SyncConn { outbox, interest, inbox: BytesMut::new(), role });
     }
 
     fn put(&mut self, conn: ConnId, bytes: &[u8]) {
-        let Some(talk) = self.conns.get_mut(conn) else { return };
+        let Some(sync) = self.conns.get_mut(conn) else { return };
         let len = u32::try_from(bytes.len()).expect("a sync message's length fits in a u32");
-        self.consulted_bytes += carried(u64::from(len));
-        talk.outbox.put(&len.to_be_bytes());
-        talk.outbox.put(bytes);
-        talk.told.tell(conn, Some(&talk.outbox), ROOM, &mut self.actions);
+        self.consulted_bytes += wire_bytes(u64::from(len));
+        sync.outbox.put(&len.to_be_bytes());
+        sync.outbox.put(bytes);
+        sync.interest.tell(conn, Some(&sync.outbox), ROOM, &mut self.actions);
     }
 
     fn received(&mut self, now: Instant, conn: ConnId, bytes: &BytesMut) {
-        let Some(talk) = self.conns.get_mut(conn) else { return };
-        talk.inbox.extend_from_slice(bytes);
-        let Some((head, rest)) = talk.inbox.split_first_chunk::<4>() else { return };
+        let Some(sync) = self.conns.get_mut(conn) else { return };
+        sync.inbox.extend_from_slice(bytes);
+        let Some((head, rest)) = sync.inbox.split_first_chunk::<4>() else { return };
         let len = u32::from_be_bytes(*head) as usize;
         assert!(len <= CONSULT_MAX, "a sync message of {len} bytes exceeds the limit");
         let Some(body) = rest.get(..len).map(Bytes::copy_from_slice) else { return };
-        self.consulted_bytes += carried(body.len() as u64);
-        let role = std::mem::replace(&mut talk.role, Role::Over);
+        self.consulted_bytes += wire_bytes(body.len() as u64);
+        let role = std::mem::replace(&mut sync.role, Role::Done);
         match role {
-            Role::Asks(ask) => {
+            Role::Requester(ask) => {
                 self.close(conn);
                 self.gossip.handle(now, Input::Answered { ask, answer: Some(body) });
             }
-            Role::Asked => self.answer(now, conn, body),
-            Role::Over => {}
+            Role::Responder => self.answer(now, conn, body),
+            Role::Done => {}
         }
     }
 
@@ -223,7 +223,7 @@ impl Peer {
 
     /// Removes a closed connection, and fails its pending sync request, if any.
     fn lost(&mut self, now: Instant, conn: ConnId) {
-        if let Some(Talk { role: Role::Asks(ask), .. }) = self.conns.remove(conn) {
+        if let Some(SyncConn { role: Role::Requester(ask), .. }) = self.conns.remove(conn) {
             self.gossip.handle(now, Input::Answered { ask, answer: None });
         }
     }
@@ -236,18 +236,18 @@ impl Machine for Peer {
     fn handle(&mut self, now: Instant, input: host::Input<Order>) {
         self.now = now;
         match input {
-            host::Input::Accepted { conn, .. } => self.insert(conn, Role::Asked),
+            host::Input::Accepted { conn, .. } => self.insert(conn, Role::Responder),
             host::Input::Connected { conn, .. } => {
-                if let Some(talk) = self.conns.get_mut(conn) {
-                    talk.told = host::Interest::default();
-                    talk.told.tell(conn, Some(&talk.outbox), ROOM, &mut self.actions);
+                if let Some(sync) = self.conns.get_mut(conn) {
+                    sync.interest = host::Interest::default();
+                    sync.interest.tell(conn, Some(&sync.outbox), ROOM, &mut self.actions);
                 }
             }
             host::Input::Received { conn, bytes } => self.received(now, conn, &bytes),
             host::Input::Sent { conn, count } => {
-                if let Some(talk) = self.conns.get_mut(conn) {
-                    talk.outbox.advance(count);
-                    talk.told.tell(conn, Some(&talk.outbox), ROOM, &mut self.actions);
+                if let Some(sync) = self.conns.get_mut(conn) {
+                    sync.outbox.advance(count);
+                    sync.interest.tell(conn, Some(&sync.outbox), ROOM, &mut self.actions);
                 }
             }
             host::Input::Unreachable { conn, .. } | host::Input::Lost { conn, .. } => {
@@ -300,7 +300,7 @@ impl Host for Peer {
     type Letter = Order;
 
     fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
-        self.conns.get(conn).map(|talk| &talk.outbox)
+        self.conns.get(conn).map(|sync| &sync.outbox)
     }
 
     fn room(&self, _: ConnId) -> usize {
@@ -310,9 +310,9 @@ impl Host for Peer {
 
 /// Estimates the on-wire size of a sync request or response: an HTTP message in TCP segments, an
 /// ACK for every second segment, and half of the packets that open and close the connection.
-const fn carried(bytes: u64) -> u64 {
+const fn wire_bytes(bytes: u64) -> u64 {
     let segments = (bytes + HEAD).div_ceil(SEGMENT);
-    bytes + HEAD + TCP * (segments + segments.div_ceil(2) + SHAKE)
+    bytes + HEAD + TCP * (segments + segments.div_ceil(2) + HANDSHAKE_PACKETS)
 }
 
 /// Approximate size of an HTTP head on the gossip port: a POST, or its shorter response.
@@ -321,7 +321,7 @@ const HEAD: u64 = 160;
 const SEGMENT: u64 = 1_448;
 const TCP: u64 = 52;
 /// Half the number of packets needed to open and close a TCP connection.
-const SHAKE: u64 = 4;
+const HANDSHAKE_PACKETS: u64 = 4;
 /// Maximum number of bytes that a peer reads at once.
 const ROOM: usize = 64 * 1024;
 /// Size of the IP and UDP headers of a datagram.

@@ -8,53 +8,53 @@ pub(super) struct Clock {
     /// The clock's reading in nanoseconds at the start of the simulation.
     offset: u64,
     /// Clock rate, in local microseconds per simulated second.
-    pace: u32,
+    rate: u32,
 }
 
 impl Clock {
     /// Creates a clock that runs fast by `ppm` parts per million. The rate is clamped to at least a
     /// thousandth of normal speed, so the clock never stops or runs backward.
     pub(super) fn new(offset: u64, ppm: i64) -> Self {
-        let pace = (i64::from(MILLION) + ppm).clamp(1_000, i64::from(u32::MAX));
-        Self { offset, pace: u32::try_from(pace).expect("the rate is clamped to the u32 range") }
+        let rate = (i64::from(MILLION) + ppm).clamp(1_000, i64::from(u32::MAX));
+        Self { offset, rate: u32::try_from(rate).expect("the rate is clamped to the u32 range") }
     }
 
     /// Converts simulation time to this clock's time.
     pub(super) fn local(self, world: Instant) -> Instant {
-        let shown = if self.pace == MILLION {
+        let elapsed = if self.rate == MILLION {
             world.as_nanos()
         } else {
-            let scaled = u128::from(world.as_nanos()) * u128::from(self.pace);
+            let scaled = u128::from(world.as_nanos()) * u128::from(self.rate);
             narrow(scaled / u128::from(MILLION))
         };
-        Instant::from_nanos(shown.saturating_add(self.offset))
+        Instant::from_nanos(elapsed.saturating_add(self.offset))
     }
 
     /// Returns the earliest simulation time at which this clock reads `local` or later.
     pub(super) fn world(self, local: Instant) -> Instant {
-        let shown = local.as_nanos().saturating_sub(self.offset);
-        if self.pace == MILLION {
-            return Instant::from_nanos(shown);
+        let elapsed = local.as_nanos().saturating_sub(self.offset);
+        if self.rate == MILLION {
+            return Instant::from_nanos(elapsed);
         }
-        let scaled = u128::from(shown) * u128::from(MILLION);
-        Instant::from_nanos(narrow(scaled.div_ceil(u128::from(self.pace))))
+        let scaled = u128::from(elapsed) * u128::from(MILLION);
+        Instant::from_nanos(narrow(scaled.div_ceil(u128::from(self.rate))))
     }
 }
 
 /// A host's wall clock, which faults can offset for a period.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Calendar(Vec<Wrong>);
+pub(super) struct WallClock(Vec<ClockError>);
 
 /// A period in which the wall clock is `ahead` seconds fast, or slow if `ahead` is negative.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wrong {
+pub(super) struct ClockError {
     pub(super) from: Instant,
     pub(super) to: Instant,
     pub(super) ahead: i64,
 }
 
-impl Calendar {
-    pub(super) const fn new(wrong: Vec<Wrong>) -> Self {
+impl WallClock {
+    pub(super) const fn new(wrong: Vec<ClockError>) -> Self {
         Self(wrong)
     }
 

@@ -38,7 +38,7 @@ impl Cpu {
     pub(super) fn cost(&self, at: Instant, inputs: u64, bytes: u64) -> u64 {
         let times = self.slow.iter().filter(|(from, to, _)| (*from..*to).contains(&at));
         let times = times.map(|(_, _, times)| u64::from(*times)).max().unwrap_or(1);
-        let nanos = TURN_NANOS + inputs * INPUT_NANOS + bytes / BYTES_A_NANO;
+        let nanos = TURN_NANOS + inputs * INPUT_NANOS + bytes / BYTES_PER_NANO;
         nanos.saturating_mul(times.max(1))
     }
 }
@@ -48,4 +48,4 @@ const TURN_NANOS: u64 = 2_000;
 /// CPU time per input, for one system call and the state machine's processing.
 const INPUT_NANOS: u64 = 1_000;
 /// Throughput of copying and masking data, in bytes per nanosecond.
-const BYTES_A_NANO: u64 = 4;
+const BYTES_PER_NANO: u64 = 4;

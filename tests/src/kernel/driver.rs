@@ -1,11 +1,11 @@
 //! The simulated driver, which connects one state machine to its simulated sockets.
 
 use super::SeatId;
-use super::clock::{Calendar, Clock};
+use super::clock::{Clock, WallClock};
 use super::net::{Datagram, DialOutcome, Dialling, Incoming, Socket};
 use super::rng::Rng;
 use super::turn::DriverTurn;
-use super::world::{Home, Outside};
+use super::world::{ProcessInstance, Shared};
 use crate::tls;
 use core::any::Any;
 use core::fmt::Debug;
@@ -25,10 +25,10 @@ pub(super) struct Driver<H: Host> {
 /// The driver's state, separate from the state machine so that a turn can borrow both.
 pub(super) struct Sockets<L> {
     pub(super) id: SeatId,
-    pub(super) home: Home,
+    pub(super) instance: ProcessInstance,
     pub(super) name: String,
     pub(super) clock: Clock,
-    pub(super) calendar: Calendar,
+    pub(super) wall_clock: WallClock,
     pub(super) rng: Rng,
     pub(super) conns: ConnMap<Conn>,
     pub(super) ids: ConnIds,
@@ -84,11 +84,11 @@ pub(super) enum Delivery {
     Resolved { ask: AskId, result: Result<Vec<SocketAddr>, Fault>, cause: u64 },
     Letter(Box<dyn Any>, u64),
     Datagram(Datagram),
-    Poke(ConnId),
+    Wake(ConnId),
 }
 
 /// The result of one driver turn.
-pub(super) struct Turned {
+pub(super) struct TurnResult {
     /// When the next turn is needed, if at all.
     pub(super) next: Option<Instant>,
     /// The inputs and bytes processed, which determine the turn's CPU time.
@@ -101,13 +101,13 @@ pub(super) trait AnyDriver {
     /// Gives the driver a UDP socket bound to `addr`.
     fn bind(&mut self, addr: SocketAddr);
     /// Replaces the driver's transport configuration with the result of `change`.
-    fn protect(&mut self, change: &mut dyn FnMut(Wires) -> Wires);
+    fn update_wires(&mut self, change: &mut dyn FnMut(Wires) -> Wires);
     /// Sets the RNG that the driver uses for TLS.
-    fn shake(&mut self, rng: Rng);
+    fn set_tls_rng(&mut self, rng: Rng);
     fn deliver(&mut self, delivery: Delivery);
-    fn turn(&mut self, now: Instant, out: &mut Outside) -> Turned;
+    fn turn(&mut self, now: Instant, out: &mut Shared) -> TurnResult;
     /// Closes all sockets after the state machine has finished.
-    fn end(&mut self, now: Instant, out: &mut Outside);
+    fn end(&mut self, now: Instant, out: &mut Shared);
     /// Discards all connections and pending inputs after the process has died.
     fn die(&mut self);
     fn connections(&self) -> usize;
@@ -124,17 +124,17 @@ impl<H: Host> Driver<H> {
     pub(super) fn new(
         host: H,
         id: SeatId,
-        home: Home,
+        instance: ProcessInstance,
         name: &str,
-        (clock, calendar): (Clock, Calendar),
+        (clock, wall_clock): (Clock, WallClock),
         rng: Rng,
     ) -> Self {
         let sockets = Sockets {
             id,
-            home,
+            instance,
             name: name.to_owned(),
             clock,
-            calendar,
+            wall_clock,
             rng,
             conns: ConnMap::new(),
             ids: ConnIds::new(Side::Accepted),
@@ -165,11 +165,11 @@ where
         self.sockets.bound = Some(addr);
     }
 
-    fn protect(&mut self, change: &mut dyn FnMut(Wires) -> Wires) {
+    fn update_wires(&mut self, change: &mut dyn FnMut(Wires) -> Wires) {
         self.sockets.wires = change(self.sockets.wires.clone());
     }
 
-    fn shake(&mut self, rng: Rng) {
+    fn set_tls_rng(&mut self, rng: Rng) {
         self.sockets.tls = Some(rng);
     }
 
@@ -199,17 +199,17 @@ where
                 sockets.inbox.push_back((Input::Letter(*letter), cause));
             }
             Delivery::Datagram(datagram) => sockets.receive(datagram),
-            Delivery::Poke(conn) => sockets.mark_ready(conn),
+            Delivery::Wake(conn) => sockets.mark_ready(conn),
         }
     }
 
-    fn turn(&mut self, now: Instant, out: &mut Outside) -> Turned {
+    fn turn(&mut self, now: Instant, out: &mut Shared) -> TurnResult {
         let sockets = &mut self.sockets;
         for conn in sockets.freed.drain(..) {
             sockets.ids.release(conn);
         }
         if let Some(rng) = &mut sockets.tls {
-            tls::surround(rng.long(), sockets.calendar.read(now));
+            tls::surround(rng.next_u64(), sockets.wall_clock.read(now));
         }
         let clock = sockets.clock;
         let mut turn = DriverTurn::new(now, sockets, out);
@@ -223,21 +223,21 @@ where
         let deadline = deadline.map(|at| clock.world(at).max(now));
         let deadline = deadline.into_iter().chain(sockets.handshakes.deadline()).min();
         let next = if more { Some(now) } else { deadline };
-        Turned { next, inputs, bytes }
+        TurnResult { next, inputs, bytes }
     }
 
-    fn end(&mut self, now: Instant, out: &mut Outside) {
+    fn end(&mut self, now: Instant, out: &mut Shared) {
         let (net, events) = (&mut out.net, &mut out.events);
         let cause = out.trace.turns();
         net.unlisten(self.sockets.id, None);
         for (_, conn) in self.sockets.conns.iter() {
             match conn.line {
                 Line::Dialling(dialling) => net.cancel(dialling),
-                Line::Open(socket) => net.let_go(now, socket, cause, events),
+                Line::Open(socket) => net.close_on_exit(now, socket, cause, events),
             }
         }
         for incoming in self.sockets.backlog.drain(..) {
-            net.turn_away(now, incoming.socket, cause, events);
+            net.reject(now, incoming.socket, cause, events);
         }
     }
 
@@ -250,10 +250,10 @@ where
     }
 
     fn connections(&self) -> usize {
-        let told = |held: &Conn| {
+        let is_reported = |held: &Conn| {
             held.channel.is_known() || matches!(held.channel.origin(), Origin::Dialled(_))
         };
-        self.sockets.conns.iter().filter(|(_, held)| told(held)).count()
+        self.sockets.conns.iter().filter(|(_, held)| is_reported(held)).count()
     }
 
     fn handshakes(&self) -> &PendingHandshakes {

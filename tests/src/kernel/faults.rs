@@ -1,6 +1,6 @@
 //! Translates the faults of a simulation case into schedules for each host and network path.
 
-use super::clock::{Calendar, Wrong};
+use super::clock::{ClockError, WallClock};
 use super::cpu::Cpu;
 use crate::case::{Answer, Case, Fault, Link, Member, Shape, Span, Traffic, Way};
 use core::cell::Cell;
@@ -19,26 +19,26 @@ pub(super) struct Plan {
 
 /// The faults planned for one connection attempt and the resulting TCP stream.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Fate {
+pub(super) struct ConnFaults {
     /// Index in the case of the fault that refuses or blackholes the attempt, if any.
     pub(super) refused: Option<usize>,
     pub(super) blackholed: Option<usize>,
     /// Faults on the data sent by the connecting side, sorted by byte offset.
-    pub(super) up: VecDeque<(u64, Hit)>,
+    pub(super) up: VecDeque<(u64, ByteFault)>,
     /// Faults on the data sent by the accepting side, sorted by byte offset.
-    pub(super) down: VecDeque<(u64, Hit)>,
+    pub(super) down: VecDeque<(u64, ByteFault)>,
 }
 
 /// A fault triggered at a byte offset of a stream, with its index in the case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Hit {
-    pub(super) of: usize,
-    pub(super) what: Blow,
+pub(super) struct ByteFault {
+    pub(super) fault_index: usize,
+    pub(super) what: StreamFault,
 }
 
 /// The effect of a fault on a TCP stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Blow {
+pub(super) enum StreamFault {
     Reset,
     /// Delays the stream for this long, or forever if `None`.
     Stall(Option<Duration>),
@@ -46,10 +46,10 @@ pub(super) enum Blow {
 
 /// A period in which a host's DNS lookups fail or return wrong results.
 #[derive(Clone, Debug)]
-pub(super) struct Lookups {
+pub(super) struct DnsFault {
     /// The fault's index in the case, and whether it has affected any lookup.
-    pub(super) of: usize,
-    pub(super) felt: Cell<bool>,
+    pub(super) fault_index: usize,
+    pub(super) triggered: Cell<bool>,
     pub(super) from: Instant,
     pub(super) to: Instant,
     pub(super) answer: Answer,
@@ -57,19 +57,19 @@ pub(super) struct Lookups {
 
 /// A period in which some network paths are partitioned or degraded.
 #[derive(Clone, Debug)]
-pub(super) struct Spell {
+pub(super) struct PathFault {
     /// The fault's index in the case, and whether it has affected any traffic.
-    pub(super) of: usize,
-    pub(super) felt: Cell<bool>,
+    pub(super) fault_index: usize,
+    pub(super) triggered: Cell<bool>,
     pub(super) from: Instant,
     pub(super) to: Instant,
-    pub(super) what: Change,
+    pub(super) what: PathEffect,
     both: bool,
 }
 
 /// The effect of a fault on a network path.
 #[derive(Clone, Debug)]
-pub(super) enum Change {
+pub(super) enum PathEffect {
     /// Drops the selected traffic. With `flaps`, the partition toggles at that interval, in
     /// nanoseconds.
     Cut {
@@ -129,64 +129,77 @@ impl Plan {
     }
 
     /// Returns a host's wall clock, with the periods in which it is wrong.
-    pub(super) fn calendar(&self, member: Member) -> Calendar {
+    pub(super) fn wall_clock(&self, member: Member) -> WallClock {
         let wrong = self.faults.iter().filter_map(|fault| {
             let Fault::WrongDate { who, at, lasts, by, back } = fault else { return None };
             let (from, to) = self.span(*at, *lasts);
             let by = i64::try_from(by.0.as_secs()).unwrap_or(i64::MAX);
             let ahead = if *back { -by } else { by };
-            self.shape.means(who, member).then_some(Wrong { from, to, ahead })
+            self.shape.means(who, member).then_some(ClockError { from, to, ahead })
         });
-        Calendar::new(wrong.collect())
+        WallClock::new(wrong.collect())
     }
 
-    pub(super) fn lookups(&self, member: Member) -> Vec<Lookups> {
-        let all = self.faults.iter().enumerate().filter_map(|(of, fault)| {
+    pub(super) fn dns_faults(&self, member: Member) -> Vec<DnsFault> {
+        let all = self.faults.iter().enumerate().filter_map(|(fault_index, fault)| {
             let Fault::Names { who, at, lasts, answer } = fault else { return None };
             let (from, to) = self.span(*at, *lasts);
-            let (felt, answer) = (Cell::new(false), *answer);
-            self.shape.means(who, member).then_some(Lookups { of, felt, from, to, answer })
+            let (triggered, answer) = (Cell::new(false), *answer);
+            self.shape.means(who, member).then_some(DnsFault {
+                fault_index,
+                triggered,
+                from,
+                to,
+                answer,
+            })
         });
         all.collect()
     }
 
     /// Returns the faults planned for a host's connection attempts, keyed by attempt number.
-    pub(super) fn fates(&self, member: Member) -> BTreeMap<u64, Fate> {
-        let mut fates: BTreeMap<u64, Fate> = BTreeMap::new();
-        for (of, fault) in self.faults.iter().enumerate() {
-            let Some((who, dial)) = byte_located(fault) else { continue };
+    pub(super) fn faults_by_dial(&self, member: Member) -> BTreeMap<u64, ConnFaults> {
+        let mut faults_by_dial: BTreeMap<u64, ConnFaults> = BTreeMap::new();
+        for (fault_index, fault) in self.faults.iter().enumerate() {
+            let Some((who, dial)) = targeted_dial(fault) else { continue };
             if !self.shape.means(who, member) {
                 continue;
             }
-            let fate = fates.entry(dial).or_default();
+            let conn_faults = faults_by_dial.entry(dial).or_default();
             if let Fault::Reset { way, byte, .. } = fault {
-                fate.add(*way, *byte, Hit { of, what: Blow::Reset });
+                conn_faults.add(*way, *byte, ByteFault { fault_index, what: StreamFault::Reset });
             } else if let Fault::Stall { way, byte, lasts, .. } = fault {
-                let what = Blow::Stall(lasts.map(|span| span.0));
-                fate.add(*way, *byte, Hit { of, what });
+                let what = StreamFault::Stall(lasts.map(|span| span.0));
+                conn_faults.add(*way, *byte, ByteFault { fault_index, what });
             } else if let Fault::Refuse { .. } = fault {
-                fate.refused = Some(of);
+                conn_faults.refused = Some(fault_index);
             } else {
-                fate.blackholed = Some(of);
+                conn_faults.blackholed = Some(fault_index);
             }
         }
-        fates
+        faults_by_dial
     }
 
     /// Returns all path faults. [`sides`](Self::sides) determines which hosts each one affects.
-    pub(super) fn spells(&self) -> Vec<Spell> {
-        let all = self.faults.iter().enumerate().filter_map(|(of, fault)| {
+    pub(super) fn path_faults(&self) -> Vec<PathFault> {
+        let all = self.faults.iter().enumerate().filter_map(|(fault_index, fault)| {
             let (at, lasts, both, what) =
                 if let Fault::Cut { both, only, at, lasts, flaps, .. } = fault {
                     let flaps = flaps.map(|span| span.as_nanos().max(1));
-                    (at, lasts, both, Change::Cut { only: *only, flaps })
+                    (at, lasts, both, PathEffect::Cut { only: *only, flaps })
                 } else if let Fault::Weather { both, at, lasts, link, .. } = fault {
-                    (at, lasts, both, Change::Weather(link.clone()))
+                    (at, lasts, both, PathEffect::Weather(link.clone()))
                 } else {
                     return None;
                 };
             let (from, to) = self.span(*at, *lasts);
-            Some(Spell { of, felt: Cell::new(false), from, to, what, both: *both })
+            Some(PathFault {
+                fault_index,
+                triggered: Cell::new(false),
+                from,
+                to,
+                what,
+                both: *both,
+            })
         });
         all.collect()
     }
@@ -204,8 +217,8 @@ impl Plan {
     }
 }
 
-impl Fate {
-    fn add(&mut self, way: Way, byte: u64, hit: Hit) {
+impl ConnFaults {
+    fn add(&mut self, way: Way, byte: u64, hit: ByteFault) {
         let hits = match way {
             Way::Up => &mut self.up,
             Way::Down => &mut self.down,
@@ -216,7 +229,7 @@ impl Fate {
 }
 
 /// Returns the host selector and attempt number if the fault targets one connection attempt.
-fn byte_located(fault: &Fault) -> Option<(&str, u64)> {
+fn targeted_dial(fault: &Fault) -> Option<(&str, u64)> {
     match fault {
         Fault::Reset { who, dial, .. }
         | Fault::Stall { who, dial, .. }
@@ -243,7 +256,7 @@ fn byte_located(fault: &Fault) -> Option<(&str, u64)> {
     }
 }
 
-impl Spell {
+impl PathFault {
     /// Returns whether this fault applies to traffic from one host to the other.
     pub(super) const fn concerns(&self, from: Sides, to: Sides) -> bool {
         (from.from && to.to) || (self.both && from.to && to.from)
@@ -255,13 +268,13 @@ impl Spell {
 
     /// Returns whether this fault drops traffic of type `what` at time `at`.
     pub(super) fn cuts(&self, at: Instant, what: Traffic) -> bool {
-        let Change::Cut { only, flaps } = &self.what else { return false };
+        let PathEffect::Cut { only, flaps } = &self.what else { return false };
         let concerned = *only == Traffic::All || *only == what;
         let since = at.as_nanos().saturating_sub(self.from.as_nanos());
         let cuts = concerned
             && self.is_on(at)
             && flaps.is_none_or(|flap| (since / flap).is_multiple_of(2));
-        self.felt.set(self.felt.get() || cuts);
+        self.triggered.set(self.triggered.get() || cuts);
         cuts
     }
 }

@@ -18,7 +18,7 @@ impl Rng {
         Self(mix(self.0 ^ mix(name.wrapping_add(STEP))))
     }
 
-    pub(super) const fn long(&mut self) -> u64 {
+    pub(super) const fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(STEP);
         mix(self.0)
     }
@@ -26,12 +26,12 @@ impl Rng {
     /// Derives a child stream by consuming exactly one number, so that the amount of randomness
     /// used for one packet does not affect the next packet.
     pub(super) const fn split(&mut self) -> Self {
-        Self(self.long())
+        Self(self.next_u64())
     }
 
     /// Returns a random number below `bound`, or 0 if `bound` is 0.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
-        let wide = u128::from(self.long()) * u128::from(bound);
+        let wide = u128::from(self.next_u64()) * u128::from(bound);
         u64::try_from(wide >> 64).expect("the high half of a 128-bit product fits 64 bits")
     }
 }

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Key {
     slot: u32,
-    turn: u32,
+    generation: u32,
 }
 
 /// A vector of values that reuses the slots of removed entries.
@@ -27,12 +27,12 @@ impl<T> Slab<T> {
         let place = &mut self.slots[index(slot)];
         place.0 = place.0.wrapping_add(1);
         place.1 = Some(value);
-        Key { slot, turn: place.0 }
+        Key { slot, generation: place.0 }
     }
 
     pub(super) fn remove(&mut self, key: Key) -> Option<T> {
-        let (turn, place) = self.slots.get_mut(index(key.slot))?;
-        let value = if *turn == key.turn { place.take() } else { None };
+        let (generation, place) = self.slots.get_mut(index(key.slot))?;
+        let value = if *generation == key.generation { place.take() } else { None };
         if value.is_some() {
             self.free.push(key.slot);
         }
@@ -40,13 +40,13 @@ impl<T> Slab<T> {
     }
 
     pub(super) fn get(&self, key: Key) -> Option<&T> {
-        let (turn, place) = self.slots.get(index(key.slot))?;
-        place.as_ref().filter(|_| *turn == key.turn)
+        let (generation, place) = self.slots.get(index(key.slot))?;
+        place.as_ref().filter(|_| *generation == key.generation)
     }
 
     pub(super) fn get_mut(&mut self, key: Key) -> Option<&mut T> {
-        let (turn, place) = self.slots.get_mut(index(key.slot))?;
-        place.as_mut().filter(|_| *turn == key.turn)
+        let (generation, place) = self.slots.get_mut(index(key.slot))?;
+        place.as_mut().filter(|_| *generation == key.generation)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -55,8 +55,8 @@ impl<T> Slab<T> {
 
     /// Iterates over all entries in slot order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Key, &T)> {
-        (0u32..).zip(&self.slots).filter_map(|(slot, (turn, place))| {
-            place.as_ref().map(|value| (Key { slot, turn: *turn }, value))
+        (0u32..).zip(&self.slots).filter_map(|(slot, (generation, place))| {
+            place.as_ref().map(|value| (Key { slot, generation: *generation }, value))
         })
     }
 }

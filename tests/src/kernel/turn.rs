@@ -4,7 +4,7 @@
 use super::driver::{Conn, Delivery, Line, Sockets};
 use super::net::{Datagram, Incoming, Read, Socket};
 use super::rng::Rng;
-use super::world::{Event, Outside};
+use super::world::{Event, Shared};
 use crate::draw::Draw as _;
 use bytes::{Bytes, BytesMut};
 use core::any::Any;
@@ -21,7 +21,7 @@ use pico_shell::wire::{self, Channel, Origin, Stop};
 pub(super) struct DriverTurn<'a, L> {
     pub(super) now: Instant,
     pub(super) sockets: &'a mut Sockets<L>,
-    pub(super) out: &'a mut Outside,
+    pub(super) out: &'a mut Shared,
     /// The turn number, which tags everything that this turn sends.
     pub(super) turn: u64,
     left: usize,
@@ -34,7 +34,7 @@ struct Stream<'a> {
     now: Instant,
     turn: u64,
     socket: Socket,
-    out: &'a mut Outside,
+    out: &'a mut Shared,
     /// RNG for occasional short reads. `None` for encrypted transports, which already split the
     /// input into their own records.
     rng: Option<&'a mut Rng>,
@@ -43,7 +43,7 @@ struct Stream<'a> {
 }
 
 impl<'a, L> DriverTurn<'a, L> {
-    pub(super) fn new(now: Instant, sockets: &'a mut Sockets<L>, out: &'a mut Outside) -> Self {
+    pub(super) fn new(now: Instant, sockets: &'a mut Sockets<L>, out: &'a mut Shared) -> Self {
         let turn = out.trace.begin(now, sockets.id);
         Self { now, sockets, out, turn, left: TURN_MAX, inputs: 0, bytes: 0 }
     }
@@ -59,7 +59,7 @@ where
     H::Letter: Debug + 'static,
 {
     fn next(&mut self, host: &H) -> Option<Input<H::Letter>> {
-        let wall = self.sockets.calendar.read(self.now);
+        let wall = self.sockets.wall_clock.read(self.now);
         if self.sockets.wall.replace(wall) != Some(wall) {
             return Some(Input::Wall(wall));
         }
@@ -103,7 +103,7 @@ where
                 self.out.net.unlisten(self.sockets.id, Some(port));
                 self.sockets.closing.push(port);
             }
-            Action::Datagram { to, bytes } => self.cast(to, bytes),
+            Action::Datagram { to, bytes } => self.send_datagram(to, bytes),
             Action::Letter { to, letter } => self.post(to, Box::new(letter)),
             Action::Note(note) => self.out.notes.push((self.now, self.sockets.id, note)),
             Action::Done => self.sockets.done = true,
@@ -150,12 +150,12 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         None
     }
 
-    fn cast(&mut self, to: SocketAddr, bytes: Bytes) {
+    fn send_datagram(&mut self, to: SocketAddr, bytes: Bytes) {
         let Some(from) = self.sockets.bound.filter(|_| bytes.len() <= DATAGRAM_MAX) else { return };
         let bytes = bytes.try_into_mut().unwrap_or_else(|shared| shared[..].into());
         let datagram = Datagram { from, to, bytes, cause: self.turn };
-        let Outside { net, events, .. } = &mut *self.out;
-        net.cast(self.now, self.sockets.home.process, datagram, events);
+        let Shared { net, events, .. } = &mut *self.out;
+        net.send_datagram(self.now, self.sockets.instance.process, datagram, events);
     }
 
     /// Returns the next input from any ready connection, in slightly randomized order.
@@ -245,7 +245,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     }
 
     fn lost(&mut self, conn: ConnId, fault: Fault) -> Option<(Input<L>, u64)> {
-        self.distrust(conn, None);
+        self.report_handshake(conn, None);
         let Conn { channel, cause, .. } = self.sockets.conns.get(conn)?;
         let (lost, cause) = (channel.lost(conn, fault), *cause);
         self.close(conn);
@@ -255,13 +255,13 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     /// Closes connections whose handshake has timed out.
     pub(super) fn drop_late_handshakes(&mut self) {
         while let Some(conn) = self.sockets.handshakes.late(self.now) {
-            self.distrust(conn, Some(Distrust::Late));
+            self.report_handshake(conn, Some(Distrust::Late));
             self.close(conn);
         }
     }
 
     /// Emits a rate-limited event if the connection's handshake failed.
-    fn distrust(&mut self, conn: ConnId, why: Option<Distrust>) {
+    fn report_handshake(&mut self, conn: ConnId, why: Option<Distrust>) {
         let Sockets { id, conns, handshakes, .. } = &mut *self.sockets;
         if let Some(held) = conns.get_mut(conn)
             && let Some(note) = handshakes.distrust(self.now, &mut held.channel, why)
@@ -278,8 +278,8 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     }
 
     fn dial(&mut self, conn: ConnId, to: SocketAddr, wire: host::Wire) {
-        let from = (self.sockets.home.process, (self.sockets.id, conn));
-        let Outside { net, events, .. } = &mut *self.out;
+        let from = (self.sockets.instance.process, (self.sockets.id, conn));
+        let Shared { net, events, .. } = &mut *self.out;
         let dialling = net.dial(self.now, from, to, self.turn, events);
         let wire = self.sockets.wires.dialled(wire);
         let held = Conn::new(Origin::Dialled(to), Line::Dialling(dialling), wire);
@@ -292,7 +292,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
             let result = Ok(vec![SocketAddr::new(ip, port)]);
             return self.sockets.inbox.push_back((Input::Resolved { ask, result }, self.turn));
         }
-        let process = self.sockets.home.process;
+        let process = self.sockets.instance.process;
         let found = self.out.net.resolve(self.now, process, host, &mut self.sockets.rng);
         let Some(ips) = found else { return };
         let all: Vec<SocketAddr> = ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
@@ -307,8 +307,8 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         let delay = self.sockets.rng.span(Duration::ZERO, LETTER_MAX);
         let last = self.sockets.posted.entry(to).or_default();
         *last = (self.now + delay).max(*last);
-        let (home, cause) = (self.sockets.home, self.turn);
-        self.out.events.add(*last, Event::Post { home, to, letter, cause });
+        let (instance, cause) = (self.sockets.instance, self.turn);
+        self.out.events.add(*last, Event::Post { instance, to, letter, cause });
     }
 }
 
@@ -329,7 +329,7 @@ impl wire::Socket for Stream<'_> {
     }
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
-        let Outside { net, events, .. } = &mut *self.out;
+        let Shared { net, events, .. } = &mut *self.out;
         match net.write(self.now, self.socket, outbox, self.turn, events) {
             Ok(0) => Err(Stop::Pending),
             Ok(count) => Ok(count),

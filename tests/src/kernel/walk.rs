@@ -13,9 +13,9 @@ use pico_core::server::Letter;
 
 /// Adapts the trace hash to [`core::hash::Hash`]. Every integer is hashed as 64 bits, so the result
 /// does not depend on the width of `usize`.
-struct Walk<'a>(&'a mut Hash);
+struct HashAdapter<'a>(&'a mut Hash);
 
-impl Hasher for Walk<'_> {
+impl Hasher for HashAdapter<'_> {
     fn finish(&self) -> u64 {
         self.0.sum()
     }
@@ -154,7 +154,7 @@ fn letter<L: Debug + 'static>(hash: &mut Hash, letter: &L) {
 
 fn add(hash: &mut Hash, kind: u64, value: impl core::hash::Hash) {
     hash.number(kind);
-    value.hash(&mut Walk(hash));
+    value.hash(&mut HashAdapter(hash));
 }
 
 fn address(hash: &mut Hash, address: &SocketAddr) {

@@ -2,7 +2,7 @@
 
 use super::clock::Clock;
 use super::cpu::Cpu;
-use super::driver::{AnyDriver, Delivery, Driver, Turned};
+use super::driver::{AnyDriver, Delivery, Driver, TurnResult};
 use super::events::Events;
 use super::faults::Plan;
 use super::net::{Datagram, DialOutcome, Dialling, Landed, Net, Socket};
@@ -30,11 +30,11 @@ pub struct World {
     now: Instant,
     seed: Seed,
     plan: Plan,
-    seats: Vec<Held>,
+    seats: Vec<Seat>,
     processes: Vec<Process>,
     members: BTreeMap<Member, ProcessId>,
     places: BTreeMap<(ProcessId, Address), SeatId>,
-    out: Outside,
+    out: Shared,
     handled: u64,
 }
 
@@ -49,7 +49,7 @@ pub struct Place {
 
 /// Identifies one instance of a process, from a start to the following exit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Home {
+pub(super) struct ProcessInstance {
     pub(super) process: ProcessId,
     life: u64,
 }
@@ -66,7 +66,7 @@ struct Process {
     seats: Vec<SeatId>,
 }
 
-struct Held {
+struct Seat {
     driver: Box<dyn AnyDriver>,
     process: ProcessId,
     alive: bool,
@@ -82,7 +82,7 @@ struct Held {
 }
 
 /// The simulation state shared by all drivers, which their turns modify.
-pub(super) struct Outside {
+pub(super) struct Shared {
     pub(super) net: Net,
     pub(super) events: Events<Event>,
     pub(super) trace: Trace,
@@ -97,21 +97,21 @@ pub(super) enum Event {
     /// A segment sent by this socket arrives at the peer.
     Arrive(Socket),
     /// This socket may have become writable or failed, so its driver is woken.
-    Poke(Socket),
+    Wake(Socket),
     /// This socket retransmits. Carries the time of the first transmission and the current timeout.
     Retry(Socket, Instant, Duration),
     GiveUp(Socket),
     /// This socket's keepalive timer fires. Carries the number of unanswered probes.
-    LookAfter(Socket, u32),
+    Keepalive(Socket, u32),
     /// A connection attempt retransmits its SYN.
     Dial(Dialling),
-    Knock(Dialling),
+    Syn(Dialling),
     Refuse(Dialling),
-    Answer(Dialling, Socket),
+    SynAck(Dialling, Socket),
     Deliver(SeatId, Delivery),
     Datagram(Datagram),
     Post {
-        home: Home,
+        instance: ProcessInstance,
         to: Address,
         letter: Box<dyn Any>,
         cause: u64,
@@ -132,7 +132,7 @@ impl World {
             processes: Vec::new(),
             members: BTreeMap::new(),
             places: BTreeMap::new(),
-            out: Outside { net, events: Events::new(), trace, notes: Vec::new() },
+            out: Shared { net, events: Events::new(), trace, notes: Vec::new() },
             handled: 0,
         }
     }
@@ -178,11 +178,11 @@ impl World {
         let seed = self.seed.fork(&process.member.name()).fork_at(name, life);
         let mut rng = Rng::new(seed.fork("driver").roll().long());
         let host = make(&seed.fork("machine"), clock.local(self.now));
-        let home = Home { process: place.process, life };
-        let clocks = (clock, self.plan.calendar(process.member));
-        let driver = Box::new(Driver::new(host, id, home, name, clocks, rng.split()));
+        let instance = ProcessInstance { process: place.process, life };
+        let clocks = (clock, self.plan.wall_clock(process.member));
+        let driver = Box::new(Driver::new(host, id, instance, name, clocks, rng.split()));
         self.places.insert((place.process, place.address), id);
-        self.seats.push(Held {
+        self.seats.push(Seat {
             driver,
             process: place.process,
             alive: true,
@@ -215,15 +215,15 @@ impl World {
     /// Gives a state machine's driver the cluster keys that encrypt traffic to other nodes.
     pub fn protect(&mut self, seat: SeatId, keys: &Ring, cluster: &str) {
         let seed = self.seed.fork_at("wires", seat.0 as u64);
-        self.seats[seat.0].driver.protect(&mut |_| Wires::of(keys, cluster, seed.clone()));
+        self.seats[seat.0].driver.update_wires(&mut |_| Wires::of(keys, cluster, seed.clone()));
     }
 
     /// Enables TLS in a state machine's driver. `change` adds TLS to its transport configuration.
     pub fn secure(&mut self, seat: SeatId, change: impl Fn(Wires) -> Wires) {
         let mut dice = self.seed.fork_at("tls", seat.0 as u64).roll();
         let driver = &mut self.seats[seat.0].driver;
-        driver.protect(&mut |wires| change(wires));
-        driver.shake(Rng::new(dice.long()));
+        driver.update_wires(&mut |wires| change(wires));
+        driver.set_tls_rng(Rng::new(dice.long()));
     }
 
     /// Sets the DNS records of a host name, replacing any previous addresses.
@@ -291,11 +291,14 @@ impl World {
             at_once = if at > self.now { 0 } else { at_once + 1 };
             assert!(at_once < 1_000_000, "busy loop: a million events at {at:?}");
             (since, within) = if at.since(since) > SECOND { (at, 0) } else { (since, within + 1) };
-            assert!(within < BUSIEST, "busy loop: {BUSIEST} events within a second at {at:?}");
+            assert!(
+                within < EVENT_RATE_MAX,
+                "busy loop: {EVENT_RATE_MAX} events within a second at {at:?}"
+            );
             self.now = at;
             if let Some((_, event)) = self.out.events.pop() {
                 self.handled += 1;
-                if self.happen(event) && enough(self) {
+                if self.handle_event(event) && enough(self) {
                     return true;
                 }
             }
@@ -318,9 +321,9 @@ impl World {
     }
 
     /// Processes one event. Returns whether the event was a driver turn.
-    fn happen(&mut self, event: Event) -> bool {
+    fn handle_event(&mut self, event: Event) -> bool {
         let now = self.now;
-        let Outside { net, events, .. } = &mut self.out;
+        let Shared { net, events, .. } = &mut self.out;
         match event {
             Event::Turn(id) => {
                 self.turn(id);
@@ -339,28 +342,28 @@ impl World {
             }
             Event::Arrive(socket) => match net.arrive(now, socket, events) {
                 Landed::Nothing => {}
-                Landed::Poke(id, conn) => self.deliver(id, Delivery::Poke(conn)),
-                Landed::Knock(id, incoming) => self.deliver(id, Delivery::Incoming(incoming)),
+                Landed::Wake(id, conn) => self.deliver(id, Delivery::Wake(conn)),
+                Landed::Accept(id, incoming) => self.deliver(id, Delivery::Incoming(incoming)),
             },
-            Event::Poke(socket) => {
+            Event::Wake(socket) => {
                 if let Some((id, conn)) = net.owner(socket) {
-                    self.deliver(id, Delivery::Poke(conn));
+                    self.deliver(id, Delivery::Wake(conn));
                 }
             }
             Event::Retry(socket, since, wait) => net.retry(now, (socket, since, wait), events),
-            Event::LookAfter(socket, asked) => net.look_after(now, (socket, asked), events),
+            Event::Keepalive(socket, asked) => net.check_keepalive(now, (socket, asked), events),
             Event::GiveUp(socket) => net.give_up(now, socket, events),
             Event::Dial(dialling) => {
                 let dialled = net.try_dial(now, dialling, events);
                 self.dialled(dialled);
             }
-            Event::Knock(dialling) => net.knock(now, dialling, events),
+            Event::Syn(dialling) => net.receive_syn(now, dialling, events),
             Event::Refuse(dialling) => {
                 let dialled = net.refuse(dialling);
                 self.dialled(dialled);
             }
-            Event::Answer(dialling, link) => {
-                let dialled = net.answer(now, dialling, link, events);
+            Event::SynAck(dialling, link) => {
+                let dialled = net.receive_syn_ack(now, dialling, link, events);
                 self.dialled(dialled);
             }
             Event::Deliver(id, delivery) => self.deliver(id, delivery),
@@ -369,9 +372,9 @@ impl World {
                     self.deliver(id, Delivery::Datagram(datagram));
                 }
             }
-            Event::Post { home, to, letter, cause } => {
-                if self.processes[home.process.0].life == home.life
-                    && let Some(id) = self.places.get(&(home.process, to))
+            Event::Post { instance, to, letter, cause } => {
+                if self.processes[instance.process.0].life == instance.life
+                    && let Some(id) = self.places.get(&(instance.process, to))
                 {
                     self.deliver(*id, Delivery::Letter(letter, cause));
                 }
@@ -386,7 +389,7 @@ impl World {
         if !held.alive {
             return;
         }
-        let Turned { next, inputs, bytes } = held.driver.turn(self.now, &mut self.out);
+        let TurnResult { next, inputs, bytes } = held.driver.turn(self.now, &mut self.out);
         let cost = self.processes[held.process.0].cpu.cost(self.now, inputs, bytes);
         held.busy = self.now + Duration::from_nanos(cost);
         if held.driver.is_done() {
@@ -459,7 +462,7 @@ impl Rng {
 /// Minimum scheduling latency for waking a thread.
 const WAKE: Duration = Duration::from_nanos(100);
 /// Limit on events per simulated second, above what the largest simulation needs.
-const BUSIEST: u64 = 20_000_000;
+const EVENT_RATE_MAX: u64 = 20_000_000;
 const SECOND: Duration = Duration::from_secs(1);
 /// Maximum initial reading of a monotonic clock, in nanoseconds.
 const OFFSET_NANOS: u64 = 1_000_000_000_000_000;

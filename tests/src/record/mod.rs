@@ -42,7 +42,7 @@ impl<H: Host> Recorder<H> {
         Self { machine, steps }
     }
 
-    fn tell(&self, step: Step<H::Letter>) {
+    fn record(&self, step: Step<H::Letter>) {
         // Ignore send errors: the receiver may have stopped recording.
         let _ = self.steps.send(step);
     }
@@ -61,20 +61,20 @@ where
             *wall = Wall::from_unix(0);
         }
         if let Input::Sent { conn, count } = input {
-            self.tell(Step::Wrote(conn, front(self.machine.outbox(conn), count)));
+            self.record(Step::Wrote(conn, front(self.machine.outbox(conn), count)));
         }
-        self.tell(Step::Input(now, copy_of_input(&input)));
+        self.record(Step::Input(now, copy_of_input(&input)));
         self.machine.handle(now, input);
     }
 
     fn tick(&mut self, now: Instant) {
-        self.tell(Step::Tick(now, self.machine.deadline()));
+        self.record(Step::Tick(now, self.machine.deadline()));
         self.machine.tick(now);
     }
 
     fn poll(&mut self) -> Option<Self::Action> {
         let action = self.machine.poll();
-        self.tell(Step::Polled(action.as_ref().map(copy_of_action)));
+        self.record(Step::Polled(action.as_ref().map(copy_of_action)));
         action
     }
 

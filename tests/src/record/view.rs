@@ -93,13 +93,13 @@ impl View<'_> {
                 self.event(&format!("{name} in"), &"accepted");
             }
             Input::Received { conn, bytes } => self.conn(*conn).read.extend_from_slice(bytes),
-            Input::Connected { conn, .. } => self.heard(*conn, &"connected"),
-            Input::Negotiated { conn, .. } => self.heard(*conn, &"negotiated"),
-            Input::Eof { conn } => self.heard(*conn, &"eof"),
-            Input::Truncated { conn } => self.heard(*conn, &"truncated"),
-            Input::Expiring { conn } => self.heard(*conn, &"expiring"),
+            Input::Connected { conn, .. } => self.input_event(*conn, &"connected"),
+            Input::Negotiated { conn, .. } => self.input_event(*conn, &"negotiated"),
+            Input::Eof { conn } => self.input_event(*conn, &"eof"),
+            Input::Truncated { conn } => self.input_event(*conn, &"truncated"),
+            Input::Expiring { conn } => self.input_event(*conn, &"expiring"),
             Input::Unreachable { conn, fault } | Input::Lost { conn, fault } => {
-                self.heard(*conn, fault);
+                self.input_event(*conn, fault);
             }
             Input::Sent { .. } | Input::Wall(_) => {}
             Input::Unlistened(port) => self.event("ports", &("closed", port)),
@@ -115,22 +115,22 @@ impl View<'_> {
                 let named = self.names.iter().find(|(address, _)| address == to);
                 let role = named.map_or("somebody", |(_, name)| name);
                 self.name(*conn, role, role == "server");
-                self.asked(*conn, "dial");
+                self.action_event(*conn, "dial");
             }
-            Action::Finish(conn) => self.asked(*conn, "finish"),
-            Action::Close(conn) => self.asked(*conn, "close"),
+            Action::Finish(conn) => self.action_event(*conn, "finish"),
+            Action::Close(conn) => self.action_event(*conn, "close"),
             Action::Write(_) | Action::Read(_) => {}
             Action::Resolve { host, port, .. } => self.event("look-ups", &(host, port)),
             Action::Unlisten(port) => self.event("ports", &("close", port)),
             Action::Letter { to, letter } => letter.spoken(&format!("to {to:?}"), self),
             Action::Datagram { to, bytes } => self.event("datagrams", &(to, bytes)),
-            Action::Note(note) => self.event("notes", &timeless(note)),
+            Action::Note(note) => self.event("notes", &normalize_note(note)),
             Action::Done => self.event("life", &"done"),
         }
     }
 
     /// Records an input event on a connection, after the bytes received before it.
-    fn heard(&mut self, conn: ConnId, what: &dyn Debug) {
+    fn input_event(&mut self, conn: ConnId, what: &dyn Debug) {
         self.read(conn);
         let lane = format!("{} in", self.conn(conn).name);
         self.event(&lane, &what);
@@ -138,7 +138,7 @@ impl View<'_> {
 
     /// Records an action on a connection. It gets its own event sequence, because bytes queued
     /// before the action may be written after it.
-    fn asked(&mut self, conn: ConnId, what: &str) {
+    fn action_event(&mut self, conn: ConnId, what: &str) {
         let lane = format!("{} asked", self.conn(conn).name);
         self.event(&lane, &what);
     }
@@ -184,7 +184,7 @@ impl View<'_> {
 
 /// Returns a copy of an event without its timing and location fields.
 #[expect(clippy::wildcard_enum_match_arm, reason = "few events contain times or addresses")]
-fn timeless(note: &Note) -> Note {
+fn normalize_note(note: &Note) -> Note {
     let mut note = note.clone();
     match &mut note {
         Note::Request(request) => {

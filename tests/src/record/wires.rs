@@ -47,10 +47,10 @@ pub(super) fn tunnel(lane: &str, bytes: &[u8], seen: &mut Seen) {
     let Some(end) = find(bytes, b"\r\n\r\n") else { return seen.bytes(lane, "head", bytes) };
     let (head, mut rest) = bytes.split_at(end + 4);
     seen.bytes(lane, "head", head);
-    let mut said = Vec::new();
+    let mut data = Vec::new();
     while let Some((header, payload, after)) = frame(rest) {
         match header.opcode {
-            OpCode::Data(_) => said.extend(payload),
+            OpCode::Data(_) => data.extend(payload),
             OpCode::Control(Control::Ping | Control::Pong) => {}
             OpCode::Control(_) => {
                 seen.event(lane, &(header.opcode, payload.escape_ascii().to_string()));
@@ -59,7 +59,7 @@ pub(super) fn tunnel(lane: &str, bytes: &[u8], seen: &mut Seen) {
         rest = after;
     }
     seen.bytes(lane, "no frame", rest);
-    let mut rest = &said[..];
+    let mut rest = &data[..];
     while let Some(CallFrame { kind, end, stream, payload, after }) = call_frame(rest) {
         let lane = format!("{lane} stream {stream}");
         match kind {

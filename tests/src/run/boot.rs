@@ -19,7 +19,7 @@ pub(super) const NAME: &str = "pico.test";
 
 /// The identity under which a process is started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Guise {
+pub(super) enum StartAs {
     /// The process uses its usual name.
     Own,
     /// The process uses a new name that has never been used.
@@ -49,20 +49,20 @@ impl Run {
         // Start nodes first, and services before their agents.
         for role in [Role::Node, Role::Balancer, Role::Service, Role::Agent, Role::Operator] {
             for member in hosts.iter().filter(|host| host.role == role) {
-                self.boot(*member, Guise::Own);
+                self.boot(*member, StartAs::Own);
             }
         }
     }
 
     /// Starts the process of a member that is not running.
-    pub(super) fn boot(&mut self, member: Member, guise: Guise) {
+    pub(super) fn boot(&mut self, member: Member, start_as: StartAs) {
         let number = self.cast.lives(member);
-        let name = match guise {
-            Guise::Own | Guise::Foreign => member.name(),
-            Guise::Renamed => format!("{}-{number}", member.name()),
-            Guise::Of(other) => other.name(),
+        let name = match start_as {
+            StartAs::Own | StartAs::Foreign => member.name(),
+            StartAs::Renamed => format!("{}-{number}", member.name()),
+            StartAs::Of(other) => other.name(),
         };
-        let foreign = guise == Guise::Foreign;
+        let foreign = start_as == StartAs::Foreign;
         let process = self.world.process(member);
         if number > 0 {
             self.world.revive(process);
@@ -103,7 +103,7 @@ impl Run {
         let seat = self.world.seat(place, name, |seed, now| {
             Agent::new(now, settings, seed.clone(), limits).expect("the agent settings are valid")
         });
-        self.trust(seat)
+        self.enable_tls_client(seat)
     }
 
     fn service_seat(
@@ -139,7 +139,7 @@ impl Run {
         let make =
             |_: &Seed, now| Balancer::new(Watch::new(now, born), backends, late).asking(wire);
         let seat = self.world.seat(place, name, make);
-        self.trust(seat);
+        self.enable_tls_client(seat);
         for (port, number) in [PORTS[0], PORTS[1]] {
             self.world.listen(SocketAddr::new(member.ip(), number), port, vec![seat]);
         }
@@ -152,14 +152,14 @@ impl Run {
         let admin = |node: &Member| SocketAddr::new(node.ip(), PORTS[2].1);
         let nodes: Vec<_> = nodes.map(|node| (admin(node), self.node_name(&node.name()))).collect();
         let born = self.world.now();
-        let until = Instant::ZERO + self.case.heal.0 + ASKS_AFTER;
+        let until = Instant::ZERO + self.case.heal.0 + OPERATOR_AFTER_HEAL;
         let place = Place { process, address: Address::Node };
         let (wire, token) = (self.wire(), self.operator_token());
         let seat = self.world.seat(place, name, |seed, now| {
             let watch = Watch::new(now, born);
-            Operator::new(watch, seed, (nodes, wire), ASKS_EVERY, until).showing(token)
+            Operator::new(watch, seed, (nodes, wire), OPERATOR_INTERVAL, until).showing(token)
         });
-        self.trust(seat)
+        self.enable_tls_client(seat)
     }
 
     /// Starts the clients, with the requests of the fault phase or, if `late`, those made after
@@ -191,7 +191,7 @@ impl Run {
             let seat = self
                 .world
                 .seat(place, &name, |seed, now| Client::new(Watch::new(now, born), seed, orders));
-            self.trust(seat);
+            self.enable_tls_client(seat);
             let (seats, foreign, told, ended) = (vec![seat], false, None, None);
             let life = Life { member, number, name, foreign, process, seats, born, told, ended };
             self.cast.begin(life);
@@ -203,12 +203,12 @@ impl Run {
         let shape = &self.case.shape;
         let usual = Limits::default();
         // The defaults allow minutes of inactivity, which is longer than simulated clients wait.
-        let patience = Duration::from_secs(30);
+        let timeout = Duration::from_secs(30);
         Arc::new(Limits {
-            response_timeout: patience,
-            body_timeout: patience,
-            stall_timeout: patience,
-            write_timeout: patience,
+            response_timeout: timeout,
+            body_timeout: timeout,
+            stall_timeout: timeout,
+            write_timeout: timeout,
             idle_timeout: Duration::from_mins(5),
             window_bytes: shape.window_bytes,
             outbox_bytes: shape.outbox_bytes,
@@ -218,7 +218,7 @@ impl Run {
 }
 
 /// The interval between the operator's requests, and how long they continue after the heal time.
-const ASKS_EVERY: Duration = Duration::from_millis(250);
-const ASKS_AFTER: Duration = Duration::from_mins(1);
+const OPERATOR_INTERVAL: Duration = Duration::from_millis(250);
+const OPERATOR_AFTER_HEAL: Duration = Duration::from_mins(1);
 /// The port on which services listen.
 pub(super) const SERVICE: u16 = 3000;

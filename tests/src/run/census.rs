@@ -54,7 +54,7 @@ pub struct Return {
 }
 
 /// The history of an agent's tunnels: the time of each change and the resulting set.
-type Stays = Vec<(Instant, Tunnels)>;
+type TunnelHistory = Vec<(Instant, Tunnels)>;
 
 impl Run {
     /// Returns the snapshot taken after the load ended, or a current one if it has not ended.
@@ -74,10 +74,10 @@ impl Run {
         };
         let agents = self.cast.of(Role::Agent).filter(|life| life.is_alive()).count();
         let nodes = nodes.into_iter().map(|life| (life.name.clone(), held(life))).collect();
-        Census { at: self.world.now(), agents, nodes, gossip: self.gossiped() }
+        Census { at: self.world.now(), agents, nodes, gossip: self.gossip_stats() }
     }
 
-    fn gossiped(&self) -> Option<Gossip> {
+    fn gossip_stats(&self) -> Option<Gossip> {
         let lives: Vec<_> = self.cast.of(Role::Node).filter(|life| !life.foreign).collect();
         let all: Vec<_> = lives.iter().filter_map(|life| self.gossip(life)).collect();
         if all.is_empty() {
@@ -116,15 +116,15 @@ impl Run {
                 back: 0,
                 last: None,
             };
-            for (agent, stays) in &agents {
+            for (agent, history) in &agents {
                 let lived = agent.ended.is_none_or(|ended| ended > at);
-                let before = stays.iter().take_while(|(when, _)| *when <= at).last();
+                let before = history.iter().take_while(|(when, _)| *when <= at).last();
                 let before = before.map(|(_, before)| before).filter(|_| lived);
                 let Some(before) = before.filter(|before| before.is_at(&life.name)) else {
                     continue;
                 };
                 of.agents += 1;
-                let mut after = stays
+                let mut after = history
                     .iter()
                     .filter(|(when, there)| *when > at && there.count() >= before.count());
                 if let Some((when, _)) = after.next() {
@@ -140,14 +140,17 @@ impl Run {
     }
 
     /// Returns the tunnel history of each agent instance.
-    fn agents_at(&self) -> Vec<(&Life, Stays)> {
-        let mut agents: BTreeMap<_, _> =
-            self.cast.of(Role::Agent).map(|life| (life.seats[0], (life, Stays::new()))).collect();
+    fn agents_at(&self) -> Vec<(&Life, TunnelHistory)> {
+        let mut agents: BTreeMap<_, _> = self
+            .cast
+            .of(Role::Agent)
+            .map(|life| (life.seats[0], (life, TunnelHistory::new())))
+            .collect();
         for (at, seat, note) in self.world.notes() {
-            let Some((_, stays)) = agents.get_mut(seat) else { continue };
-            let mut there = stays.last().map(|(_, there)| there.clone()).unwrap_or_default();
+            let Some((_, history)) = agents.get_mut(seat) else { continue };
+            let mut there = history.last().map(|(_, there)| there.clone()).unwrap_or_default();
             if there.hear(note) {
-                stays.push((*at, there));
+                history.push((*at, there));
             }
         }
         agents.into_values().collect()

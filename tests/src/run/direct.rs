@@ -1,7 +1,7 @@
 //! Schedules and injects process-level faults, such as crashes, restarts and shutdowns.
 
-use super::boot::Guise;
-use super::{LOOK, Run, at};
+use super::boot::StartAs;
+use super::{CHECK_INTERVAL, Run, at};
 use crate::case::{Case, Fault, Member, Role, Span};
 use crate::gossip;
 use core::time::Duration;
@@ -13,18 +13,18 @@ use std::sync::atomic::Ordering;
 
 /// The schedule of pending process-level actions.
 #[derive(Debug, Default)]
-pub(super) struct Agenda {
-    orders: BTreeMap<(Instant, usize), Errand>,
+pub(super) struct Schedule {
+    orders: BTreeMap<(Instant, usize), ScheduledAction>,
     added: usize,
     /// Indexes of the case's faults that have affected a running process.
-    befell: BTreeSet<usize>,
+    triggered: BTreeSet<usize>,
     /// Processes that are shutting down, each with the delay before its restart, if any.
     stopping: Vec<(Member, Option<Span>)>,
 }
 
 /// A scheduled action on one member, with the index of the fault that it starts, if any.
 #[derive(Clone, Copy, Debug)]
-struct Errand {
+struct ScheduledAction {
     member: Member,
     order: Order,
     of: Option<usize>,
@@ -46,7 +46,7 @@ enum Order {
         renamed: bool,
     },
     /// Crash the node and restart it under another identity.
-    Pose(Guise),
+    RestartAs(StartAs),
     /// Crash the node and restart it under its own identity.
     Resume,
     /// Add this many endpoints to a gossip-only node.
@@ -58,14 +58,14 @@ enum Order {
         back: Option<Span>,
     },
     /// Give the agent a new token.
-    Permit,
+    IssueToken,
 }
 
-impl Agenda {
+impl Schedule {
     /// Builds the schedule from the faults of `case`. Clients and operators are not part of the
     /// deployment, so faults on a group of hosts skip them.
     pub(super) fn of(case: &Case) -> Self {
-        let mut agenda = Self::default();
+        let mut schedule = Self::default();
         let hosts = case.shape.hosts();
         for (of, fault) in case.faults.iter().enumerate() {
             let begins = Some(of);
@@ -76,8 +76,13 @@ impl Agenda {
                     // Restart a node that exited over the duplicate node ID once the duplicate is
                     // gone.
                     let over = at(*from) + lasts.0 + Duration::from_secs(1);
-                    agenda.add(over.min(at(case.heal)), of, Order::Start { renamed: false }, None);
-                    (who, Order::Pose(Guise::Of(of)))
+                    schedule.add(
+                        over.min(at(case.heal)),
+                        of,
+                        Order::Start { renamed: false },
+                        None,
+                    );
+                    (who, Order::RestartAs(StartAs::Of(of)))
                 }
                 Fault::Turnover { who, at: from, lasts, every } => {
                     let until = (at(*from) + lasts.0).min(at(case.heal));
@@ -85,12 +90,12 @@ impl Agenda {
                     let mut hosts = hosts.copied().cycle();
                     let mut when = at(*from);
                     while let Some(host) = hosts.next().filter(|_| when < until) {
-                        agenda.add(when, host, Order::Pose(Guise::Renamed), begins);
+                        schedule.add(when, host, Order::RestartAs(StartAs::Renamed), begins);
                         when = when + every.0.max(Duration::from_millis(1));
                     }
                     continue;
                 }
-                Fault::Recycled { who, .. } => (who, Order::Pose(Guise::Foreign)),
+                Fault::Recycled { who, .. } => (who, Order::RestartAs(StartAs::Foreign)),
                 Fault::Renewal { who, .. } => (who, Order::Renew),
                 Fault::Churn { who, endpoints, .. } => (who, Order::Burst(*endpoints)),
                 Fault::Crash { who, back, renamed, .. } => {
@@ -117,19 +122,19 @@ impl Agenda {
             let meant = hosts.iter().copied().filter(|host| !outside.contains(&host.role));
             for (nth, member) in meant.filter(|host| case.shape.means(who, *host)).enumerate() {
                 let from = at(fault.last_at(nth + 1).unwrap_or_default());
-                agenda.add(from, member, order, begins);
-                if matches!(order, Order::Pose(_)) {
+                schedule.add(from, member, order, begins);
+                if matches!(order, Order::RestartAs(_)) {
                     let over = from + fault.lasts().unwrap_or_default().0;
-                    agenda.add(over.min(at(case.heal)), member, Order::Resume, None);
+                    schedule.add(over.min(at(case.heal)), member, Order::Resume, None);
                 }
             }
         }
-        agenda
+        schedule
     }
 
     fn add(&mut self, when: Instant, member: Member, order: Order, of: Option<usize>) {
         self.added += 1;
-        self.orders.insert((when, self.added), Errand { member, order, of });
+        self.orders.insert((when, self.added), ScheduledAction { member, order, of });
     }
 
     fn next_at(&self) -> Option<Instant> {
@@ -142,36 +147,36 @@ impl Run {
     pub(super) fn until(&mut self, end: Span) {
         let end = at(end);
         while self.broken.is_none() && self.world.now() < end {
-            let next = self.agenda.next_at().unwrap_or(end);
-            let pause = (self.world.now() + LOOK).min(end).min(next);
+            let next = self.schedule.next_at().unwrap_or(end);
+            let pause = (self.world.now() + CHECK_INTERVAL).min(end).min(next);
             self.world.run(pause, |_| false);
             super::SIMULATED.store(pause.as_nanos(), Ordering::Relaxed);
             self.churn();
             self.renew_tokens();
             self.intrude();
-            self.bury();
-            while self.agenda.next_at().is_some_and(|at| at <= self.world.now()) {
-                let (_, errand) =
-                    self.agenda.orders.pop_first().expect("the schedule has a due action");
+            self.reap();
+            while self.schedule.next_at().is_some_and(|at| at <= self.world.now()) {
+                let (_, action) =
+                    self.schedule.orders.pop_first().expect("the schedule has a due action");
                 // A fault has no effect on a process that has already exited.
-                let there = self.cast.now(errand.member).is_some();
-                self.agenda.befell.extend(errand.of.filter(|_| there));
-                self.carry_out(errand.member, errand.order);
+                let there = self.cast.now(action.member).is_some();
+                self.schedule.triggered.extend(action.of.filter(|_| there));
+                self.execute(action.member, action.order);
             }
-            self.look();
+            self.check_invariants();
         }
     }
 
     /// Runs the simulation for `span`, or until an invariant is violated.
-    pub(super) fn go_on(&mut self, span: Duration) {
+    pub(super) fn advance(&mut self, span: Duration) {
         let now = self.world.now().since(Instant::ZERO);
         self.until(Span(now + span));
     }
 
     /// Returns the indexes of the case's faults that have had an effect so far.
     pub fn befell(&self) -> BTreeSet<usize> {
-        let mut befell = self.world.net().felt();
-        befell.extend(&self.agenda.befell);
+        let mut triggered = self.world.net().felt();
+        triggered.extend(&self.schedule.triggered);
         let all = || Role::ALL.into_iter().flat_map(|role| self.cast.of(role));
         for (of, fault) in self.case.faults.iter().enumerate() {
             let felt = match fault {
@@ -208,21 +213,21 @@ impl Run {
                 | Fault::Blackhole { .. }
                 | Fault::Names { .. } => false,
             };
-            befell.extend(felt.then_some(of));
+            triggered.extend(felt.then_some(of));
         }
-        befell
+        triggered
     }
 
     /// Ends the fault phase: performs pending restarts and token grants now, and drops all other
     /// scheduled actions.
     pub(super) fn heal(&mut self) {
-        let orders = core::mem::take(&mut self.agenda.orders);
-        for Errand { member, order, .. } in orders.into_values() {
-            if matches!(order, Order::Start { .. } | Order::Permit) {
-                self.carry_out(member, order);
+        let orders = core::mem::take(&mut self.schedule.orders);
+        for ScheduledAction { member, order, .. } in orders.into_values() {
+            if matches!(order, Order::Start { .. } | Order::IssueToken) {
+                self.execute(member, order);
             }
         }
-        for (_, back) in &mut self.agenda.stopping {
+        for (_, back) in &mut self.schedule.stopping {
             *back = back.map(|_| Span::default());
         }
     }
@@ -234,53 +239,56 @@ impl Run {
         alive.into_iter().filter(can).for_each(|member| self.stop(member, None));
     }
 
-    fn carry_out(&mut self, member: Member, order: Order) {
+    fn execute(&mut self, member: Member, order: Order) {
         let now = self.world.now();
         match order {
             Order::Crash { back, renamed } => {
                 let Some(life) = self.cast.now_mut(member) else { return };
                 life.ended = Some(now);
                 self.world.crash(life.process);
-                self.come_back(member, back, renamed);
+                self.schedule_restart(member, back, renamed);
             }
             Order::PowerOff { back } => {
                 let Some(life) = self.cast.now_mut(member) else { return };
                 life.ended = Some(now);
                 self.world.power_off(life.process);
-                self.come_back(member, back, false);
+                self.schedule_restart(member, back, false);
             }
             Order::Stop { back } => self.stop(member, back),
             Order::Start { renamed } => {
                 if self.cast.now(member).is_none() {
-                    self.boot(member, if renamed { Guise::Renamed } else { Guise::Own });
+                    self.boot(member, if renamed { StartAs::Renamed } else { StartAs::Own });
                 }
             }
-            Order::Pose(guise) if member.role == Role::Node => self.start_anew(member, guise),
-            Order::Resume if member.role == Role::Node => self.start_anew(member, Guise::Own),
+            Order::RestartAs(start_as) if member.role == Role::Node => {
+                self.restart_as(member, start_as);
+            }
+            Order::Resume if member.role == Role::Node => self.restart_as(member, StartAs::Own),
             Order::Burst(endpoints) => self.burst(member, endpoints),
             Order::Renew => self.renew(member),
             Order::Revoke { back } => {
                 if member.role == Role::Agent && self.revoke(member, back) {
-                    let until = self.ended.last().expect("the revocation was just recorded").until;
-                    self.agenda.add(until, member, Order::Permit, None);
+                    let until =
+                        self.revocations.last().expect("the revocation was just recorded").until;
+                    self.schedule.add(until, member, Order::IssueToken, None);
                 }
             }
-            Order::Permit => self.permit(member),
-            Order::Pose(_) | Order::Resume => {}
+            Order::IssueToken => self.issue_token(member),
+            Order::RestartAs(_) | Order::Resume => {}
         }
     }
 
     /// Crashes a process if it is running, and restarts it under the given identity.
-    fn start_anew(&mut self, member: Member, guise: Guise) {
-        self.carry_out(member, Order::Crash { back: None, renamed: false });
-        self.boot(member, guise);
+    fn restart_as(&mut self, member: Member, start_as: StartAs) {
+        self.execute(member, Order::Crash { back: None, renamed: false });
+        self.boot(member, start_as);
     }
 
-    fn come_back(&mut self, member: Member, back: Option<Span>, renamed: bool) {
-        self.agenda.stopping.retain(|(stopping, _)| *stopping != member);
+    fn schedule_restart(&mut self, member: Member, back: Option<Span>, renamed: bool) {
+        self.schedule.stopping.retain(|(stopping, _)| *stopping != member);
         if let Some(back) = back {
             let at = self.world.now() + back.0;
-            self.agenda.add(at, member, Order::Start { renamed }, None);
+            self.schedule.add(at, member, Order::Start { renamed }, None);
         }
     }
 
@@ -300,44 +308,44 @@ impl Run {
             Role::Node => self.world.tell::<Letter>(seat, Letter::Drain),
             Role::Agent => self.world.tell(seat, agent::Letter::Drain),
             Role::Service | Role::Balancer | Role::Client | Role::Operator => {
-                return self.carry_out(member, Order::Crash { back, renamed: false });
+                return self.execute(member, Order::Crash { back, renamed: false });
             }
         }
-        self.agenda.stopping.push((member, back));
+        self.schedule.stopping.push((member, back));
     }
 
     /// Terminates processes whose state machines have all finished, whether after a requested
     /// shutdown or on their own.
-    fn bury(&mut self) {
-        let stopping = core::mem::take(&mut self.agenda.stopping);
+    fn reap(&mut self) {
+        let stopping = core::mem::take(&mut self.schedule.stopping);
         for (member, back) in stopping {
             let done = self
                 .cast
                 .now(member)
                 .is_none_or(|life| life.seats.iter().all(|seat| self.world.is_done(*seat)));
             if !done {
-                self.agenda.stopping.push((member, back));
+                self.schedule.stopping.push((member, back));
                 continue;
             }
             let now = self.world.now();
             if let Some(life) = self.cast.now_mut(member) {
                 life.ended = Some(now);
                 self.world.crash(life.process);
-                self.come_back(member, back, false);
+                self.schedule_restart(member, back, false);
             }
         }
-        self.bury_namesakes();
+        self.reap_unrequested();
     }
 
     /// Terminates nodes that finished without a shutdown request, as after a duplicate node ID.
-    fn bury_namesakes(&mut self) {
+    fn reap_unrequested(&mut self) {
         let nodes = self.cast.alive().filter(|life| life.member.role == Role::Node);
         let done = |life: &&super::Life| {
             life.told.is_none() && life.seats.iter().all(|seat| self.world.is_done(*seat))
         };
         let done: Vec<Member> = nodes.filter(done).map(|life| life.member).collect();
         for member in done {
-            self.carry_out(member, Order::Crash { back: None, renamed: false });
+            self.execute(member, Order::Crash { back: None, renamed: false });
         }
     }
 }

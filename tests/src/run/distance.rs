@@ -61,35 +61,35 @@ pub struct Carried {
 impl Distance {
     /// Measures the bytes delivered during `lasts`, after the stream has reached full speed.
     pub fn carries(&self, lasts: Duration) -> Carried {
-        Carried { alone: self.arrive(true, lasts), through: self.arrive(false, lasts) }
+        Carried { alone: self.measure(true, lasts), through: self.measure(false, lasts) }
     }
 
-    fn arrive(&self, alone: bool, lasts: Duration) -> u64 {
+    fn measure(&self, alone: bool, lasts: Duration) -> u64 {
         let mut run = Run::new(self.case(), Trace::default());
         let last = Member { role: Role::Node, at: run.case.shape.nodes - 1 };
         run.world.name(NAME, vec![last.ip()]);
         run.warm_up();
         let member = Member { role: Role::Service, at: FAR };
-        let door = SocketAddr::new(member.ip(), SERVICE);
-        let service = run.take_seat(member, End::new(ANSWER, self.talks == Talks::Service));
-        run.world.listen(door, Port::Proxy, vec![service]);
+        let service_addr = SocketAddr::new(member.ip(), SERVICE);
+        let service = run.add_end(member, End::new(ANSWER, self.talks == Talks::Service));
+        run.world.listen(service_addr, Port::Proxy, vec![service]);
         let node = Member { role: Role::Node, at: 0 };
-        let to = if alone { door } else { SocketAddr::new(node.ip(), PORTS[0].1) };
+        let to = if alone { service_addr } else { SocketAddr::new(node.ip(), PORTS[0].1) };
         let request = match self.talks {
             Talks::Client => UPLOAD,
             Talks::Service => DOWNLOAD,
         };
         let end = End::new(request, self.talks == Talks::Client).dialling(to);
-        let client = run.take_seat(Member { role: Role::Client, at: 0 }, end);
-        let hears = match self.talks {
+        let client = run.add_end(Member { role: Role::Client, at: 0 }, end);
+        let receiver = match self.talks {
             Talks::Client => service,
             Talks::Service => client,
         };
-        let heard = |run: &Run| run.world.host::<End>(hears).heard;
-        run.go_on_without_judges(if alone { SETTLE_ALONE } else { SETTLE });
-        let before = heard(&run);
-        run.go_on_without_judges(lasts);
-        heard(&run) - before
+        let received = |run: &Run| run.world.host::<End>(receiver).received;
+        run.advance_unchecked(if alone { SETTLE_ALONE } else { SETTLE });
+        let before = received(&run);
+        run.advance_unchecked(lasts);
+        received(&run) - before
     }
 
     /// Builds the case. Agent 1 and service 1 (serving endpoint 1) and node 1 are in the zone
@@ -117,13 +117,13 @@ impl Distance {
 }
 
 impl Run {
-    fn take_seat(&mut self, member: Member, end: End) -> SeatId {
+    fn add_end(&mut self, member: Member, end: End) -> SeatId {
         let process = self.world.process(member);
         let place = Place { process, address: Address::Node };
         self.world.seat(place, &format!("{}'s end", member.name()), |_, _| end)
     }
 
-    fn go_on_without_judges(&mut self, lasts: Duration) {
+    fn advance_unchecked(&mut self, lasts: Duration) {
         let until = self.world.now() + lasts;
         self.world.run(until, |_| false);
     }
@@ -136,14 +136,14 @@ struct End {
     talks: bool,
     conns: ConnMap<(Outbox, Interest)>,
     /// Total bytes received on all connections.
-    heard: u64,
+    received: u64,
     actions: VecDeque<Action<()>>,
 }
 
 impl End {
     fn new(head: &'static [u8], talks: bool) -> Self {
         let (conns, actions) = (ConnMap::default(), VecDeque::new());
-        Self { head, talks, conns, heard: 0, actions }
+        Self { head, talks, conns, received: 0, actions }
     }
 
     fn dialling(mut self, to: SocketAddr) -> Self {
@@ -161,11 +161,11 @@ impl End {
     }
 
     fn talk(&mut self, conn: ConnId) {
-        let Some((outbox, told)) = self.conns.get_mut(conn) else { return };
+        let Some((outbox, interest)) = self.conns.get_mut(conn) else { return };
         while self.talks && outbox.len() < AHEAD {
             outbox.push(BytesMut::zeroed(PIECE));
         }
-        told.tell(conn, Some(outbox), ROOM, &mut self.actions);
+        interest.tell(conn, Some(outbox), ROOM, &mut self.actions);
     }
 }
 
@@ -180,8 +180,8 @@ impl Machine for End {
             }
             Input::Connected { conn, .. } => self.begin(conn),
             Input::Received { conn, bytes } => {
-                let is_first = self.heard == 0;
-                self.heard += bytes.len() as u64;
+                let is_first = self.received == 0;
+                self.received += bytes.len() as u64;
                 // A sending service responds to the first bytes. A receiving service never
                 // responds, because the request does not end.
                 if is_first && self.talks {

@@ -42,10 +42,11 @@ impl Run {
         for (who, how) in all {
             let lives = self.cast.of(Role::Node).filter(|life| life.is_alive());
             let meant = lives.filter(|life| self.case.shape.means(&who, life.member));
-            let doors: Vec<SocketAddr> = meant.map(|life| nodes::door(life.member)).collect();
-            for door in doors {
-                for _ in 0..EACH {
-                    if let Some((from, to, bytes)) = self.forge(how, door) {
+            let targets: Vec<SocketAddr> =
+                meant.map(|life| nodes::gossip_addr(life.member)).collect();
+            for gossip_addr in targets {
+                for _ in 0..DATAGRAMS_PER_STEP {
+                    if let Some((from, to, bytes)) = self.forge(how, gossip_addr) {
                         self.intruder.sent += 1;
                         self.world.inject(from, to, &bytes);
                     }
@@ -58,21 +59,21 @@ impl Run {
     ///
     /// It forges only datagrams that a cluster without keys can recognize as invalid. A cluster
     /// with keys also rejects well-formed forgeries that use its name.
-    fn forge(&mut self, how: Intrusion, door: SocketAddr) -> Option<Forged> {
+    fn forge(&mut self, how: Intrusion, gossip_addr: SocketAddr) -> Option<Forged> {
         let dice = &mut self.intruder.dice;
-        let heard = self.world.net().overheard();
-        if heard.is_empty() {
+        let captured = self.world.net().overheard();
+        if captured.is_empty() {
             return None;
         }
-        let said = dice.pick(heard);
+        let sample = dice.pick(captured);
         Some(match how {
             Intrusion::Replay => {
                 // Half of the replays go to this node instead of the original recipient.
-                let to = if dice.chance(1, 2) { door } else { said.to };
-                (said.from, to, said.bytes.to_vec())
+                let to = if dice.chance(1, 2) { gossip_addr } else { sample.to };
+                (sample.from, to, sample.bytes.to_vec())
             }
             Intrusion::Garbage => {
-                let mut bytes = said.bytes.to_vec();
+                let mut bytes = sample.bytes.to_vec();
                 if dice.chance(1, 2) {
                     bytes.truncate(dice.index(ENVELOPE));
                 } else {
@@ -81,35 +82,35 @@ impl Run {
                     // message.
                     bytes.iter_mut().take(1).for_each(|first| *first |= 0x80);
                 }
-                (said.from, door, bytes)
+                (sample.from, gossip_addr, bytes)
             }
             Intrusion::Stranger => {
-                let (envelope, _) = open(&said.bytes).ok()?;
-                let rest = said.bytes.get(envelope_bytes(&envelope)..)?;
+                let (envelope, _) = open(&sample.bytes).ok()?;
+                let rest = sample.bytes.get(envelope_bytes(&envelope)..)?;
                 let envelope = Envelope { cluster: "strangers", ..envelope };
                 let mut bytes = BytesMut::new();
                 envelope.put(&mut bytes);
                 bytes.extend_from_slice(rest);
-                (said.from, door, bytes.to_vec())
+                (sample.from, gossip_addr, bytes.to_vec())
             }
             Intrusion::Mirror => {
-                let own = heard.iter().find(|said| said.from == door)?;
-                (said.from, door, own.bytes.to_vec())
+                let own = captured.iter().find(|sample| sample.from == gossip_addr)?;
+                (sample.from, gossip_addr, own.bytes.to_vec())
             }
             Intrusion::Future => {
-                let mut bytes = said.bytes.to_vec();
+                let mut bytes = sample.bytes.to_vec();
                 if dice.chance(1, 2) {
                     // Use an unknown protocol version.
                     bytes.iter_mut().take(1).for_each(|version| *version = 2);
                 } else {
                     // Replace all messages with one of an unknown type.
-                    let (envelope, _) = open(&said.bytes).ok()?;
+                    let (envelope, _) = open(&sample.bytes).ok()?;
                     bytes.truncate(envelope_bytes(&envelope));
                     let len = dice.index(60);
                     bytes.extend([99, u8::try_from(len).expect("the length is below 60")]);
                     bytes.extend((0..len).map(|_| byte(dice)));
                 }
-                (said.from, door, bytes)
+                (sample.from, gossip_addr, bytes)
             }
         })
     }
@@ -127,6 +128,6 @@ fn envelope_bytes(envelope: &Envelope<'_>) -> usize {
 }
 
 /// Number of forged datagrams sent to each node per simulation step.
-const EACH: usize = 4;
+const DATAGRAMS_PER_STEP: usize = 4;
 /// A length in bytes that is shorter than any valid envelope.
 const ENVELOPE: usize = 10;

@@ -34,7 +34,7 @@ use crate::check::{self, Broken, Judge};
 use crate::gossip::Peer;
 use crate::kernel::{SeatId, Trace, World};
 use core::time::Duration;
-use direct::Agenda;
+use direct::Schedule;
 use intrude::Intruder;
 use pico_core::agent::Agent;
 use pico_core::gossip;
@@ -58,19 +58,19 @@ pub struct Run {
     pub work: Workload,
     /// The current phase of the run.
     pub moment: Moment,
-    agenda: Agenda,
+    schedule: Schedule,
     intruder: Intruder,
     /// The TLS configuration of each node's ports, if the case uses TLS.
-    shown: BTreeMap<Member, Vec<Arc<TlsPort>>>,
+    tls_ports: BTreeMap<Member, Vec<Arc<TlsPort>>>,
     /// When the agents' tokens are next renewed.
     tokens_due: Instant,
     /// The token revocations so far.
-    ended: Vec<Ended>,
+    revocations: Vec<Ended>,
     /// Number of endpoint changes processed for gossip-only nodes.
     churned: u64,
     /// The cluster snapshot taken after the load ended.
     census: Option<Census>,
-    judges: Vec<Box<dyn Judge>>,
+    checkers: Vec<Box<dyn Judge>>,
     broken: Option<Broken>,
 }
 
@@ -106,14 +106,14 @@ impl Run {
             cast: Cast::default(),
             work,
             moment: Moment::Chaos,
-            agenda: Agenda::of(&case),
+            schedule: Schedule::of(&case),
             intruder: Intruder::new(&seed),
-            shown: BTreeMap::new(),
+            tls_ports: BTreeMap::new(),
             tokens_due: Instant::ZERO,
-            ended: Vec::new(),
+            revocations: Vec::new(),
             churned: 0,
             census: None,
-            judges: check::judges(),
+            checkers: check::judges(),
             broken: None,
             case,
         };
@@ -173,23 +173,23 @@ impl Run {
         self.until_clients_are_done();
         // Detecting a half-open tunnel takes two heartbeats, and a half-open client the idle
         // timeout.
-        let peace = PEACE + check::gossipers::bound(self);
-        self.go_on(if self.case.shape.gossip_only { peace } else { REST });
+        let stable_period = STABLE_PERIOD + check::gossipers::bound(self);
+        self.advance(if self.case.shape.gossip_only { stable_period } else { REST });
         // A process detects undeliverable data only when TCP retransmission times out, so wait for
         // it.
-        let latest = self.world.now() + UNHEARD;
+        let latest = self.world.now() + RETRANSMIT_MAX;
         while self.broken.is_none() && self.world.net().sends_in_vain() && self.world.now() < latest
         {
-            self.go_on(RECOVERY);
+            self.advance(RECOVERY);
         }
         self.moment = Moment::Rest;
         self.census = Some(self.count());
-        self.look();
+        self.check_invariants();
         self.moment = Moment::Stopping;
         self.stop_all();
-        self.go_on(self.case.shape.drain_delay.0 + self.case.shape.grace_period.0 + AFTER);
+        self.advance(self.case.shape.drain_delay.0 + self.case.shape.grace_period.0 + DRAIN_SLACK);
         self.moment = Moment::Over;
-        self.look();
+        self.check_invariants();
     }
 
     /// Runs the simulation until the clients are due to start.
@@ -211,7 +211,7 @@ impl Run {
     }
 
     /// Returns the number of finished requests.
-    fn ended(&self) -> usize {
+    fn finished_requests(&self) -> usize {
         let clients = self.cast.of(Role::Client).flat_map(|life| &life.seats);
         clients.map(|seat| self.world.host::<Client>(*seat).records().len()).sum()
     }
@@ -219,13 +219,13 @@ impl Run {
     /// Runs until the clients finish, or until no request has finished for the case's `patience`.
     /// If all nodes are down, each request takes minutes to fail.
     fn until_clients_are_done(&mut self) {
-        let mut moved = (self.world.now(), self.ended());
+        let mut moved = (self.world.now(), self.finished_requests());
         while self.broken.is_none()
             && !self.clients_are_done()
             && self.world.now() < moved.0 + self.case.patience.0
         {
-            self.go_on(LOOK);
-            let ended = self.ended();
+            self.advance(CHECK_INTERVAL);
+            let ended = self.finished_requests();
             if ended > moved.1 {
                 moved = (self.world.now(), ended);
             }
@@ -278,7 +278,7 @@ impl Run {
 
     /// Returns the token revocations so far.
     pub fn ended_tokens(&self) -> &[Ended] {
-        &self.ended
+        &self.revocations
     }
 
     /// Returns the number of datagrams that the intruder has sent.
@@ -287,13 +287,13 @@ impl Run {
     }
 
     /// Runs the invariant checkers and stores the first violation.
-    fn look(&mut self) {
+    fn check_invariants(&mut self) {
         if self.broken.is_some() {
             return;
         }
-        let mut judges = core::mem::take(&mut self.judges);
-        self.broken = judges.iter_mut().find_map(|judge| judge.look(self).err());
-        self.judges = judges;
+        let mut checkers = core::mem::take(&mut self.checkers);
+        self.broken = checkers.iter_mut().find_map(|checker| checker.look(self).err());
+        self.checkers = checkers;
     }
 }
 
@@ -311,14 +311,14 @@ fn at(span: Span) -> Instant {
 }
 
 /// Interval between invariant checks, in simulation time.
-const LOOK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Time allowed for agents to reconnect after all faults have ended.
 const RECOVERY: Duration = Duration::from_secs(30);
 /// Length of the idle period, which exceeds the lifetime of any unused connection.
 const REST: Duration = Duration::from_mins(6);
 /// Upper bound on how long TCP retransmits unacknowledged data, as on Linux.
-const UNHEARD: Duration = Duration::from_mins(16);
+const RETRANSMIT_MAX: Duration = Duration::from_mins(16);
 /// Extra idle time for the invariant checkers to verify that a gossip-only cluster stays stable.
-const PEACE: Duration = Duration::from_mins(1);
+const STABLE_PERIOD: Duration = Duration::from_mins(1);
 /// Time that a drain may take beyond its grace period.
-const AFTER: Duration = Duration::from_secs(10);
+const DRAIN_SLACK: Duration = Duration::from_secs(10);

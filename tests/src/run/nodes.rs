@@ -32,7 +32,7 @@ impl Run {
         let settings = Arc::new(Settings {
             tokens,
             node_id: self.node_name(name),
-            boot: self.boot_of(member),
+            boot: self.instance_id(member),
             limits: self.limits(),
             log_requests: true,
             shortcut_requests: shape.shortcut_requests,
@@ -44,7 +44,7 @@ impl Run {
         let workers = shape.workers;
         let place = Place { process, address: Address::Node };
         let among = (settings.boot != Boot(0)).then(|| Membership {
-            gossip: self.gossip_of(member, name, foreign),
+            gossip: self.gossip_settings(member, name, foreign),
             join: self.join(),
             abort: false,
         });
@@ -65,8 +65,8 @@ impl Run {
             self.world.listen(address, port, seats[1..].to_vec());
         }
         if settings.boot != Boot(0) {
-            self.world.listen(door(member), Port::Gossip, seats[1..].to_vec());
-            self.world.bind(door(member), seats[0]);
+            self.world.listen(gossip_addr(member), Port::Gossip, seats[1..].to_vec());
+            self.world.bind(gossip_addr(member), seats[0]);
             for seat in &seats {
                 self.world.protect(*seat, &self.keys(foreign), cluster(foreign));
             }
@@ -83,14 +83,14 @@ impl Run {
         name: &str,
         foreign: bool,
     ) -> SeatId {
-        let settings = self.gossip_of(member, name, foreign);
+        let settings = self.gossip_settings(member, name, foreign);
         let place = Place { process, address: Address::Node };
         let make = |seed: &Seed, now| Peer::new(gossip::Machine::new(now, settings, seed));
         let seat = self.world.seat(place, name, make);
-        self.world.listen(door(member), Port::Gossip, vec![seat]);
-        self.world.bind(door(member), seat);
+        self.world.listen(gossip_addr(member), Port::Gossip, vec![seat]);
+        self.world.bind(gossip_addr(member), seat);
         self.world.protect(seat, &self.keys(foreign), cluster(foreign));
-        let seeds = self.seeds().into_iter().map(door).collect();
+        let seeds = self.seeds().into_iter().map(gossip_addr).collect();
         self.world.tell(seat, Order::Seeds(seeds));
         seat
     }
@@ -101,7 +101,7 @@ impl Run {
     }
 
     /// Returns the instance ID for a node that starts now, or zero for a standalone node.
-    fn boot_of(&self, member: Member) -> Boot {
+    fn instance_id(&self, member: Member) -> Boot {
         if self.case.shape.nodes == 1 && !self.case.shape.gossip_only {
             return Boot(0);
         }
@@ -117,7 +117,7 @@ impl Run {
     }
 
     /// Returns the gossip settings for a node that starts now.
-    fn gossip_of(&self, member: Member, name: &str, foreign: bool) -> gossip::Settings {
+    fn gossip_settings(&self, member: Member, name: &str, foreign: bool) -> gossip::Settings {
         let mut notes = vec![(NOTE_PROGRAM, "0.1.0".into())];
         if self.case.shape.mixed && member.at % 2 == 1 {
             notes = vec![(NOTE_PROGRAM, "99.0.0".into()), (200, "yet to be invented".into())];
@@ -128,11 +128,11 @@ impl Run {
         gossip::Settings {
             cluster: cluster(foreign).into(),
             keys: self.keys(foreign),
-            boot: self.boot_of(member),
-            generation: self.calendar(member),
+            boot: self.instance_id(member),
+            generation: self.unix_millis(member),
             id: NodeId::parse(self.node_name(name).as_bytes())
                 .expect("the generated name is valid"),
-            addr: door(member),
+            addr: gossip_addr(member),
             notes,
             pace: gossip::Pace { gone: self.case.shape.remembered.0, ..gossip::Pace::default() },
         }
@@ -140,7 +140,7 @@ impl Run {
 
     /// Returns a node's Unix time in milliseconds, including `clock-back` faults, for use as its
     /// gossip generation.
-    fn calendar(&self, member: Member) -> u64 {
+    fn unix_millis(&self, member: Member) -> u64 {
         let now = self.world.now().as_nanos() / 1_000_000;
         let back = self.case.faults.iter().filter_map(|fault| {
             let Fault::ClockBack { who, at, by } = fault else { return None };
@@ -178,7 +178,7 @@ impl Run {
 }
 
 /// Returns a node's gossip address.
-pub(super) fn door(member: Member) -> SocketAddr {
+pub(super) fn gossip_addr(member: Member) -> SocketAddr {
     SocketAddr::new(member.ip(), GOSSIP)
 }
 

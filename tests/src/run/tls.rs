@@ -18,7 +18,7 @@ impl Run {
     }
 
     /// Configures a state machine to connect with TLS and trust the nodes, if the case uses TLS.
-    pub(super) fn trust(&mut self, seat: SeatId) -> SeatId {
+    pub(super) fn enable_tls_client(&mut self, seat: SeatId) -> SeatId {
         if self.case.shape.tls {
             let profile = DialProfile::Tls(Profile::ready(tls::client(), tls::name()));
             self.world.secure(seat, |wires| wires.dialling([profile.clone()].into()));
@@ -34,14 +34,14 @@ impl Run {
             for seat in workers {
                 self.world.secure(*seat, |wires| wires.secured(ports.to_vec(), CONNECTIONS));
             }
-            self.shown.insert(member, ports.to_vec());
+            self.tls_ports.insert(member, ports.to_vec());
         }
     }
 
     /// Renews a node's certificates.
     pub(super) fn renew(&mut self, member: Member) {
         let config = tls::server(self.term());
-        for port in self.shown.get(&member).into_iter().flatten() {
+        for port in self.tls_ports.get(&member).into_iter().flatten() {
             port.renew(Arc::clone(&config));
         }
     }

@@ -35,13 +35,13 @@ pub struct Credentials {
 
 impl Run {
     /// Returns whether the nodes' ports require tokens.
-    pub(super) fn asks_for_tokens(&self) -> bool {
+    pub(super) fn requires_tokens(&self) -> bool {
         !self.case.shape.token_lifetime.0.is_zero() && !self.case.shape.gossip_only
     }
 
     /// Starts a node's token verifier if the case uses tokens. Returns the ports that require them.
     pub(super) fn verifier(&mut self, process: ProcessId, name: &str) -> Vec<Port> {
-        if !self.asks_for_tokens() {
+        if !self.requires_tokens() {
             return Vec::new();
         }
         let keys = [KEY].into_iter().collect();
@@ -59,17 +59,17 @@ impl Run {
         // After the heal time, use long-lived tokens so that tunnels can become idle too.
         let healed = self.world.now() >= at(self.case.heal);
         let lasts = if healed { LONG } else { self.case.shape.token_lifetime.0 };
-        self.asks_for_tokens().then(|| self.token("upstream", &member.name(), endpoint, lasts))
+        self.requires_tokens().then(|| self.token("upstream", &member.name(), endpoint, lasts))
     }
 
     /// Issues a token for the operator, if the case uses tokens.
     pub(super) fn operator_token(&self) -> Option<String> {
-        self.asks_for_tokens().then(|| self.token("admin", "operator", "*", LONG))
+        self.requires_tokens().then(|| self.token("admin", "operator", "*", LONG))
     }
 
     /// Issues the valid and invalid tokens for a client, if the case uses tokens.
     pub(super) fn credentials(&self, name: &str) -> Credentials {
-        if !self.asks_for_tokens() {
+        if !self.requires_tokens() {
             return Credentials::default();
         }
         let valid = self.token("proxy", name, "endpoint-*", LONG);
@@ -107,24 +107,24 @@ impl Run {
     /// Renews the tokens of agents that are not revoked, halfway through the token lifetime.
     pub(super) fn renew_tokens(&mut self) {
         let now = self.world.now();
-        if !self.asks_for_tokens() || now < self.tokens_due {
+        if !self.requires_tokens() || now < self.tokens_due {
             return;
         }
         self.tokens_due = now + self.case.shape.token_lifetime.0 / 2;
         let alive = self.cast.alive().filter(|life| life.member.role == Role::Agent);
         let agents: Vec<Member> = alive.map(|life| life.member).collect();
         let revoked = |member: &Member| {
-            self.ended.iter().any(|ended| ended.who == *member && now < ended.until)
+            self.revocations.iter().any(|ended| ended.who == *member && now < ended.until)
         };
         for member in agents.into_iter().filter(|member| !revoked(member)).collect::<Vec<_>>() {
-            self.permit(member);
+            self.issue_token(member);
         }
     }
 
     /// Gives an agent a new token, ending any revocation period.
-    pub(super) fn permit(&mut self, member: Member) {
+    pub(super) fn issue_token(&mut self, member: Member) {
         let now = self.world.now();
-        for ended in self.ended.iter_mut().filter(|ended| ended.who == member) {
+        for ended in self.revocations.iter_mut().filter(|ended| ended.who == member) {
             ended.until = ended.until.min(now);
         }
         let seat = self.cast.now(member).map(|life| life.seats[0]);
@@ -141,7 +141,7 @@ impl Run {
         let can =
             |life: &&Life| life.member.role == Role::Node && !life.foreign && life.told.is_none();
         let node = self.cast.alive().find(can).map(|life| life.seats[0]);
-        let Some(node) = node.filter(|_| self.asks_for_tokens()) else { return false };
+        let Some(node) = node.filter(|_| self.requires_tokens()) else { return false };
         let now = self.unix();
         let [at_unix, until] = [now, now + 86_400]
             .map(|time| u32::try_from(time).expect("the Unix time fits in a u32 until 2106"));
@@ -150,7 +150,7 @@ impl Run {
         self.world.tell::<Letter>(node, Letter::Revoked(revocation));
         let (from, heal) = (self.world.now(), at(self.case.heal));
         let until = back.map_or(heal, |back| (from + back.0).min(heal));
-        self.ended.push(Ended { who: member, at: from, until });
+        self.revocations.push(Ended { who: member, at: from, until });
         true
     }
 }

@@ -21,7 +21,7 @@ pub struct Term {
 
 /// An encoded fake certificate, which also serves as its own signing key.
 #[derive(Clone, Debug)]
-struct Shown([u8; 16]);
+struct FakeCertificate([u8; 16]);
 
 #[derive(Debug)]
 struct Verifier;
@@ -30,10 +30,13 @@ struct Verifier;
 #[derive(Debug)]
 pub(super) struct NoFiles;
 
-pub(super) fn shown(term: Term) -> CertifiedKey {
+pub(super) fn certified_key(term: Term) -> CertifiedKey {
     let [from, until] = [term.from, term.until].map(|at| u128::from(at.as_unix()));
-    let shown = ((from << 64) | until).to_be_bytes();
-    CertifiedKey::new(vec![CertificateDer::from(shown.to_vec())], Arc::new(Shown(shown)))
+    let encoded = ((from << 64) | until).to_be_bytes();
+    CertifiedKey::new(
+        vec![CertificateDer::from(encoded.to_vec())],
+        Arc::new(FakeCertificate(encoded)),
+    )
 }
 
 pub(super) fn verifier() -> Arc<dyn ServerCertVerifier> {
@@ -47,7 +50,7 @@ fn signature(message: &[u8], certificate: &[u8]) -> Vec<u8> {
     digest(hash).to_vec()
 }
 
-impl SigningKey for Shown {
+impl SigningKey for FakeCertificate {
     fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
         offered.contains(&SCHEME).then(|| Box::new(self.clone()) as Box<dyn Signer>)
     }
@@ -57,7 +60,7 @@ impl SigningKey for Shown {
     }
 }
 
-impl Signer for Shown {
+impl Signer for FakeCertificate {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         Ok(signature(message, &self.0))
     }
@@ -70,20 +73,20 @@ impl Signer for Shown {
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        encoded: &CertificateDer<'_>,
         _: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Ok(shown) = <[u8; 16]>::try_from(&shown[..]) else {
+        let Ok(encoded) = <[u8; 16]>::try_from(&encoded[..]) else {
             return Err(CertificateError::BadEncoding.into());
         };
-        let (shown, now) = (u128::from_be_bytes(shown), u128::from(now.as_secs()));
-        if now < shown >> 64 {
+        let (encoded, now) = (u128::from_be_bytes(encoded), u128::from(now.as_secs()));
+        if now < encoded >> 64 {
             return Err(CertificateError::NotValidYet.into());
         }
-        if now >= shown & u128::from(u64::MAX) {
+        if now >= encoded & u128::from(u64::MAX) {
             return Err(CertificateError::Expired.into());
         }
         Ok(ServerCertVerified::assertion())
@@ -92,19 +95,19 @@ impl ServerCertVerifier for Verifier {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        encoded: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_tls13_signature(message, shown, signed)
+        self.verify_tls13_signature(message, encoded, signed)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        encoded: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        if signed.signature() != signature(message, shown) {
+        if signed.signature() != signature(message, encoded) {
             return Err(CertificateError::BadSignature.into());
         }
         Ok(HandshakeSignatureValid::assertion())

@@ -21,11 +21,11 @@ pub(super) const SUITE: SupportedCipherSuite = SupportedCipherSuite::Tls13(&TLS1
 static TLS13: Tls13CipherSuite = Tls13CipherSuite {
     common: CipherSuiteCommon {
         suite: CipherSuite::TLS13_AES_128_GCM_SHA256,
-        hash_provider: &Sum,
+        hash_provider: &Checksum,
         confidentiality_limit: RECORDS,
     },
-    hkdf_provider: &HkdfUsingHmac(&Sum),
-    aead_alg: &Sum,
+    hkdf_provider: &HkdfUsingHmac(&Checksum),
+    aead_alg: &Checksum,
     quic: None,
 };
 
@@ -35,15 +35,15 @@ const RECORDS: u64 = 500;
 const TAG: usize = 8;
 
 /// Implements the hash, HMAC and AEAD algorithms with one non-cryptographic checksum.
-struct Sum;
+struct Checksum;
 
 /// A checksum state, used either as a running hash or as a key that prefixes later input.
 #[derive(Clone)]
-struct Summed(Hash);
+struct ChecksumState(Hash);
 
-impl hash::Hash for Sum {
+impl hash::Hash for Checksum {
     fn start(&self) -> Box<dyn hash::Context> {
-        Box::new(Summed(Hash::new()))
+        Box::new(ChecksumState(Hash::new()))
     }
 
     fn hash(&self, data: &[u8]) -> hash::Output {
@@ -61,7 +61,7 @@ impl hash::Hash for Sum {
     }
 }
 
-impl hash::Context for Summed {
+impl hash::Context for ChecksumState {
     fn fork_finish(&self) -> hash::Output {
         hash::Output::new(&digest(self.0))
     }
@@ -79,11 +79,11 @@ impl hash::Context for Summed {
     }
 }
 
-impl hmac::Hmac for Sum {
+impl hmac::Hmac for Checksum {
     fn with_key(&self, key: &[u8]) -> Box<dyn hmac::Key> {
         let mut hash = Hash::new();
         hash.bytes(key);
-        Box::new(Summed(hash))
+        Box::new(ChecksumState(hash))
     }
 
     fn hash_output_len(&self) -> usize {
@@ -91,7 +91,7 @@ impl hmac::Hmac for Sum {
     }
 }
 
-impl hmac::Key for Summed {
+impl hmac::Key for ChecksumState {
     fn sign_concat(&self, first: &[u8], middle: &[&[u8]], last: &[u8]) -> hmac::Tag {
         let mut hash = self.0;
         absorb(&mut hash, first);
@@ -107,7 +107,7 @@ impl hmac::Key for Summed {
     }
 }
 
-impl Summed {
+impl ChecksumState {
     fn of(key: &AeadKey, iv: &Iv) -> Self {
         let mut hash = Hash::new();
         hash.bytes(key.as_ref());
@@ -123,13 +123,13 @@ impl Summed {
     }
 }
 
-impl Tls13AeadAlgorithm for Sum {
+impl Tls13AeadAlgorithm for Checksum {
     fn encrypter(&self, key: AeadKey, iv: Iv) -> Box<dyn MessageEncrypter> {
-        Box::new(Summed::of(&key, &iv))
+        Box::new(ChecksumState::of(&key, &iv))
     }
 
     fn decrypter(&self, key: AeadKey, iv: Iv) -> Box<dyn MessageDecrypter> {
-        Box::new(Summed::of(&key, &iv))
+        Box::new(ChecksumState::of(&key, &iv))
     }
 
     fn key_len(&self) -> usize {
@@ -145,7 +145,7 @@ impl Tls13AeadAlgorithm for Sum {
     }
 }
 
-impl MessageEncrypter for Summed {
+impl MessageEncrypter for ChecksumState {
     fn encrypt(
         &mut self,
         message: OutboundPlainMessage<'_>,
@@ -166,7 +166,7 @@ impl MessageEncrypter for Summed {
     }
 }
 
-impl MessageDecrypter for Summed {
+impl MessageDecrypter for ChecksumState {
     fn decrypt<'a>(
         &mut self,
         mut message: InboundOpaqueMessage<'a>,

@@ -1,6 +1,6 @@
 //! A fake, insecure key exchange: each side sends random bytes, and the secret is their sum.
 
-use super::Around;
+use super::Environment;
 use rustls::crypto::{ActiveKeyExchange, SecureRandom as _, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
@@ -11,9 +11,9 @@ struct Exchange([u8; 32]);
 
 impl SupportedKxGroup for Group {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
-        let mut shown = [0; 32];
-        Around.fill(&mut shown)?;
-        Ok(Box::new(Exchange(shown)))
+        let mut encoded = [0; 32];
+        Environment.fill(&mut encoded)?;
+        Ok(Box::new(Exchange(encoded)))
     }
 
     fn name(&self) -> NamedGroup {

@@ -25,28 +25,28 @@ use std::sync::Arc;
 thread_local! {
     /// The RNG state and Unix time for rustls. They are thread-local because rustls accesses them
     /// through statics, and each thread may execute a different run.
-    static AROUND: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
+    static ENVIRONMENT: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
 }
 
 /// Sets the RNG seed and wall-clock time that rustls uses on this thread.
 pub fn surround(seed: u64, now: Wall) {
-    AROUND.set((seed, now.as_unix()));
+    ENVIRONMENT.set((seed, now.as_unix()));
 }
 
 /// Returns a server configuration whose certificate is valid during `term`.
 pub fn server(term: Term) -> Arc<ServerConfig> {
-    let builder = ServerConfig::builder_with_details(provider(), Arc::new(Around));
+    let builder = ServerConfig::builder_with_details(provider(), Arc::new(Environment));
     let builder =
         builder.with_protocol_versions(&[&TLS13]).expect("the provider has a TLS 1.3 cipher suite");
-    let shown = SingleCertAndKey::from(certificate::shown(term));
-    let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(shown));
+    let encoded = SingleCertAndKey::from(certificate::certified_key(term));
+    let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(encoded));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Arc::new(config)
 }
 
 /// Returns a client configuration that accepts any fake certificate within its validity period.
 pub fn client() -> Arc<ClientConfig> {
-    let builder = ClientConfig::builder_with_details(provider(), Arc::new(Around));
+    let builder = ClientConfig::builder_with_details(provider(), Arc::new(Environment));
     let builder =
         builder.with_protocol_versions(&[&TLS13]).expect("the provider has a TLS 1.3 cipher suite");
     let builder = builder.dangerous().with_custom_certificate_verifier(certificate::verifier());
@@ -66,19 +66,19 @@ fn provider() -> Arc<CryptoProvider> {
         cipher_suites: vec![cipher::SUITE],
         kx_groups: vec![&exchange::Group],
         signature_verification_algorithms: none,
-        secure_random: &Around,
+        secure_random: &Environment,
         key_provider: &certificate::NoFiles,
     })
 }
 
 #[derive(Debug)]
-struct Around;
+struct Environment;
 
-impl SecureRandom for Around {
+impl SecureRandom for Environment {
     fn fill(&self, bytes: &mut [u8]) -> Result<(), GetRandomFailed> {
         for part in bytes.chunks_mut(8) {
-            let (seed, now) = AROUND.get();
-            AROUND.set((seed.wrapping_add(1), now));
+            let (seed, now) = ENVIRONMENT.get();
+            ENVIRONMENT.set((seed.wrapping_add(1), now));
             let mut hash = Hash::new();
             hash.number(seed);
             part.copy_from_slice(&hash.sum().to_le_bytes()[..part.len()]);
@@ -87,9 +87,9 @@ impl SecureRandom for Around {
     }
 }
 
-impl TimeProvider for Around {
+impl TimeProvider for Environment {
     fn current_time(&self) -> Option<UnixTime> {
-        Some(UnixTime::since_unix_epoch(Duration::from_secs(AROUND.get().1)))
+        Some(UnixTime::since_unix_epoch(Duration::from_secs(ENVIRONMENT.get().1)))
     }
 }
 

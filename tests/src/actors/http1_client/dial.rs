@@ -48,15 +48,15 @@ impl Http1Client {
         let Some(to) = visit.left.pop_front() else { return self.unreachable(conn) };
         visit.place.to = Some(to);
         let now = self.io.clock.now();
-        let patience = self.addresses.dial(now, to);
-        self.io.timers.set(Key::Connect(conn), now + patience);
+        let timeout = self.addresses.dial(now, to);
+        self.io.timers.set(Key::Connect(conn), now + timeout);
         self.io.actions.push_back(Action::Dial { conn, to, wire: self.orders.wire });
     }
 
     /// Records that the address of this connection attempt timed out.
-    pub(super) fn mistrust(&mut self, conn: ConnId) {
+    pub(super) fn mark_timed_out(&mut self, conn: ConnId) {
         if let Some(to) = self.io.conns.get(conn).and_then(|visit| visit.place.to) {
-            self.addresses.mistrust(self.io.clock.now(), to);
+            self.addresses.mark_timed_out(self.io.clock.now(), to);
         }
     }
 
@@ -64,7 +64,7 @@ impl Http1Client {
     pub(super) fn unreachable(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
         if visit.left.is_empty() {
-            return self.over(conn, Outcome::Unreachable, Exit::Gone);
+            return self.finish_request(conn, Outcome::Unreachable, Exit::Gone);
         }
         let lane = visit.lane;
         let [abort, give_up] = [Key::Abort, Key::GiveUp].map(|key| self.io.timers.get(key(conn)));
@@ -83,7 +83,7 @@ impl Http1Client {
     pub(super) fn connected(&mut self, conn: ConnId) {
         self.io.timers.clear(Key::Connect(conn));
         if let Some(visit) = self.io.conns.get_mut(conn) {
-            visit.place.to.into_iter().for_each(|to| self.addresses.trust(to));
+            visit.place.to.into_iter().for_each(|to| self.addresses.mark_reachable(to));
         }
         self.pump(conn);
     }

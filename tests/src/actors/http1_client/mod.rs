@@ -111,12 +111,12 @@ impl Http1Client {
         self.due.is_empty()
             && self.waiting.is_empty()
             && self.lanes.iter().all(|lane| lane.queue.is_empty())
-            && self.io.conns.iter().all(|(_, visit)| visit.line.is_empty())
+            && self.io.conns.iter().all(|(_, visit)| visit.in_flight.is_empty())
     }
 
     /// Schedules a lane's next request after a short random delay.
     fn pause(&mut self, lane: usize) {
-        let Some(id) = self.lanes[lane].queue.front() else { return self.dismiss(lane) };
+        let Some(id) = self.lanes[lane].queue.front() else { return self.close_if_unneeded(lane) };
         let mut dice = self.seed.fork_at("pause", *id).roll();
         let most = *dice.pick(&[0, 1, 100]);
         let span = dice.span(Duration::ZERO, Duration::from_millis(most));
@@ -131,23 +131,23 @@ impl Http1Client {
             let at = self.watch.local() + every.saturating_mul(place);
             self.io.timers.set(Key::Due, at.max(self.io.clock.now()));
         } else {
-            (0..self.lanes.len()).for_each(|lane| self.dismiss(lane));
+            (0..self.lanes.len()).for_each(|lane| self.close_if_unneeded(lane));
         }
     }
 
     /// Closes a lane's connection if no more requests need it.
-    fn dismiss(&mut self, lane: usize) {
+    fn close_if_unneeded(&mut self, lane: usize) {
         let needed = !self.due.is_empty() || !self.waiting.is_empty() || self.lanes[lane].busy;
         if !needed && let Some(conn) = self.lanes[lane].conn {
-            self.part(conn, Exit::Leave { clean: true });
+            self.release_conn(conn, Exit::Leave { clean: true });
         }
     }
 
     /// Starts the open-loop request that is due, or queues it if no lane is free.
-    fn fall_due(&mut self) {
+    fn start_due(&mut self) {
         if let Some(id) = self.due.pop_front() {
             let now = self.io.clock.now();
-            if !self.join(id, now) {
+            if !self.try_pipeline(id, now) {
                 match self.free_lane() {
                     Some(lane) => self.begin(lane, id, now),
                     None => self.waiting.push_back((id, now)),
@@ -158,10 +158,11 @@ impl Http1Client {
     }
 
     /// Pipelines a request on a connection that allows it. Returns whether it was pipelined.
-    fn join(&mut self, id: u64, due: Instant) -> bool {
+    fn try_pipeline(&mut self, id: u64, due: Instant) -> bool {
         let mut conns = self.lanes.iter().filter_map(|lane| lane.conn);
-        let leads = |conn: &ConnId| self.io.conns.get(*conn).is_some_and(|visit| visit.leads());
-        let Some(conn) = conns.find(leads) else { return false };
+        let can_pipeline =
+            |conn: &ConnId| self.io.conns.get(*conn).is_some_and(|visit| visit.can_pipeline());
+        let Some(conn) = conns.find(can_pipeline) else { return false };
         let plan = self.orders.work.plan(id);
         if plan.is_tame() {
             let now = self.io.clock.now();
@@ -180,7 +181,7 @@ impl Http1Client {
         if let Some((at, _)) = connected.or_else(|| lanes().next()) {
             return Some(at);
         }
-        if self.lanes.len() >= self.orders.lanes.max(OPEN_LANES_MAX) {
+        if self.lanes.len() >= self.orders.lanes.max(OPEN_LOOP_LANES_MAX) {
             return None;
         }
         self.lanes.push(Lane::default());
@@ -221,14 +222,14 @@ impl Http1Client {
     }
 
     /// Marks a lane as idle and gives it the next request, if any.
-    fn rest(&mut self, lane: usize) {
+    fn set_idle(&mut self, lane: usize) {
         self.lanes[lane].busy = false;
         if self.orders.work.load.every.0.is_zero() {
             self.pause(lane);
         } else if let Some((id, due)) = self.waiting.pop_front() {
             self.begin(lane, id, due);
         } else {
-            self.dismiss(lane);
+            self.close_if_unneeded(lane);
         }
     }
 }
@@ -268,17 +269,17 @@ impl App for Http1Client {
 
     fn fire(&mut self, key: Key) {
         match key {
-            Key::Due => self.fall_due(),
+            Key::Due => self.start_due(),
             Key::Begin(lane) => self.next(lane),
             Key::Connect(conn) => {
-                self.mistrust(conn);
+                self.mark_timed_out(conn);
                 self.io.actions.push_back(Action::Close(conn));
                 self.unreachable(conn);
             }
             Key::Write(conn) => self.pump(conn),
             Key::Read(conn) => self.wake(conn),
             Key::Abort(conn) => self.abort(conn),
-            Key::GiveUp(conn) => self.over(conn, Outcome::Silence, Exit::Cut),
+            Key::GiveUp(conn) => self.finish_request(conn, Outcome::Silence, Exit::Cut),
             Key::Leave(conn) => self.cut(conn),
         }
     }
@@ -292,10 +293,10 @@ impl App for Http1Client {
 const ROOM: usize = 64 * 1024;
 
 /// How long the client waits for the peer's FIN after sending its own.
-const LEAVE: Duration = Duration::from_secs(2);
+const LINGER: Duration = Duration::from_secs(2);
 
 /// The client stops queuing request bytes when the outbox reaches this size.
 const OUTBOX_MAX: usize = 16 * 1024;
 
 /// Connection limit for open-loop load, unless the client is configured with more lanes.
-const OPEN_LANES_MAX: usize = 64;
+const OPEN_LOOP_LANES_MAX: usize = 64;

@@ -10,11 +10,11 @@ use pico_core::id::ConnId;
 
 impl Http1Client {
     pub(super) fn received(&mut self, conn: ConnId, bytes: &[u8]) {
-        self.moved(conn);
+        self.note_progress(conn);
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         match visit.leaving {
             Some(true) => {
-                self.stray(conn, &String::from_utf8_lossy(bytes));
+                self.record_stray(conn, &String::from_utf8_lossy(bytes));
                 return self.cut(conn);
             }
             Some(false) => return,
@@ -22,7 +22,7 @@ impl Http1Client {
         }
         self.read(conn);
         if let Some(visit) = self.io.conns.get_mut(conn)
-            && let Some(pause) = visit.line.front_mut().and_then(Exchange::rest)
+            && let Some(pause) = visit.in_flight.front_mut().and_then(Exchange::due_pause)
         {
             visit.paused = true;
             self.io.timers.set(Key::Read(conn), self.io.clock.now() + pause);
@@ -36,12 +36,12 @@ impl Http1Client {
             && visit.leaving.is_none()
             && let Some(event) = visit.reader.find()
         {
-            if visit.line.is_empty() {
+            if visit.in_flight.is_empty() {
                 // No request is in flight, so this data is unsolicited.
-                self.stray(conn, &format!("{event:?}"));
+                self.record_stray(conn, &format!("{event:?}"));
                 return self.cut(conn);
             }
-            self.found(conn, event);
+            self.handle_event(conn, event);
         }
         // No data may follow the last response.
         if let Some(visit) = self.io.conns.get(conn)
@@ -49,15 +49,15 @@ impl Http1Client {
             && !visit.reader.is_between()
         {
             let what = String::from_utf8_lossy(visit.reader.rest()).into_owned();
-            self.stray(conn, &what);
+            self.record_stray(conn, &what);
             self.cut(conn);
         }
     }
 
-    fn found(&mut self, conn: ConnId, event: Event) {
+    fn handle_event(&mut self, conn: ConnId, event: Event) {
         let now = self.io.clock.now();
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        let Some(front) = visit.line.front_mut() else { return };
+        let Some(front) = visit.in_flight.front_mut() else { return };
         match event {
             Event::Head(head) if head.status < 200 && head.status != 101 => {
                 front.interim(now, &head);
@@ -66,27 +66,27 @@ impl Http1Client {
             Event::Head(head) => {
                 front.begin(now, head);
                 self.pump(conn);
-                self.abort_if_enough(conn);
+                self.abort_if_due(conn);
             }
             Event::Body(bytes) => {
                 front.body(now, &bytes);
-                self.abort_if_enough(conn);
+                self.abort_if_due(conn);
             }
             Event::End(trailers) => {
                 let outcome = front.outcome(&trailers);
                 // If the upgrade was refused, bytes sent ahead of it look like an invalid request,
                 // so an error response may still follow.
                 let leave = Exit::Leave { clean: !front.plan.eager };
-                let parting = if front.keeps() { Exit::Keep } else { leave };
-                self.over(conn, outcome, parting);
+                let parting = if front.is_reusable() { Exit::Keep } else { leave };
+                self.finish_request(conn, outcome, parting);
             }
-            Event::Bad(why) => self.over(conn, Outcome::Wrong(why), Exit::Cut),
+            Event::Bad(why) => self.finish_request(conn, Outcome::Wrong(why), Exit::Cut),
         }
     }
 
-    fn abort_if_enough(&mut self, conn: ConnId) {
-        let front = self.io.conns.get(conn).and_then(|visit| visit.line.front());
-        if front.is_some_and(Exchange::is_enough) {
+    fn abort_if_due(&mut self, conn: ConnId) {
+        let front = self.io.conns.get(conn).and_then(|visit| visit.in_flight.front());
+        if front.is_some_and(Exchange::should_abort) {
             self.abort(conn);
         }
     }
@@ -96,7 +96,7 @@ impl Http1Client {
         let now = self.io.clock.now();
         if let Some(visit) = self.io.conns.get_mut(conn) {
             visit.paused = false;
-            if let Some(front) = visit.line.front_mut() {
+            if let Some(front) = visit.in_flight.front_mut() {
                 front.wake(now);
             }
         }
@@ -109,44 +109,44 @@ impl Http1Client {
         if visit.leaving.is_some() {
             return self.cut(conn);
         }
-        match visit.line.front_mut() {
-            None => self.part(conn, Exit::Leave { clean: true }),
-            Some(front) if front.talks() => {
+        match visit.in_flight.front_mut() {
+            None => self.release_conn(conn, Exit::Leave { clean: true }),
+            Some(front) if front.is_upgraded() => {
                 // A FIN ends an upgraded stream. If bytes are missing, the stream was truncated.
                 let outcome = front.outcome(&[]);
                 if matches!(outcome, Outcome::Complete { .. }) {
-                    self.end_talk(conn);
+                    self.finish_upgrade(conn);
                 } else {
-                    self.over(conn, outcome, Exit::Cut);
+                    self.finish_request(conn, outcome, Exit::Cut);
                 }
             }
             Some(front) => {
                 let broken = front.broken();
-                self.over(conn, broken, Exit::Leave { clean: false });
+                self.finish_request(conn, broken, Exit::Leave { clean: false });
             }
         }
     }
 
     /// Completes an upgraded request once both directions have ended.
-    pub(super) fn end_talk(&mut self, conn: ConnId) {
+    pub(super) fn finish_upgrade(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         let over = |visit: &Held<Self>| {
             visit.ended && visit.is_finished() && visit.machine.outbox.is_empty()
         };
         if over(visit)
-            && let Some(front) = visit.line.front_mut()
-            && front.talks()
+            && let Some(front) = visit.in_flight.front_mut()
+            && front.is_upgraded()
         {
             let outcome = front.outcome(&[]);
-            self.over(conn, outcome, Exit::Leave { clean: true });
+            self.finish_request(conn, outcome, Exit::Leave { clean: true });
         }
     }
 
     /// Handles a broken connection.
     pub(super) fn lost(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
-        match visit.line.front().map(Exchange::broken) {
-            Some(broken) => self.over(conn, broken, Exit::Gone),
+        match visit.in_flight.front().map(Exchange::broken) {
+            Some(broken) => self.finish_request(conn, broken, Exit::Gone),
             None => {
                 self.forget(conn);
             }

@@ -1,9 +1,9 @@
 //! Per-connection state of the HTTP/1.1 client: writing requests and closing.
 
-use super::{Http1Client, Key, LEAVE, OUTBOX_MAX};
+use super::{Http1Client, Key, LINGER, OUTBOX_MAX};
 use crate::actors::body::Step;
 use crate::actors::client::GIVE_UP;
-use crate::actors::exchange::{Exchange, Where};
+use crate::actors::exchange::{ConnInfo, Exchange};
 use crate::actors::record::{Outcome, Stray};
 use crate::actors::wire::Reader;
 use core::net::SocketAddr;
@@ -20,7 +20,7 @@ pub struct Visit {
     pub(super) place: Place,
     pub(super) reader: Reader,
     /// Requests in flight, oldest first. The next response belongs to the first.
-    pub(super) line: VecDeque<Exchange>,
+    pub(super) in_flight: VecDeque<Exchange>,
     pub(super) paused: bool,
     /// Set while the client waits for the peer's FIN. `Some(true)` makes any further data an error.
     pub(super) leaving: Option<bool>,
@@ -28,7 +28,7 @@ pub struct Visit {
     asked: usize,
     last: Option<u64>,
     /// Number of additional requests that may be pipelined after the first in flight.
-    invites: usize,
+    pipeline_slots: usize,
 }
 
 /// The remote address of a connection, and the failed attempts that preceded it.
@@ -58,30 +58,30 @@ impl Visit {
             left: VecDeque::new(),
             place: Place::default(),
             reader: Reader::responses(),
-            line: VecDeque::new(),
+            in_flight: VecDeque::new(),
             paused: false,
             leaving: None,
             asked: 0,
             last: None,
-            invites: 0,
+            pipeline_slots: 0,
         }
     }
 
     /// Returns whether another request may be pipelined on this connection.
-    pub(super) fn leads(&self) -> bool {
-        self.invites > 0 && !self.line.is_empty()
+    pub(super) fn can_pipeline(&self) -> bool {
+        self.pipeline_slots > 0 && !self.in_flight.is_empty()
     }
 
     /// Configures the parser for the next response, which has no body if the request was HEAD.
-    fn face_front(&mut self) {
-        if let Some(front) = self.line.front() {
+    fn prepare_reader(&mut self) {
+        if let Some(front) = self.in_flight.front() {
             self.reader.expect_no_body(front.plan.method == "HEAD");
         }
     }
 
     /// Returns the first request that is not yet fully written.
     fn current(&mut self) -> Option<&mut Exchange> {
-        self.line.iter_mut().find(|exchange| !exchange.is_written())
+        self.in_flight.iter_mut().find(|exchange| !exchange.is_written())
     }
 }
 
@@ -90,14 +90,14 @@ impl Http1Client {
     pub(super) fn enqueue(&mut self, conn: ConnId, mut exchange: Exchange) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         exchange.before = visit.asked;
-        exchange.behind = visit.line.back().map(|other| other.plan.id);
+        exchange.behind = visit.in_flight.back().map(|other| other.plan.id);
         visit.asked += 1;
-        visit.invites = match visit.line.len() {
+        visit.pipeline_slots = match visit.in_flight.len() {
             0 => exchange.plan.follow,
-            _ => visit.invites.saturating_sub(1),
+            _ => visit.pipeline_slots.saturating_sub(1),
         };
-        visit.line.push_back(exchange);
-        visit.face_front();
+        visit.in_flight.push_back(exchange);
+        visit.prepare_reader();
     }
 
     /// Queues more request bytes in the connection's outbox.
@@ -120,8 +120,8 @@ impl Http1Client {
             }
             match exchange.step() {
                 Step::Bytes(bytes) => visit.machine.outbox.put(&bytes),
-                Step::Rest(pause) => self.io.timers.set(Key::Write(conn), now + pause),
-                Step::Cut | Step::Over => break,
+                Step::Pause(pause) => self.io.timers.set(Key::Write(conn), now + pause),
+                Step::Cut | Step::Done => break,
             }
         }
         self.finish_if_due(conn);
@@ -131,22 +131,22 @@ impl Http1Client {
     /// Sends a FIN after a half-close request, or at the end of the client's upgraded stream.
     fn finish_if_due(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
-        if visit.line.back().is_some_and(Exchange::is_finished) {
+        if visit.in_flight.back().is_some_and(Exchange::is_finished) {
             self.finish(conn);
-            self.end_talk(conn);
+            self.finish_upgrade(conn);
         }
     }
 
     /// Handles the socket accepting `count` bytes.
     pub(super) fn sent(&mut self, conn: ConnId, count: usize) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        visit.line.iter_mut().fold(count, |left, exchange| left - exchange.took(left));
-        self.moved(conn);
+        visit.in_flight.iter_mut().fold(count, |left, exchange| left - exchange.mark_sent(left));
+        self.note_progress(conn);
         self.pump(conn);
     }
 
     /// Restarts the inactivity timeout after progress on a connection.
-    pub(super) fn moved(&mut self, conn: ConnId) {
+    pub(super) fn note_progress(&mut self, conn: ConnId) {
         if self.io.timers.get(Key::GiveUp(conn)).is_some() {
             self.io.timers.set(Key::GiveUp(conn), self.io.clock.now() + GIVE_UP);
         }
@@ -155,50 +155,50 @@ impl Http1Client {
     /// Aborts the current request, as its plan requires.
     pub(super) fn abort(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
-        let rude = visit.line.front().is_none_or(|front| front.plan.rude);
+        let rude = visit.in_flight.front().is_none_or(|front| front.plan.rude);
         let leave = Exit::Leave { clean: false };
         let parting = if rude || !visit.is_open() { Exit::Cut } else { leave };
-        self.over(conn, Outcome::Aborted, parting);
+        self.finish_request(conn, Outcome::Aborted, parting);
     }
 
     /// Records the outcome of a connection's oldest request, then reuses or closes the connection.
-    pub(super) fn over(&mut self, conn: ConnId, outcome: Outcome, parting: Exit) {
-        let nobody = outcome == Outcome::Unreachable;
-        self.note(conn, Some(outcome));
+    pub(super) fn finish_request(&mut self, conn: ConnId, outcome: Outcome, parting: Exit) {
+        let is_unreachable = outcome == Outcome::Unreachable;
+        self.record_outcome(conn, Some(outcome));
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         let lane = visit.lane;
-        if parting == Exit::Keep && !visit.line.is_empty() {
-            visit.face_front();
-            return self.moved(conn);
+        if parting == Exit::Keep && !visit.in_flight.is_empty() {
+            visit.prepare_reader();
+            return self.note_progress(conn);
         }
         if parting != Exit::Keep {
             // Requests pipelined after the finished one will get no response.
-            while self.io.conns.get(conn).is_some_and(|visit| !visit.line.is_empty()) {
-                self.note(conn, nobody.then_some(Outcome::Unreachable));
+            while self.io.conns.get(conn).is_some_and(|visit| !visit.in_flight.is_empty()) {
+                self.record_outcome(conn, is_unreachable.then_some(Outcome::Unreachable));
             }
         }
         for key in [Key::Abort(conn), Key::GiveUp(conn), Key::Write(conn)] {
             self.io.timers.clear(key);
         }
-        self.part(conn, parting);
-        self.rest(lane);
+        self.release_conn(conn, parting);
+        self.set_idle(lane);
     }
 
     /// Removes and records a connection's oldest request. `None` records it as broken.
-    fn note(&mut self, conn: ConnId, outcome: Option<Outcome>) {
+    fn record_outcome(&mut self, conn: ConnId, outcome: Option<Outcome>) {
         let (now, watch) = (self.io.clock.now(), self.watch);
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        let Some(exchange) = visit.line.pop_front() else { return };
+        let Some(exchange) = visit.in_flight.pop_front() else { return };
         visit.last = Some(exchange.plan.id);
         // Attribute failed connection attempts to the first request only.
         let tried = std::mem::take(&mut visit.place.tried);
-        let place = Where { conn, tried, to: visit.place.to };
+        let place = ConnInfo { conn, tried, to: visit.place.to };
         let outcome = outcome.unwrap_or_else(|| exchange.broken());
         self.records.push(exchange.record(place, now, outcome, |at| watch.read(at)));
     }
 
     /// Applies `parting` to a connection with no requests in flight. Closing frees its lane.
-    pub(super) fn part(&mut self, conn: ConnId, parting: Exit) {
+    pub(super) fn release_conn(&mut self, conn: ConnId, parting: Exit) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         match parting {
             Exit::Keep => {}
@@ -209,7 +209,7 @@ impl Http1Client {
                 let ended = visit.ended;
                 self.finish(conn);
                 self.io.timers.clear(Key::Read(conn));
-                self.io.timers.set(Key::Leave(conn), self.io.clock.now() + LEAVE);
+                self.io.timers.set(Key::Leave(conn), self.io.clock.now() + LINGER);
                 self.tell(conn);
                 if ended {
                     self.cut(conn);
@@ -247,7 +247,7 @@ impl Http1Client {
     }
 
     /// Records unsolicited data received on a connection.
-    pub(super) fn stray(&mut self, conn: ConnId, what: &str) {
+    pub(super) fn record_stray(&mut self, conn: ConnId, what: &str) {
         let at = self.watch.read(self.io.clock.now());
         let behind = self.io.conns.get(conn).and_then(|visit| visit.last);
         self.strays.push(Stray { conn, behind, at, what: what.to_owned() });

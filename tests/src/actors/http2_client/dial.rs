@@ -55,8 +55,8 @@ impl Http2Client {
         let Some(way) = self.io.conns.get_mut(conn) else { return };
         let Some(to) = way.left.pop_front() else { return self.unreachable(conn) };
         way.to = Some(to);
-        let patience = self.addresses.dial(now, to);
-        self.io.timers.set(Key::Connect(conn), now + patience);
+        let timeout = self.addresses.dial(now, to);
+        self.io.timers.set(Key::Connect(conn), now + timeout);
         self.io.actions.push_back(Action::Dial { conn, to, wire: self.orders.wire });
     }
 
@@ -66,7 +66,7 @@ impl Http2Client {
         self.asks.retain(|_, asker| *asker != conn);
         if self.io.conns.get(conn).is_some_and(|way| way.left.is_empty()) {
             for id in core::mem::take(&mut self.waiting) {
-                self.over(id, Outcome::Unreachable);
+                self.finish_request(id, Outcome::Unreachable);
             }
             self.io.forget(conn);
         } else if let Some(held) = self.io.forget(conn) {

@@ -9,7 +9,7 @@ mod dial;
 use super::addresses::Addresses;
 use super::body::Step;
 use super::client::GIVE_UP;
-use super::exchange::{Exchange, Where};
+use super::exchange::{ConnInfo, Exchange};
 use super::record::{Outcome, Record, Watch};
 use super::wire::Head;
 use super::workload::Orders;
@@ -55,7 +55,7 @@ struct Call {
     exchange: Exchange,
     at: Option<(ConnId, StreamId)>,
     /// Received bytes whose flow-control credit is withheld while the reader pauses.
-    owed: usize,
+    pending_credit: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -73,13 +73,13 @@ pub enum Key {
 impl Http2Client {
     pub(super) fn new(watch: Watch, seed: &Seed, orders: Orders) -> Self {
         let due = orders.ids.iter().copied().collect();
-        let patience = Duration::from_hours(1);
+        let timeout = Duration::from_hours(1);
         // Make the protocol timeouts very long: the client has its own inactivity timeout.
         let limits = Arc::new(Limits {
-            head_timeout: patience,
-            response_timeout: patience,
-            stall_timeout: patience,
-            write_timeout: patience,
+            head_timeout: timeout,
+            response_timeout: timeout,
+            stall_timeout: timeout,
+            write_timeout: timeout,
             ..Limits::default()
         });
         let mut client = Self {
@@ -118,7 +118,7 @@ impl Http2Client {
         let at = if !every.is_zero() {
             let place = u32::try_from(self.orders.place(id)).unwrap_or(u32::MAX);
             self.watch.local() + every.saturating_mul(place)
-        } else if self.calls.len() < self.orders.lanes * AT_ONCE {
+        } else if self.calls.len() < self.orders.lanes * STREAMS_PER_LANE {
             let mut dice = self.seed.fork_at("pause", id).roll();
             let most = *dice.pick(&[0, 1, 100]);
             now + dice.span(Duration::ZERO, Duration::from_millis(most))
@@ -139,20 +139,20 @@ impl Http2Client {
                 self.io.timers.set(Key::Abort(id), now + abort.after);
             }
             self.io.timers.set(Key::GiveUp(id), now + GIVE_UP);
-            self.calls.insert(id, Call { exchange, at: None, owed: 0 });
+            self.calls.insert(id, Call { exchange, at: None, pending_credit: 0 });
             self.waiting.push_back(id);
-            self.place();
+            self.assign_streams();
         }
         self.await_due();
     }
 
     fn exchange(&self, id: u64, due: Instant, began: Instant) -> Exchange {
         let dice = self.seed.fork_at("request", id).roll();
-        Exchange::new(self.orders.work.plan(id), dice, due, began).by_http2()
+        Exchange::new(self.orders.work.plan(id), dice, due, began).with_http2()
     }
 
     /// Assigns waiting requests to streams, opening a connection if none is usable.
-    fn place(&mut self) {
+    fn assign_streams(&mut self) {
         while let Some(id) = self.waiting.front().copied() {
             let fine = |http: &http2::Machine| !http.is_leaving() && !http.is_silent();
             let usable = self.io.conns.iter().find(|(_, held)| fine(&held.machine));
@@ -172,14 +172,14 @@ impl Http2Client {
         call.at = Some((conn, stream));
         self.streams.insert((conn, stream), id);
         let endpoint = self.orders.work.endpoint(&call.exchange.plan);
-        let head = call.exchange.ask_by_http2(endpoint, &self.orders.credentials);
+        let head = call.exchange.http2_head(endpoint, &self.orders.credentials);
         let (over, trailers) = (call.exchange.is_written(), call.exchange.trailers());
         let end = over && trailers.is_none();
         self.io.say(conn, http2::Input::Request { stream, head, end });
         if let Some(fields) = trailers.filter(|_| over) {
             self.io.say(conn, http2::Input::Trailers(stream, fields));
         }
-        self.io.say(conn, http2::Input::Credit(stream, WELCOME));
+        self.io.say(conn, http2::Input::Credit(stream, INITIAL_CREDIT));
         self.write(id);
     }
 
@@ -190,7 +190,7 @@ impl Http2Client {
             && let Some(Call { exchange, at: Some((conn, stream)), .. }) = self.calls.get_mut(&id)
             && !exchange.is_written()
             && !exchange.must_wait()
-            && exchange.waits() < OUTBOX_MAX
+            && exchange.unsent() < OUTBOX_MAX
         {
             let (conn, stream) = (*conn, *stream);
             match exchange.step() {
@@ -203,14 +203,14 @@ impl Http2Client {
                         self.io.say(conn, http2::Input::Trailers(stream, fields));
                     }
                 }
-                Step::Rest(pause) => self.io.timers.set(Key::Write(id), now + pause),
-                Step::Cut | Step::Over => return,
+                Step::Pause(pause) => self.io.timers.set(Key::Write(id), now + pause),
+                Step::Cut | Step::Done => return,
             }
         }
     }
 
     /// Restarts a request's inactivity timeout after progress.
-    fn moved(&mut self, id: u64) {
+    fn note_progress(&mut self, id: u64) {
         self.io.timers.set(Key::GiveUp(id), self.io.clock.now() + GIVE_UP);
     }
 
@@ -223,7 +223,7 @@ impl Http2Client {
             return self.write(id);
         }
         call.exchange.begin(now, head);
-        self.look(id, end.then(Vec::new));
+        self.check_end(id, end.then(Vec::new));
     }
 
     fn body(&mut self, id: u64, bytes: &[u8], end: bool) {
@@ -231,33 +231,34 @@ impl Http2Client {
         let Some(call) = self.calls.get_mut(&id) else { return };
         if !bytes.is_empty() {
             call.exchange.body(now, bytes);
-            call.owed += bytes.len();
+            call.pending_credit += bytes.len();
         }
         if self.io.timers.get(Key::Read(id)).is_none() {
-            match call.exchange.rest() {
+            match call.exchange.due_pause() {
                 Some(pause) => self.io.timers.set(Key::Read(id), now + pause),
-                None => self.welcome(id),
+                None => self.grant_credit(id),
             }
         }
-        self.look(id, end.then(Vec::new));
+        self.check_end(id, end.then(Vec::new));
     }
 
     /// Grants flow-control credit for the response bytes received so far.
-    fn welcome(&mut self, id: u64) {
-        if let Some(Call { at: Some((conn, stream)), owed, .. }) = self.calls.get_mut(&id) {
-            let more = core::mem::take(owed);
+    fn grant_credit(&mut self, id: u64) {
+        if let Some(Call { at: Some((conn, stream)), pending_credit, .. }) = self.calls.get_mut(&id)
+        {
+            let more = core::mem::take(pending_credit);
             self.io.say(*conn, http2::Input::Credit(*stream, more));
         }
     }
 
     /// Aborts the request if its plan requires it, or completes it if `ended` holds the trailers.
-    fn look(&mut self, id: u64, ended: Option<Vec<(String, String)>>) {
+    fn check_end(&mut self, id: u64, ended: Option<Vec<(String, String)>>) {
         let Some(call) = self.calls.get_mut(&id) else { return };
-        if call.exchange.is_enough() {
+        if call.exchange.should_abort() {
             self.give_up(id, Outcome::Aborted);
         } else if let Some(trailers) = ended {
             let outcome = call.exchange.outcome(&trailers);
-            self.over(id, outcome);
+            self.finish_request(id, outcome);
         }
     }
 
@@ -270,11 +271,11 @@ impl Http2Client {
             } else {
                 call.exchange.broken()
             };
-            return self.over(id, outcome);
+            return self.finish_request(id, outcome);
         }
         let (due, began) = (call.exchange.due, call.exchange.began);
         let exchange = self.exchange(id, due, began);
-        self.calls.insert(id, Call { exchange, at: None, owed: 0 });
+        self.calls.insert(id, Call { exchange, at: None, pending_credit: 0 });
         self.waiting.push_back(id);
     }
 
@@ -283,11 +284,11 @@ impl Http2Client {
         if let Some((conn, stream)) = self.calls.get(&id).and_then(|call| call.at) {
             self.io.say(conn, http2::Input::Abort(stream));
         }
-        self.over(id, outcome);
+        self.finish_request(id, outcome);
     }
 
     /// Records a request's outcome and releases its state.
-    fn over(&mut self, id: u64, outcome: Outcome) {
+    fn finish_request(&mut self, id: u64, outcome: Outcome) {
         let (now, watch) = (self.io.clock.now(), self.watch);
         let Some(mut call) = self.calls.remove(&id) else { return };
         for key in [Key::Write, Key::Read, Key::Abort, Key::GiveUp] {
@@ -301,7 +302,7 @@ impl Http2Client {
         call.exchange.shared = self.streams.keys().any(|(other, _)| *other == conn);
         let way = self.io.conns.get_mut(conn);
         let (tried, to) = way.map_or((Vec::new(), None), |way| (way.tried.clone(), way.to));
-        let place = Where { conn, tried, to };
+        let place = ConnInfo { conn, tried, to };
         self.records.push(call.exchange.record(place, now, outcome, |at| watch.read(at)));
         self.await_due();
     }
@@ -325,7 +326,7 @@ impl App for Http2Client {
         if let Input::Connected { conn, .. } = input {
             self.io.timers.clear(Key::Connect(conn));
             if let Some(to) = self.io.conns.get(conn).and_then(|way| way.to) {
-                self.addresses.trust(to);
+                self.addresses.mark_reachable(to);
             }
         } else if let Input::Unreachable { conn, .. } = input {
             self.unreachable(conn);
@@ -344,26 +345,26 @@ impl App for Http2Client {
         match action {
             http2::Action::Response { stream, head, end } => {
                 if let Some(id) = of(stream) {
-                    self.moved(id);
+                    self.note_progress(id);
                     self.answered(id, &head, end);
                 }
             }
             http2::Action::Data { stream, bytes, end } => {
                 if let Some(id) = of(stream) {
-                    self.moved(id);
+                    self.note_progress(id);
                     self.body(id, &bytes, end);
                 }
             }
             http2::Action::Trailers(stream, fields) => {
                 if let Some(id) = of(stream) {
-                    self.look(id, Some(as_text(&fields)));
+                    self.check_end(id, Some(as_text(&fields)));
                 }
             }
             http2::Action::Taken(stream, count) => {
                 if let Some(id) = of(stream) {
-                    self.moved(id);
+                    self.note_progress(id);
                     if let Some(call) = self.calls.get_mut(&id) {
-                        call.exchange.took(count);
+                        call.exchange.mark_sent(count);
                     }
                     self.write(id);
                 }
@@ -382,7 +383,7 @@ impl App for Http2Client {
             Key::Due => return self.begin(),
             Key::Connect(conn) => {
                 if let Some(to) = self.io.conns.get(conn).and_then(|way| way.to) {
-                    self.addresses.mistrust(self.io.clock.now(), to);
+                    self.addresses.mark_timed_out(self.io.clock.now(), to);
                     self.io.actions.push_back(Action::Close(conn));
                 }
                 return self.unreachable(conn);
@@ -396,7 +397,7 @@ impl App for Http2Client {
             Key::Read(_) => {
                 let now = self.io.clock.now();
                 self.calls.get_mut(&id).into_iter().for_each(|call| call.exchange.wake(now));
-                self.welcome(id);
+                self.grant_credit(id);
             }
             Key::Abort(_) => self.give_up(id, Outcome::Aborted),
             Key::GiveUp(_) => self.give_up(id, Outcome::Silence),
@@ -410,7 +411,7 @@ impl App for Http2Client {
         if self.is_over() {
             self.leave();
         } else {
-            self.place();
+            self.assign_streams();
         }
     }
 }
@@ -432,10 +433,10 @@ fn as_text(fields: &Fields) -> Vec<(String, String)> {
 }
 
 /// Concurrent requests per lane. An HTTP/1.1 client would use one connection per lane.
-const AT_ONCE: usize = 4;
+const STREAMS_PER_LANE: usize = 4;
 
 /// Initial flow-control credit for a response body, in bytes.
-const WELCOME: usize = 64 * 1024;
+const INITIAL_CREDIT: usize = 64 * 1024;
 
 /// The client stops writing a request body when this many bytes are still unsent.
 const OUTBOX_MAX: u64 = 16 * 1024;

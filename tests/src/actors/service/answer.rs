@@ -1,8 +1,8 @@
 //! Response generation for the simulated service.
 
-use super::job::{Job, answering};
+use super::job::{Job, current_job};
 use super::{Defect, Key, OUTBOX_MAX, Service};
-use crate::actors::body::{Step, Writing};
+use crate::actors::body::{BodyWriter, Step};
 use crate::actors::plan::Plan;
 use crate::actors::record::End;
 use crate::case::Kind;
@@ -11,8 +11,8 @@ use pico_core::id::ConnId;
 
 impl Service {
     /// Sends `100 Continue`, or the final response if the plan declines the request body.
-    pub(super) fn welcome(&mut self, conn: ConnId) {
-        let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(answering) else {
+    pub(super) fn send_continue(&mut self, conn: ConnId) {
+        let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(current_job) else {
             return;
         };
         if job.is_refused() {
@@ -21,14 +21,14 @@ impl Service {
         let word = b"HTTP/1.1 100 Continue\r\n\r\n";
         outbox.put(word);
         job.put += word.len() as u64;
-        job.welcomed = true;
+        job.continued = true;
         self.tell(conn);
     }
 
     /// Starts the planned response or failure.
     pub(super) fn answer(&mut self, conn: ConnId) {
         let now = self.watch.read(self.io.clock.now());
-        let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(answering) else {
+        let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(current_job) else {
             return;
         };
         job.begun = true;
@@ -38,12 +38,12 @@ impl Service {
         }
         if plan.is(Kind::ServiceCloses) {
             let rude = plan.rude;
-            return self.break_off(conn, rude);
+            return self.abort_response(conn, rude);
         }
         self.arrivals[job.arrival].head = Some(now);
         if plan.is(Kind::ServiceBabbles) {
             outbox.put(b"220 mail.example ESMTP ready\r\n\r\n");
-            return self.break_off(conn, false);
+            return self.abort_response(conn, false);
         }
         let shown = self.defect.applied(plan);
         let head = shown.response_head(&self.served);
@@ -70,7 +70,7 @@ impl Service {
         let now = self.io.clock.now();
         let defect = self.defect;
         while self.io.timers.get(Key::Write(conn)).is_none()
-            && let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(answering)
+            && let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(current_job)
             && outbox.len() < OUTBOX_MAX
             && let Job { plan, dice, answer: Some(answer), put, .. } = job
         {
@@ -79,21 +79,21 @@ impl Service {
                     outbox.put(&bytes);
                     *put += bytes.len() as u64;
                 }
-                Step::Rest(pause) => self.io.timers.set(Key::Write(conn), now + pause),
+                Step::Pause(pause) => self.io.timers.set(Key::Write(conn), now + pause),
                 // Delay the reset until the outbox is empty, because it would discard unsent bytes.
                 Step::Cut if plan.rude && !outbox.is_empty() => break,
                 Step::Cut => {
                     let rude = plan.rude;
-                    return self.break_off(conn, rude);
+                    return self.abort_response(conn, rude);
                 }
-                Step::Over => break,
+                Step::Done => break,
             }
         }
         self.settle(conn);
     }
 
     /// Aborts the response as planned, with a reset or a FIN.
-    fn break_off(&mut self, conn: ConnId, rude: bool) {
+    fn abort_response(&mut self, conn: ConnId, rude: bool) {
         self.end(conn, End::Broke);
         if rude { self.cut(conn) } else { self.leave(conn) }
     }
@@ -114,11 +114,11 @@ impl Service {
         if visit.leaving && visit.ended {
             return self.leave(conn);
         }
-        let Some(job) = visit.job.as_ref().filter(|job| job.is_said() && !visit.leaving) else {
+        let Some(job) = visit.job.as_ref().filter(|job| job.is_written() && !visit.leaving) else {
             return;
         };
-        let (talks, complete, refused) = (job.talks(), job.complete, job.is_refused());
-        if talks {
+        let (is_upgraded, complete, refused) = (job.is_upgraded(), job.complete, job.is_refused());
+        if is_upgraded {
             // The service has sent all of its upgraded stream, so half-close.
             self.finish(conn);
         }
@@ -136,12 +136,12 @@ impl Service {
     fn next(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         let Some(job) = visit.job.take() else { return };
-        if job.talks() || job.plan.service_leaves() || job.closes {
+        if job.is_upgraded() || job.plan.service_closes() || job.closes {
             return self.leave(conn);
         }
         if let Some(held) = visit.held.take() {
             visit.job = Some(held);
-            return self.think(conn);
+            return self.schedule_response(conn);
         }
         self.read(conn);
         // After the peer's FIN, no requests can follow those already buffered.
@@ -152,13 +152,13 @@ impl Service {
 
     /// Sends the same response a second time. Returns whether it did.
     fn repeat(&mut self, conn: ConnId) -> bool {
-        let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(answering) else {
+        let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(current_job) else {
             return false;
         };
-        if job.again || job.talks() {
+        if job.is_duplicate || job.is_upgraded() {
             return false;
         }
-        job.again = true;
+        job.is_duplicate = true;
         outbox.put(job.plan.response_head(&self.served).as_bytes());
         job.answer = Some(writing(&job.plan));
         self.pump(conn);
@@ -167,12 +167,12 @@ impl Service {
 }
 
 /// Returns the writer for the planned response body.
-fn writing(plan: &Plan) -> Writing {
+fn writing(plan: &Plan) -> BodyWriter {
     let bodiless = plan.method == "HEAD" || plan.status == 204;
     if bodiless {
-        return Writing::empty(plan.response);
+        return BodyWriter::empty(plan.response);
     }
-    let writing = Writing::new(plan.response, plan.trailer());
+    let writing = BodyWriter::new(plan.response, plan.trailer());
     match plan.cut {
         Some(at) => writing.cut(at),
         None => writing,

@@ -1,7 +1,7 @@
 //! Request parsing and verification for the simulated service.
 
 use super::{Defect, Key, Service};
-use crate::actors::body::Writing;
+use crate::actors::body::BodyWriter;
 use crate::actors::heads::{PROTOCOL, TRAILER, leaked};
 use crate::actors::pace::Flow;
 use crate::actors::plan::Plan;
@@ -23,14 +23,14 @@ pub(super) struct Job {
     pub(super) flow: Flow,
     pub(super) complete: bool,
     /// Whether the peer may send the body: `100 Continue` was sent or was not requested.
-    pub(super) welcomed: bool,
+    pub(super) continued: bool,
     /// Whether the request had `Connection: close`.
     pub(super) closes: bool,
     /// Whether the response has started.
     pub(super) begun: bool,
-    pub(super) answer: Option<Writing>,
+    pub(super) answer: Option<BodyWriter>,
     /// Whether this is the duplicate response of `Defect::AnswersTwice`.
-    pub(super) again: bool,
+    pub(super) is_duplicate: bool,
     /// Response bytes queued for sending (`put`) and accepted by the socket (`taken`).
     pub(super) put: u64,
     pub(super) taken: u64,
@@ -40,13 +40,13 @@ pub(super) struct Job {
 
 impl Job {
     /// Returns whether the connection has been upgraded.
-    pub(super) fn talks(&self) -> bool {
+    pub(super) fn is_upgraded(&self) -> bool {
         self.begun && self.plan.is_upgrade() && self.answer.is_some()
     }
 
     /// Returns whether the whole response has been queued for sending.
-    pub(super) fn is_said(&self) -> bool {
-        self.answer.as_ref().is_some_and(Writing::is_ended)
+    pub(super) fn is_written(&self) -> bool {
+        self.answer.as_ref().is_some_and(BodyWriter::is_ended)
     }
 
     /// Returns whether the service declines `Expect: 100-continue`, leaving the body unread.
@@ -76,7 +76,7 @@ impl Service {
                 Event::Body(bytes) => self.body(conn, &bytes),
                 Event::End(trailers) => self.complete(conn, &trailers),
                 Event::Bad(why) => {
-                    self.blame(conn, &why);
+                    self.note_mismatch(conn, &why);
                     self.end(conn, End::Broke);
                     self.cut(conn);
                 }
@@ -106,7 +106,7 @@ impl Service {
             via: list(&head.fields, "via"),
             forwarded_for: head.field("x-forwarded-for").map(str::to_owned),
             request_id: head.field("x-request-id").map(str::to_owned),
-            wrong: unlike(&plan, head).or_else(|| {
+            wrong: head_mismatch(&plan, head).or_else(|| {
                 let other = plan.endpoint != self.endpoint;
                 other.then(|| format!("misrouted request for endpoint {}", plan.endpoint))
             }),
@@ -114,7 +114,7 @@ impl Service {
         });
         visit.served += 1;
         let (early, expects) = (plan.is(Kind::Early), plan.is(Kind::Expects));
-        let welcome = now + plan.think;
+        let continue_at = now + plan.think;
         let mut flow = Flow::default();
         flow.wait(now);
         visit.job = Some(Job {
@@ -122,36 +122,36 @@ impl Service {
             dice: self.seed.fork_at("job", id).roll(),
             flow,
             complete: false,
-            welcomed: !expects,
+            continued: !expects,
             closes: list(&head.fields, "connection").iter().any(|option| option == "close"),
             begun: false,
             answer: None,
-            again: false,
+            is_duplicate: false,
             put: 0,
             taken: 0,
             arrival,
         });
         if expects {
-            self.io.timers.set(Key::Continue(conn), welcome);
+            self.io.timers.set(Key::Continue(conn), continue_at);
         }
         if early {
-            self.think(conn);
+            self.schedule_response(conn);
         }
     }
 
     fn body(&mut self, conn: ConnId, bytes: &[u8]) {
         let now = self.io.clock.now();
         let Some(job) = self.io.conns.get_mut(conn).and_then(|v| v.job.as_mut()) else { return };
-        let (at, early) = (job.flow.got, !job.welcomed);
-        job.flow.moved(now, bytes.len(), &job.plan.request.pace);
+        let (at, early) = (job.flow.got, !job.continued);
+        job.flow.note_progress(now, bytes.len(), &job.plan.request.pace);
         let wrong = job.plan.request_bytes(at, bytes.len()) != bytes;
         let arrival = &mut self.arrivals[job.arrival];
         (arrival.received, arrival.gap) = (job.flow.got, job.flow.gap);
         if wrong {
-            self.blame(conn, &format!("body differs at or after byte {at}"));
+            self.note_mismatch(conn, &format!("body differs at or after byte {at}"));
         }
         if early {
-            self.blame(conn, "body sent before 100 Continue");
+            self.note_mismatch(conn, "body sent before 100 Continue");
         }
     }
 
@@ -163,7 +163,7 @@ impl Service {
         if job.plan.is_upgrade() {
             // An upgraded request is recorded as complete only when its FIN arrives.
             job.complete = true;
-            return self.think(conn);
+            return self.schedule_response(conn);
         }
         self.completed(conn, trailers);
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
@@ -172,7 +172,7 @@ impl Service {
             return;
         }
         let early = visit.job.as_ref().is_some_and(|job| job.plan.is(Kind::Early));
-        if early { self.settle(conn) } else { self.think(conn) }
+        if early { self.settle(conn) } else { self.schedule_response(conn) }
     }
 
     /// Records that the whole request arrived, and verifies its length and trailers.
@@ -188,14 +188,17 @@ impl Service {
         let is_due = trailer == due.as_deref();
         self.arrivals[job.arrival].leaked.extend(leaked(trailers, false));
         if got != body.len {
-            self.blame(conn, &format!("body ended cleanly after {got} of {} bytes", body.len));
+            self.note_mismatch(
+                conn,
+                &format!("body ended cleanly after {got} of {} bytes", body.len),
+            );
         }
         if !is_due {
-            self.blame(conn, &format!("unexpected trailers {trailers:?}"));
+            self.note_mismatch(conn, &format!("unexpected trailers {trailers:?}"));
         }
     }
 
-    pub(super) fn blame(&mut self, conn: ConnId, why: &str) {
+    pub(super) fn note_mismatch(&mut self, conn: ConnId, why: &str) {
         if let Some(job) = self.io.conns.get(conn).and_then(|v| v.job.as_ref()) {
             self.arrivals[job.arrival].wrong.get_or_insert(why.to_owned());
         }
@@ -213,7 +216,7 @@ impl Service {
         }
     }
 
-    pub(super) fn think(&mut self, conn: ConnId) {
+    pub(super) fn schedule_response(&mut self, conn: ConnId) {
         let Some(job) = self.io.conns.get(conn).and_then(|v| v.job.as_ref()) else { return };
         self.io.timers.set(Key::Answer(conn), self.io.clock.now() + job.plan.think);
     }
@@ -226,14 +229,14 @@ impl Service {
         }
         match &visit.job {
             None => self.leave(conn),
-            Some(job) if job.talks() => {
+            Some(job) if job.is_upgraded() => {
                 self.completed(conn, &[]);
                 self.settle(conn);
             }
             // A half-close after a complete request is fine. If the service hangs, the FIN means
             // that the peer gave up.
             Some(job) if job.complete && !job.plan.is(Kind::ServiceHangs) => {}
-            Some(job) if job.is_said() && visit.machine.outbox.is_empty() => {
+            Some(job) if job.is_written() && visit.machine.outbox.is_empty() => {
                 self.end(conn, End::Answered);
                 self.leave(conn);
             }
@@ -252,7 +255,7 @@ impl Service {
 }
 
 /// Describes how a request head differs from its plan, if it does.
-fn unlike(plan: &Plan, head: &Head) -> Option<String> {
+fn head_mismatch(plan: &Plan, head: &Head) -> Option<String> {
     let Plan { id, method, .. } = plan;
     if *id == u64::MAX || head.method != *method {
         return Some(format!("no client sent this request: {head:?}"));
@@ -273,7 +276,7 @@ fn unlike(plan: &Plan, head: &Head) -> Option<String> {
 }
 
 /// Returns the current request and the outbox, unless the connection is closing.
-pub(super) fn answering(visit: &mut Held<Service>) -> Option<(&mut Job, &mut Outbox)> {
+pub(super) fn current_job(visit: &mut Held<Service>) -> Option<(&mut Job, &mut Outbox)> {
     let job = visit.own.job.as_mut().filter(|_| !visit.own.leaving)?;
     Some((job, &mut visit.machine.outbox))
 }

@@ -106,7 +106,7 @@ impl Service {
         if visit.ended && visit.machine.outbox.is_empty() {
             return self.cut(conn);
         }
-        self.io.timers.set(Key::Leave(conn), self.io.clock.now() + LEAVE);
+        self.io.timers.set(Key::Leave(conn), self.io.clock.now() + LINGER);
     }
 
     /// Closes a connection and discards unsent data. The close is graceful only if both sides have
@@ -156,7 +156,7 @@ impl App for Service {
 
     fn fire(&mut self, key: Key) {
         match key {
-            Key::Continue(conn) => self.welcome(conn),
+            Key::Continue(conn) => self.send_continue(conn),
             Key::Answer(conn) => self.answer(conn),
             Key::Write(conn) => self.pump(conn),
             Key::Leave(conn) => self.cut(conn),
@@ -168,4 +168,4 @@ impl App for Service {
 const OUTBOX_MAX: usize = 16 * 1024;
 
 /// How long the service waits for the peer's FIN after sending its own.
-const LEAVE: Duration = Duration::from_secs(2);
+const LINGER: Duration = Duration::from_secs(2);

@@ -1,6 +1,6 @@
 //! Simulated UDP: each datagram can be lost, delayed, duplicated, reordered or corrupted.
 
-use super::{Happening, Net, SeatId};
+use super::{EventQueue, Net, SeatId};
 use crate::case::Traffic;
 use crate::draw::Draw as _;
 use crate::kernel::ProcessId;
@@ -52,15 +52,15 @@ impl Net {
         self.overheard.as_deref().unwrap_or_default()
     }
 
-    fn listen_in(&mut self, datagram: &Datagram) {
+    fn capture(&mut self, datagram: &Datagram) {
         let count = usize::try_from(self.counts.datagrams).unwrap_or_default();
-        let Some(heard) = &mut self.overheard else { return };
+        let Some(captured) = &mut self.overheard else { return };
         let Datagram { from, to, bytes, .. } = datagram;
         let one = Overheard { from: *from, to: *to, bytes: Bytes::copy_from_slice(bytes) };
-        if heard.len() < OVERHEARD {
-            heard.push(one);
+        if captured.len() < OVERHEARD {
+            captured.push(one);
         } else if count.is_multiple_of(OVERHEARD_EVERY) {
-            heard[count / OVERHEARD_EVERY % OVERHEARD] = one;
+            captured[count / OVERHEARD_EVERY % OVERHEARD] = one;
         }
     }
 
@@ -81,16 +81,16 @@ impl Net {
     }
 
     /// Sends a datagram from a host.
-    pub(in crate::kernel) fn cast(
+    pub(in crate::kernel) fn send_datagram(
         &mut self,
         now: Instant,
         process: ProcessId,
         datagram: Datagram,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         self.counts.datagrams += 1;
-        self.listen_in(&datagram);
-        let Some(Flight { land, again, change }) = self.fly(now, process, &datagram) else {
+        self.capture(&datagram);
+        let Some(Flight { land, again, change }) = self.plan_flight(now, process, &datagram) else {
             self.counts.datagrams_lost += 1;
             return;
         };
@@ -108,12 +108,17 @@ impl Net {
         events.add(land, Event::Datagram(Datagram { from, to, bytes, cause }));
     }
 
-    fn fly(&mut self, now: Instant, process: ProcessId, datagram: &Datagram) -> Option<Flight> {
+    fn plan_flight(
+        &mut self,
+        now: Instant,
+        process: ProcessId,
+        datagram: &Datagram,
+    ) -> Option<Flight> {
         let target = *self.ips.get(&datagram.to.ip())?;
         let way = self.path(process, target);
         let len = datagram.bytes.len();
         let (wire, inside) = (*self.paths.wire(way, now), self.paths.is_inside(way));
-        let (mut rng, burst) = self.paths.toss(way);
+        let (mut rng, burst) = self.paths.datagram_rng(way);
         if inside {
             let land = self.paths.arrival(way, now, &mut rng);
             return Some(Flight { land, again: None, change: None });
@@ -133,7 +138,7 @@ impl Net {
         }
         let leave = self.paths.depart_datagram(way, now, len)?;
         let [land, again] = [0; 2].map(|_| self.paths.arrival(way, leave, &mut rng));
-        let land = if overtaken { land + late } else { self.paths.behind(way, land) };
+        let land = if overtaken { land + late } else { self.paths.keep_order(way, land) };
         Some(Flight { land, again: twice.then_some(again), change: changed.then_some(change) })
     }
 }

@@ -3,7 +3,7 @@
 use super::link::Link;
 use super::listener::BACKLOG;
 use super::path::PathId;
-use super::{Fate, Happening, Key, Net, Rng, Socket};
+use super::{ConnFaults, EventQueue, Key, Net, Rng, Socket};
 use crate::case::Way;
 use crate::kernel::world::Event;
 use crate::kernel::{ProcessId, SeatId};
@@ -22,7 +22,7 @@ pub(super) struct Dial {
     to: SocketAddr,
     /// The target process and the forward and return paths. `None` if no host has the address.
     ways: Option<(ProcessId, PathId, PathId)>,
-    fate: Fate,
+    conn_faults: ConnFaults,
     rng: Rng,
     hit: bool,
     tries: u32,
@@ -51,7 +51,7 @@ impl Net {
         (process, from): (ProcessId, (SeatId, ConnId)),
         to: SocketAddr,
         cause: u64,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) -> Dialling {
         self.counts.dials += 1;
         let host = &mut self.hosts[process.0];
@@ -60,16 +60,17 @@ impl Net {
         host.port = if host.port < PORTS.0 { PORTS.0 } else { host.port };
         let peer = SocketAddr::new(host.ip, host.port);
         host.port = if host.port == PORTS.1 { PORTS.0 } else { host.port + 1 };
-        let mut fate = host.fates.remove(&nth).unwrap_or_default();
+        let mut conn_faults = host.faults_by_dial.remove(&nth).unwrap_or_default();
         if now >= self.heal {
-            fate = Fate::default();
+            conn_faults = ConnFaults::default();
         }
         let rng = self.rng.fork(host.key).fork(nth);
         let target = self.ips.get(&to.ip()).copied();
         let ways = target.map(|to| (to, self.path(process, to), self.path(to, process)));
-        self.struck.extend([fate.refused, fate.blackholed].into_iter().flatten());
-        let refused = fate.refused.is_some();
-        let hit = refused || fate.blackholed.is_some();
+        self.triggered_faults
+            .extend([conn_faults.refused, conn_faults.blackholed].into_iter().flatten());
+        let refused = conn_faults.refused.is_some();
+        let hit = refused || conn_faults.blackholed.is_some();
         if hit {
             self.counts.hits += 1;
             self.hit.insert(from);
@@ -81,7 +82,7 @@ impl Net {
             peer,
             to,
             ways,
-            fate,
+            conn_faults,
             rng,
             hit,
             tries,
@@ -106,7 +107,7 @@ impl Net {
         &mut self,
         now: Instant,
         Dialling(key): Dialling,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) -> Option<DialOutcome> {
         let dial = self.dials.get_mut(key)?;
         if dial.tries == SYNS {
@@ -114,23 +115,24 @@ impl Net {
         }
         dial.again = now + SYN_AGAIN * 2_u32.pow(dial.tries);
         dial.tries += 1;
-        let Some((_, there, _)) = dial.ways.filter(|_| dial.fate.blackholed.is_none()) else {
+        let Some((_, there, _)) = dial.ways.filter(|_| dial.conn_faults.blackholed.is_none())
+        else {
             events.add(dial.again, Event::Dial(Dialling(key)));
             return None;
         };
         match self.packet(now, key, there) {
-            Some(at) => events.add(at, Event::Knock(Dialling(key))),
+            Some(at) => events.add(at, Event::Syn(Dialling(key))),
             None => self.dial_again(key, true, events),
         }
         None
     }
 
     /// Handles a SYN arriving at the target host.
-    pub(in crate::kernel) fn knock(
+    pub(in crate::kernel) fn receive_syn(
         &mut self,
         now: Instant,
         Dialling(key): Dialling,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         let Some(dial) = self.dials.get(key) else { return };
         let Some((target, _, back)) = dial.ways else { return };
@@ -149,17 +151,17 @@ impl Net {
             return events.add(at, Event::Refuse(Dialling(key)));
         }
         let link = self.make_link(now, key);
-        self.begin_to_look_after(now, link, events);
-        events.add(at, Event::Answer(Dialling(key), link));
+        self.start_keepalive(now, link, events);
+        events.add(at, Event::SynAck(Dialling(key), link));
     }
 
     /// Handles the SYN-ACK arriving at the connecting host.
-    pub(in crate::kernel) fn answer(
+    pub(in crate::kernel) fn receive_syn_ack(
         &mut self,
         now: Instant,
         Dialling(key): Dialling,
         link: Socket,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) -> Option<DialOutcome> {
         let Some(dial) = self.dials.remove(key) else {
             // The attempt was canceled while the SYN-ACK was in transit.
@@ -195,7 +197,7 @@ impl Net {
         (!lost).then(|| self.paths.arrival(way, now, &mut rng))
     }
 
-    fn dial_again(&mut self, key: Key, hit: bool, events: Happening<'_>) {
+    fn dial_again(&mut self, key: Key, hit: bool, events: EventQueue<'_>) {
         let Some(dial) = self.dials.get_mut(key) else { return };
         events.add(dial.again, Event::Dial(Dialling(key)));
         if hit && !std::mem::replace(&mut dial.hit, true) {
@@ -208,9 +210,9 @@ impl Net {
     fn make_link(&mut self, now: Instant, key: Key) -> Socket {
         let dial = self.dials.get_mut(key).expect("a SYN belongs to a pending connection attempt");
         let (target, there, back) = dial.ways.expect("a SYN that arrived has a path");
-        let fate = std::mem::take(&mut dial.fate);
+        let conn_faults = std::mem::take(&mut dial.conn_faults);
         let ends = [dial.process, target];
-        let mut link = Link::new(now, ends, [there, back], fate, dial.rng, self.windows);
+        let mut link = Link::new(now, ends, [there, back], conn_faults, dial.rng, self.windows);
         (link.peer, link.to, link.cause, link.queued) = (dial.peer, dial.to, dial.cause, true);
         if let Some(listener) = self.listeners.get_mut(&link.to) {
             listener.waiting += 1;

@@ -1,6 +1,6 @@
 //! Network effects of process crashes, power loss and power restoration.
 
-use super::{Happening, Net, Socket};
+use super::{EventQueue, Net, Socket};
 use crate::case::Way;
 use crate::kernel::ProcessId;
 use pico_core::Instant;
@@ -11,12 +11,12 @@ impl Net {
         &mut self,
         now: Instant,
         process: ProcessId,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         for socket in self.leave(process) {
             self.hit(socket.link);
             self.abort(now, socket, 0, events);
-            self.shut(socket);
+            self.release_socket(socket);
         }
     }
 
@@ -26,10 +26,10 @@ impl Net {
         for socket in self.leave(process) {
             self.hit(socket.link);
             if let Some(link) = self.links.get_mut(socket.link) {
-                link.flow_mut(socket.way).ground(now);
+                link.flow_mut(socket.way).cancel_unsent(now);
                 link.end_mut(socket.way).aborted = true;
             }
-            self.shut(socket);
+            self.release_socket(socket);
         }
     }
 

@@ -2,10 +2,10 @@
 
 use super::path::{PathId, Paths};
 use super::stream::Socket;
-use super::{Fate, Happening, Rng};
+use super::{ConnFaults, EventQueue, Rng};
 use crate::case::{Traffic, Way};
 use crate::draw::Draw as _;
-use crate::kernel::faults::Hit;
+use crate::kernel::faults::ByteFault;
 use crate::kernel::world::Event;
 use crate::kernel::{ProcessId, SeatId};
 use bytes::{Buf as _, BytesMut};
@@ -32,7 +32,7 @@ pub(super) struct Link {
     pub(super) queued: bool,
     pub(super) hit: bool,
     /// RNG for the loss of keepalive probes.
-    pub(super) questions: Rng,
+    pub(super) keepalive_rng: Rng,
 }
 
 #[derive(Debug)]
@@ -60,11 +60,11 @@ pub(super) struct Flow {
     pub(super) sent: u64,
     pub(super) read: u64,
     /// The offset up to which the sender may write, and the window updates in transit.
-    pub(super) edge: u64,
-    pub(super) edges: VecDeque<(Instant, u64)>,
+    pub(super) send_limit: u64,
+    pub(super) window_updates: VecDeque<(Instant, u64)>,
     pub(super) flights: VecDeque<Flight>,
     /// When the receiver last got a packet from the sender, either data or an acknowledgment.
-    pub(super) heard: Instant,
+    pub(super) last_received: Instant,
     /// Arrival time of the last segment in flight.
     pub(super) last: Instant,
     /// The contents of the receive buffer.
@@ -77,17 +77,17 @@ pub(super) struct Flow {
     pub(super) finished: bool,
     /// Whether the sender is blocked on a full window and must be woken when it opens.
     pub(super) blocked: bool,
-    pub(super) poked: bool,
+    pub(super) wake_pending: bool,
     pub(super) burst: bool,
     /// Time of the pending retransmission. Segments lost before then are retransmitted with it.
-    pub(super) stuck: Instant,
+    pub(super) retransmit_at: Instant,
     /// No segment is sent before this time, because of a stall fault.
     pub(super) stalled: Instant,
     /// Whether this direction drops all further segments.
     pub(super) silent: bool,
     /// Whether the sender has data that will never be acknowledged, so its connection will fail.
-    pub(super) doomed: bool,
-    pub(super) hits: VecDeque<(u64, Hit)>,
+    pub(super) will_time_out: bool,
+    pub(super) hits: VecDeque<(u64, ByteFault)>,
 }
 
 /// A TCP segment in transit.
@@ -117,11 +117,11 @@ impl Link {
         now: Instant,
         [dialler, acceptor]: [ProcessId; 2],
         [there, back]: [PathId; 2],
-        fate: Fate,
+        conn_faults: ConnFaults,
         mut rng: Rng,
         (least, most): (usize, usize),
     ) -> Self {
-        let questions = rng.fork(QUESTIONS);
+        let keepalive_rng = rng.fork(KEEPALIVE_FORK);
         let end = |process| End { process, owner: None, open: true, aborted: false, broken: None };
         let mut flow = |path, hits| {
             let window = 1 + rng.piece(most).max(least) as u64;
@@ -131,10 +131,10 @@ impl Link {
                 window,
                 sent: 0,
                 read: 0,
-                edge: window,
-                edges: VecDeque::new(),
+                send_limit: window,
+                window_updates: VecDeque::new(),
                 flights: VecDeque::new(),
-                heard: now,
+                last_received: now,
                 last: now,
                 arrived: VecDeque::new(),
                 held: 0,
@@ -142,19 +142,19 @@ impl Link {
                 ended: None,
                 finished: false,
                 blocked: false,
-                poked: false,
+                wake_pending: false,
                 burst: false,
-                stuck: now,
+                retransmit_at: now,
                 stalled: now,
                 silent: false,
-                doomed: false,
+                will_time_out: false,
                 hits,
             }
         };
         let nobody = SocketAddr::from(([0, 0, 0, 0], 0));
         Self {
-            up: flow(there, fate.up),
-            down: flow(back, fate.down),
+            up: flow(there, conn_faults.up),
+            down: flow(back, conn_faults.down),
             dialler: end(dialler),
             acceptor: end(acceptor),
             peer: nobody,
@@ -162,7 +162,7 @@ impl Link {
             cause: 0,
             queued: false,
             hit: false,
-            questions,
+            keepalive_rng,
         }
     }
 
@@ -220,7 +220,7 @@ impl Link {
 impl Flow {
     /// Simulates loss and retransmission of a segment. Returns the send and arrival times of the
     /// successful transmission, or `None` if the sender times out first.
-    pub(super) fn carry(
+    pub(super) fn transmit(
         &mut self,
         paths: &Paths,
         depart: Instant,
@@ -235,16 +235,16 @@ impl Flow {
                 break;
             }
             // Join the pending retransmission if there is one, or else wait for the timeout.
-            at = if self.stuck > at { self.stuck } else { at + wait };
+            at = if self.retransmit_at > at { self.retransmit_at } else { at + wait };
             wait = (wait * 2).min(RETRY_MAX);
             // A loss burst does not outlast the retransmission timeout.
             self.burst = false;
-            if at.since(depart) > PATIENCE {
+            if at.since(depart) > RETRY_TOTAL {
                 return None;
             }
         }
         if at > depart {
-            self.stuck = self.stuck.max(at);
+            self.retransmit_at = self.retransmit_at.max(at);
         }
         self.last = paths.arrival(self.path, at, &mut rng).max(self.last);
         Some((at, self.last))
@@ -252,7 +252,7 @@ impl Flow {
 
     /// Cancels segments whose successful transmission is still in the future, and all segments
     /// after them, which could not be delivered in order. Resets are kept: they need no ordering.
-    pub(super) fn ground(&mut self, now: Instant) {
+    pub(super) fn cancel_unsent(&mut self, now: Instant) {
         let mut whole = true;
         self.flights.retain(|flight| {
             whole &= flight.leave <= now;
@@ -262,41 +262,52 @@ impl Flow {
     }
 
     /// Drops all segments in flight because no reply can come, and starts retransmitting.
-    pub(super) fn vanish(&mut self, since: Instant, socket: Socket, events: Happening<'_>) {
+    pub(super) fn drop_and_retransmit(
+        &mut self,
+        since: Instant,
+        socket: Socket,
+        events: EventQueue<'_>,
+    ) {
         self.silent = true;
         self.flights.clear();
-        if !std::mem::replace(&mut self.doomed, true) {
+        if !std::mem::replace(&mut self.will_time_out, true) {
             events.add(since + RETRY, Event::Retry(socket, since, RETRY));
         }
     }
 
     /// Schedules the sender's timeout for data that will never be acknowledged.
-    pub(super) fn doom(&mut self, since: Instant, socket: Socket, events: Happening<'_>) {
-        if !std::mem::replace(&mut self.doomed, true) {
-            events.add(since + PATIENCE, Event::GiveUp(socket));
+    pub(super) fn schedule_timeout(
+        &mut self,
+        since: Instant,
+        socket: Socket,
+        events: EventQueue<'_>,
+    ) {
+        if !std::mem::replace(&mut self.will_time_out, true) {
+            events.add(since + RETRY_TOTAL, Event::GiveUp(socket));
         }
     }
 
     /// Applies the window updates that have reached the sender by `now`.
-    pub(super) fn hear(&mut self, now: Instant) {
-        while let Some((_, edge)) = self.edges.pop_front_if(|(at, _)| *at <= now) {
-            self.edge = edge;
+    pub(super) fn apply_window_updates(&mut self, now: Instant) {
+        while let Some((_, send_limit)) = self.window_updates.pop_front_if(|(at, _)| *at <= now) {
+            self.send_limit = send_limit;
         }
     }
 
-    /// Schedules a window update that reaches the sender at `at` and allows writing up to `edge`.
-    pub(super) fn grant(&mut self, now: Instant, at: Instant, edge: u64) {
-        self.hear(now);
+    /// Schedules a window update that reaches the sender at `at` and raises its limit to
+    /// `send_limit`.
+    pub(super) fn send_window_update(&mut self, now: Instant, at: Instant, send_limit: u64) {
+        self.apply_window_updates(now);
         // Acknowledgments are cumulative, so this one supersedes any that would arrive later.
-        while self.edges.pop_back_if(|(later, _)| *later >= at).is_some() {}
-        self.edges.push_back((at, edge));
+        while self.window_updates.pop_back_if(|(later, _)| *later >= at).is_some() {}
+        self.window_updates.push_back((at, send_limit));
     }
 
     /// Schedules a wakeup of the sender for the next window update, if one is in transit.
-    pub(super) fn poke_writer(&mut self, writer: Socket, events: Happening<'_>) {
-        if let Some((at, _)) = self.edges.front().filter(|_| !self.poked) {
-            self.poked = true;
-            events.add(*at, Event::Poke(writer));
+    pub(super) fn wake_writer(&mut self, writer: Socket, events: EventQueue<'_>) {
+        if let Some((at, _)) = self.window_updates.front().filter(|_| !self.wake_pending) {
+            self.wake_pending = true;
+            events.add(*at, Event::Wake(writer));
         }
     }
 
@@ -322,7 +333,7 @@ impl Flow {
 
 /// Returns when the sender gets the acknowledgment for data received at `at`, or `None` on timeout.
 /// A lost acknowledgment causes a retransmission, which can also be lost.
-pub(super) fn echo(
+pub(super) fn ack_time(
     paths: &Paths,
     [there, back]: [PathId; 2],
     at: Instant,
@@ -333,7 +344,7 @@ pub(super) fn echo(
     while paths.losses(back, again, 1, &mut false, rng) > 0 || (again > at && cut(there, again)) {
         again = again + wait;
         wait = (wait * 2).min(RETRY_MAX);
-        if again.since(at) > PATIENCE {
+        if again.since(at) > RETRY_TOTAL {
             return None;
         }
     }
@@ -345,7 +356,7 @@ pub(super) fn narrow(bytes: u64) -> usize {
 }
 
 /// Fork key that gives keepalive probes an independent RNG stream.
-const QUESTIONS: u64 = 1;
+const KEEPALIVE_FORK: u64 = 1;
 /// Payload bytes per packet (the maximum segment size).
 const SEGMENT: usize = 1400;
 /// Initial retransmission timeout, which doubles after each attempt.
@@ -353,4 +364,4 @@ pub(super) const RETRY: Duration = Duration::from_millis(200);
 /// Maximum retransmission timeout.
 pub(super) const RETRY_MAX: Duration = Duration::from_mins(2);
 /// Total time that a sender retransmits before the connection fails.
-pub(super) const PATIENCE: Duration = Duration::from_mins(15);
+pub(super) const RETRY_TOTAL: Duration = Duration::from_mins(15);

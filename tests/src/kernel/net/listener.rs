@@ -67,7 +67,7 @@ impl Net {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         link.end_mut(socket.way).owner = Some(owner);
         if let Some(dialler) = link.end(socket.way.other()).owner {
-            self.met.extend([(dialler, owner), (owner, dialler)]);
+            self.peers.extend([(dialler, owner), (owner, dialler)]);
         }
         if link.is_hit() {
             self.hit.insert(owner);
@@ -85,7 +85,7 @@ impl Net {
     }
 
     /// Resets a connection that no state machine remains to accept.
-    pub(in crate::kernel) fn turn_away(
+    pub(in crate::kernel) fn reject(
         &mut self,
         now: Instant,
         socket: Socket,
@@ -93,7 +93,7 @@ impl Net {
         events: &mut crate::kernel::events::Events<Event>,
     ) {
         self.abort(now, socket, cause, events);
-        self.shut(socket);
+        self.release_socket(socket);
     }
 }
 

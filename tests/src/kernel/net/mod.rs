@@ -16,7 +16,7 @@ pub(super) use listener::{Incoming, Listener};
 pub(super) use stream::{Landed, Read, Socket};
 
 use super::events::Events;
-use super::faults::{Fate, Lookups, Plan, Sides};
+use super::faults::{ConnFaults, DnsFault, Plan, Sides};
 use super::rng::Rng;
 use super::slab::{Key, Slab};
 use super::world::Event;
@@ -27,7 +27,7 @@ use crate::hash::Table;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use dial::Dial;
 use link::Link;
-use path::{Paths, Terminal};
+use path::{PathEnd, Paths};
 use pico_core::id::ConnId;
 use pico_core::{Instant, Seed};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,8 +49,8 @@ pub struct Net {
     rng: Rng,
     hit: BTreeSet<(SeatId, ConnId)>,
     /// Indexes of the case's faults that have affected a connection or connection attempt.
-    struck: BTreeSet<usize>,
-    met: BTreeMap<(SeatId, ConnId), (SeatId, ConnId)>,
+    triggered_faults: BTreeSet<usize>,
+    peers: BTreeMap<(SeatId, ConnId), (SeatId, ConnId)>,
     counts: Counts,
     /// Captured datagrams, or `None` if capture is off.
     overheard: Option<Vec<Overheard>>,
@@ -87,17 +87,17 @@ struct Host {
     /// Whether the host has power.
     on: bool,
     /// Whether the host enables TCP keepalive.
-    asks: bool,
+    uses_keepalive: bool,
     dials: u64,
     port: u16,
-    fates: BTreeMap<u64, Fate>,
-    lookups: Vec<Lookups>,
+    faults_by_dial: BTreeMap<u64, ConnFaults>,
+    dns_faults: Vec<DnsFault>,
 }
 
 impl Net {
     pub(super) fn new(case: &Case, plan: &Plan, seed: &Seed) -> Self {
         let rng = Rng::new(seed.fork("net").roll().long());
-        let paths = Paths::new(&case.link, plan.spells(), rng.fork(0));
+        let paths = Paths::new(&case.link, plan.path_faults(), rng.fork(0));
         let drawn = *rng.fork(1).pick(&[4_000, 20_000, 200_000]);
         let windows = match case.link.window {
             0 => (drawn / 4, drawn),
@@ -116,8 +116,8 @@ impl Net {
             heal: plan.heal,
             rng: rng.fork(2),
             hit: BTreeSet::new(),
-            struck: BTreeSet::new(),
-            met: BTreeMap::new(),
+            triggered_faults: BTreeSet::new(),
+            peers: BTreeMap::new(),
             counts: Counts::default(),
             overheard: None,
         }
@@ -133,11 +133,11 @@ impl Net {
             zone: plan.zone(member),
             sides: plan.sides(member),
             on: true,
-            asks: Self::asks(member.role),
+            uses_keepalive: Self::uses_keepalive(member.role),
             dials: 0,
             port: 0,
-            fates: plan.fates(member),
-            lookups: plan.lookups(member),
+            faults_by_dial: plan.faults_by_dial(member),
+            dns_faults: plan.dns_faults(member),
         });
     }
 
@@ -158,15 +158,17 @@ impl Net {
         // Like round-robin DNS, return all addresses, starting at a random one.
         let first = rng.index(ips.len().max(1));
         ips.rotate_left(first);
-        let lookups = self.hosts[process.0].lookups.iter();
-        for lookup in lookups.filter(|lookup| (lookup.from..lookup.to).contains(&now)) {
-            lookup.felt.set(true);
-            match lookup.answer {
+        let dns_faults = self.hosts[process.0].dns_faults.iter();
+        for dns_fault in
+            dns_faults.filter(|dns_fault| (dns_fault.from..dns_fault.to).contains(&now))
+        {
+            dns_fault.triggered.set(true);
+            match dns_fault.answer {
                 Answer::Fails => ips.clear(),
                 Answer::Never => return None,
                 Answer::Partial if ips.is_empty() => {}
                 Answer::Partial => ips = vec![*rng.pick(&ips)],
-                Answer::Stale => ips.insert(0, NOBODY),
+                Answer::Stale => ips.insert(0, UNUSED_IP),
                 Answer::Own => ips.retain(|ip| *ip == self.hosts[process.0].ip),
             }
         }
@@ -185,19 +187,26 @@ impl Net {
 
     /// Returns the indexes of the case's network and DNS faults that have had an effect.
     pub fn felt(&self) -> BTreeSet<usize> {
-        let lookups = self.hosts.iter().flat_map(|host| &host.lookups);
-        let lookups = lookups.filter(|lookup| lookup.felt.get()).map(|lookup| lookup.of);
-        self.struck.iter().copied().chain(lookups).chain(self.paths.felt()).collect()
+        let dns_faults = self.hosts.iter().flat_map(|host| &host.dns_faults);
+        let dns_faults = dns_faults
+            .filter(|dns_fault| dns_fault.triggered.get())
+            .map(|dns_fault| dns_fault.fault_index);
+        self.triggered_faults
+            .iter()
+            .copied()
+            .chain(dns_faults)
+            .chain(self.paths.triggered())
+            .collect()
     }
 
     /// Returns the peer's state machine and connection ID, if the connection was ever accepted.
     pub fn other_end(&self, seat: SeatId, conn: ConnId) -> Option<(SeatId, ConnId)> {
-        self.met.get(&(seat, conn)).copied()
+        self.peers.get(&(seat, conn)).copied()
     }
 
     /// Returns all connections of a state machine that were ever fully established and accepted.
     pub fn conns_of(&self, seat: SeatId) -> impl Iterator<Item = ConnId> {
-        self.met.keys().filter(move |(of, _)| *of == seat).map(|(_, conn)| *conn)
+        self.peers.keys().filter(move |(of, _)| *of == seat).map(|(_, conn)| *conn)
     }
 
     /// Returns the traffic counters.
@@ -208,7 +217,7 @@ impl Net {
     fn path(&mut self, from: ProcessId, to: ProcessId) -> path::PathId {
         let [from, to] = [from, to].map(|process| {
             let host = &self.hosts[process.0];
-            Terminal { process, key: host.key, zone: host.zone, sides: &host.sides }
+            PathEnd { process, key: host.key, zone: host.zone, sides: &host.sides }
         });
         self.paths.between(from, to)
     }
@@ -225,6 +234,6 @@ impl Net {
 }
 
 /// An address that belongs to no host, returned as a stale DNS record.
-const NOBODY: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 255, 255, 1));
+const UNUSED_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 255, 255, 1));
 
-type Happening<'a> = &'a mut Events<Event>;
+type EventQueue<'a> = &'a mut Events<Event>;

@@ -3,7 +3,7 @@
 use crate::case::{Link, Traffic};
 use crate::draw::Draw as _;
 use crate::kernel::ProcessId;
-use crate::kernel::faults::{Change, Sides, Spell};
+use crate::kernel::faults::{PathEffect, PathFault, Sides};
 use crate::kernel::rng::Rng;
 use core::time::Duration;
 use pico_core::Instant;
@@ -14,9 +14,9 @@ pub(super) struct Paths {
     /// Paths indexed by source and then by destination. Each event looks up many paths, so lookups
     /// must be cheap.
     rows: Vec<Vec<Option<Path>>>,
-    usual: Wire,
+    baseline: Wire,
     /// All path faults, each with the link parameters that it substitutes, if any.
-    spells: Vec<(Spell, Option<Wire>)>,
+    path_faults: Vec<(PathFault, Option<Wire>)>,
     rng: Rng,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct PathId {
 
 /// The properties of a host that are needed to create a path to or from it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Terminal<'a> {
+pub(super) struct PathEnd<'a> {
     pub(super) process: ProcessId,
     /// RNG fork key for this host, independent of which other hosts exist.
     pub(super) key: u64,
@@ -43,7 +43,7 @@ struct Path {
     inside: bool,
     between_zones: bool,
     /// Indexes of the path faults that apply to this path.
-    spells: Vec<usize>,
+    faults: Vec<usize>,
     /// Until when TCP traffic occupies the path. Datagrams are tracked in `datagrams_busy`.
     busy: Instant,
     /// Arrival time of the last in-order datagram.
@@ -75,20 +75,24 @@ pub(super) struct Loss {
     /// Probability that a packet starts a loss burst, in parts per million.
     begin: u64,
     /// Mean burst length: each packet ends the burst with a probability of one in this number.
-    row: u64,
+    burst_len: u64,
 }
 
 impl Loss {
-    const fn new(millionths: u64, row: u64) -> Self {
-        let row = if row == 0 { 1 } else { row };
+    const fn new(millionths: u64, burst_len: u64) -> Self {
+        let burst_len = if burst_len == 0 { 1 } else { burst_len };
         let kept = 1_000_000 - millionths;
         // With 100% loss, the burst never ends.
         if kept == 0 {
-            return Self { begin: 1_000_000, row: u64::MAX };
+            return Self { begin: 1_000_000, burst_len: u64::MAX };
         }
         Self {
-            begin: if row == 1 { millionths } else { millionths * 1_000_000 / (row * kept) },
-            row,
+            begin: if burst_len == 1 {
+                millionths
+            } else {
+                millionths * 1_000_000 / (burst_len * kept)
+            },
+            burst_len,
         }
     }
 
@@ -98,11 +102,12 @@ impl Loss {
 
     /// Advances the loss model and returns whether the next packet is lost.
     pub(super) fn next(self, burst: &mut bool, rng: &mut Rng) -> bool {
-        if self.row == 1 {
+        if self.burst_len == 1 {
             *burst = false;
             return !self.is_never() && rng.chance(self.begin, 1_000_000);
         }
-        *burst = if *burst { !rng.chance(1, self.row) } else { rng.chance(self.begin, 1_000_000) };
+        *burst =
+            if *burst { !rng.chance(1, self.burst_len) } else { rng.chance(self.begin, 1_000_000) };
         *burst
     }
 }
@@ -130,18 +135,18 @@ impl Wire {
 }
 
 impl Paths {
-    pub(super) fn new(usual: &Link, spells: Vec<Spell>, rng: Rng) -> Self {
-        let wire = |spell: &Spell| match &spell.what {
-            Change::Cut { .. } => None,
-            Change::Weather(link) => Some(Wire::new(link)),
+    pub(super) fn new(baseline: &Link, path_faults: Vec<PathFault>, rng: Rng) -> Self {
+        let wire = |path_fault: &PathFault| match &path_fault.what {
+            PathEffect::Cut { .. } => None,
+            PathEffect::Weather(link) => Some(Wire::new(link)),
         };
-        let spells = spells.into_iter().map(|spell| (wire(&spell), spell));
-        let spells = spells.map(|(wire, spell)| (spell, wire)).collect();
-        Self { rows: Vec::new(), usual: Wire::new(usual), spells, rng }
+        let path_faults = path_faults.into_iter().map(|path_fault| (wire(&path_fault), path_fault));
+        let path_faults = path_faults.map(|(wire, path_fault)| (path_fault, wire)).collect();
+        Self { rows: Vec::new(), baseline: Wire::new(baseline), path_faults, rng }
     }
 
     /// Returns the path from one host to another, creating it if necessary.
-    pub(super) fn between(&mut self, from: Terminal<'_>, to: Terminal<'_>) -> PathId {
+    pub(super) fn between(&mut self, from: PathEnd<'_>, to: PathEnd<'_>) -> PathId {
         let id = PathId { from: from.process, to: to.process };
         if self.rows.len() <= id.from.0 {
             self.rows.resize_with(id.from.0 + 1, Vec::new);
@@ -157,14 +162,15 @@ impl Paths {
         id
     }
 
-    fn make(&self, from: Terminal<'_>, to: Terminal<'_>) -> Path {
+    fn make(&self, from: PathEnd<'_>, to: PathEnd<'_>) -> Path {
         let inside = from.process == to.process;
-        let concerns =
-            |at: &usize| !inside && self.spells[*at].0.concerns(from.sides[*at], to.sides[*at]);
+        let concerns = |at: &usize| {
+            !inside && self.path_faults[*at].0.concerns(from.sides[*at], to.sides[*at])
+        };
         Path {
             inside,
             between_zones: from.zone != to.zone,
-            spells: (0..self.spells.len()).filter(concerns).collect(),
+            faults: (0..self.path_faults.len()).filter(concerns).collect(),
             busy: Instant::ZERO,
             last: Instant::ZERO,
             datagrams_busy: Instant::ZERO,
@@ -174,46 +180,49 @@ impl Paths {
     }
 
     fn path(&self, id: PathId) -> &Path {
-        self.rows[id.from.0][id.to.0].as_ref().expect(MADE)
+        self.rows[id.from.0][id.to.0].as_ref().expect(PATH_EXISTS)
     }
 
     fn path_mut(&mut self, id: PathId) -> &mut Path {
-        self.rows[id.from.0][id.to.0].as_mut().expect(MADE)
+        self.rows[id.from.0][id.to.0].as_mut().expect(PATH_EXISTS)
     }
 
     /// Returns the link parameters in effect on a path at time `at`.
     pub(super) fn wire(&self, id: PathId, at: Instant) -> &Wire {
-        let wires = self.spells(id).filter(|(spell, _)| spell.is_on(at));
-        let changed = wires.filter_map(|(spell, wire)| {
+        let wires = self.path_faults(id).filter(|(path_fault, _)| path_fault.is_on(at));
+        let changed = wires.filter_map(|(path_fault, wire)| {
             let wire = wire.as_ref()?;
-            spell.felt.set(true);
+            path_fault.triggered.set(true);
             Some(wire)
         });
-        changed.last().unwrap_or(&self.usual)
+        changed.last().unwrap_or(&self.baseline)
     }
 
     /// Returns whether a partition drops traffic of type `what` at time `at`.
     pub(super) fn is_cut(&self, id: PathId, at: Instant, what: Traffic) -> bool {
-        self.spells(id).any(|(spell, _)| spell.cuts(at, what))
+        self.path_faults(id).any(|(path_fault, _)| path_fault.cuts(at, what))
     }
 
     /// Returns the indexes of the case's path faults that have affected any traffic.
-    pub(super) fn felt(&self) -> impl Iterator<Item = usize> {
-        self.spells.iter().filter(|(spell, _)| spell.felt.get()).map(|(spell, _)| spell.of)
+    pub(super) fn triggered(&self) -> impl Iterator<Item = usize> {
+        self.path_faults
+            .iter()
+            .filter(|(path_fault, _)| path_fault.triggered.get())
+            .map(|(path_fault, _)| path_fault.fault_index)
     }
 
     /// Returns whether any fault applies to this path at any time.
-    pub(super) fn has_spells(&self, id: PathId) -> bool {
-        !self.path(id).spells.is_empty()
+    pub(super) fn has_faults(&self, id: PathId) -> bool {
+        !self.path(id).faults.is_empty()
     }
 
     /// Returns whether a fault is active on this path at time `at`.
-    pub(super) fn is_odd(&self, id: PathId, at: Instant) -> bool {
-        self.spells(id).any(|(spell, _)| spell.is_on(at))
+    pub(super) fn has_active_fault(&self, id: PathId, at: Instant) -> bool {
+        self.path_faults(id).any(|(path_fault, _)| path_fault.is_on(at))
     }
 
-    fn spells(&self, id: PathId) -> impl Iterator<Item = &(Spell, Option<Wire>)> {
-        self.path(id).spells.iter().map(|at| &self.spells[*at])
+    fn path_faults(&self, id: PathId) -> impl Iterator<Item = &(PathFault, Option<Wire>)> {
+        self.path(id).faults.iter().map(|at| &self.path_faults[*at])
     }
 
     /// Returns how many of `packets` TCP packets sent at time `at` are lost.
@@ -229,7 +238,7 @@ impl Paths {
         if path.inside {
             return 0;
         }
-        if !path.spells.is_empty() && self.is_cut(id, at, Traffic::Streams) {
+        if !path.faults.is_empty() && self.is_cut(id, at, Traffic::Streams) {
             return packets;
         }
         let chance = self.wire(id, at).loss;
@@ -255,7 +264,7 @@ impl Paths {
     /// path. TCP is assumed to adapt to the link rate, so it never overflows the queue.
     pub(super) fn depart(&mut self, id: PathId, now: Instant, len: usize) -> Instant {
         let path = self.path(id);
-        if path.inside || (path.spells.is_empty() && self.usual.rate == 0) {
+        if path.inside || (path.faults.is_empty() && self.baseline.rate == 0) {
             return now;
         }
         let end = self.serialise(id, now.max(path.busy), len as u64);
@@ -273,7 +282,8 @@ impl Paths {
                 return at;
             }
             let done = at + Duration::from_nanos(nanos_for(left, rate));
-            let changes = self.spells(id).flat_map(|(spell, _)| [spell.from, spell.to]);
+            let changes =
+                self.path_faults(id).flat_map(|(path_fault, _)| [path_fault.from, path_fault.to]);
             let Some(change) = changes.filter(|t| *t > at && *t < done).min() else { return done };
             let nanos = u128::from(change.as_nanos() - at.as_nanos());
             let gone = nanos * u128::from(rate) / u128::from(SECOND);
@@ -307,13 +317,13 @@ impl Paths {
     }
 
     /// Returns the RNG for the next datagram and the path's loss-burst state.
-    pub(super) fn toss(&mut self, id: PathId) -> (Rng, &mut bool) {
+    pub(super) fn datagram_rng(&mut self, id: PathId) -> (Rng, &mut bool) {
         let path = self.path_mut(id);
         (path.rng.split(), &mut path.burst)
     }
 
     /// Delays an arrival time as needed to keep the datagram behind earlier ones.
-    pub(super) fn behind(&mut self, id: PathId, land: Instant) -> Instant {
+    pub(super) fn keep_order(&mut self, id: PathId, land: Instant) -> Instant {
         let last = &mut self.path_mut(id).last;
         *last = land.max(*last);
         *last
@@ -330,7 +340,7 @@ fn nanos_for(bytes: u64, rate: u64) -> u64 {
     u64::try_from(nanos).unwrap_or(u64::MAX)
 }
 
-const MADE: &str = "a PathId refers to an existing path";
+const PATH_EXISTS: &str = "a PathId refers to an existing path";
 const SECOND: u64 = 1_000_000_000;
 /// Latency of a loopback path.
 const INSIDE: Duration = Duration::from_micros(20);

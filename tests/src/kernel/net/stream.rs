@@ -4,12 +4,12 @@
 //! All network faults are scheduled in advance, so a segment's losses, retransmissions and arrival
 //! time are computed when it is sent. Only the state of the receiver is evaluated on arrival.
 
-use super::link::{Flight, PATIENCE, RETRY_MAX, Segment, echo, narrow};
-use super::{Happening, Incoming, Key, Net};
+use super::link::{Flight, RETRY_MAX, RETRY_TOTAL, Segment, ack_time, narrow};
+use super::{EventQueue, Incoming, Key, Net};
 use crate::case::Way;
 use crate::draw::Draw as _;
 use crate::kernel::SeatId;
-use crate::kernel::faults::{Blow, Hit};
+use crate::kernel::faults::{ByteFault, StreamFault};
 use crate::kernel::world::Event;
 use bytes::BytesMut;
 use core::time::Duration;
@@ -40,9 +40,9 @@ pub(in crate::kernel) enum Read {
 pub(in crate::kernel) enum Landed {
     Nothing,
     /// This connection has become readable.
-    Poke(SeatId, ConnId),
+    Wake(SeatId, ConnId),
     /// A new connection is ready to be accepted.
-    Knock(SeatId, Incoming),
+    Accept(SeatId, Incoming),
 }
 
 impl Net {
@@ -52,7 +52,7 @@ impl Net {
         now: Instant,
         socket: Socket,
         cause: u64,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         self.send(now, socket, Segment::Open, cause, events);
     }
@@ -64,21 +64,21 @@ impl Net {
         socket: Socket,
         outbox: &Outbox,
         cause: u64,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) -> Result<usize, Fault> {
-        self.strike(now, socket, cause, events);
+        self.inject_faults(now, socket, cause, events);
         let link = self.links.get_mut(socket.link).ok_or(Fault::Reset)?;
         if let Some((fault, _)) = link.end(socket.way).broken {
             return Err(fault);
         }
         let flow = link.flow_mut(socket.way);
-        flow.hear(now);
-        let room = narrow(flow.edge - flow.sent);
+        flow.apply_window_updates(now);
+        let room = narrow(flow.send_limit - flow.sent);
         let to_fault = flow.hits.front().map_or(u64::MAX, |(byte, _)| byte - flow.sent);
         let most = outbox.len().min(room).min(narrow(to_fault));
         flow.blocked = room < outbox.len();
         if most == 0 {
-            flow.poke_writer(socket, events);
+            flow.wake_writer(socket, events);
             return Ok(0);
         }
         let mut rng = flow.rng.split();
@@ -95,11 +95,11 @@ impl Net {
     }
 
     /// Applies the faults planned for the stream's current byte offset.
-    fn strike(&mut self, now: Instant, socket: Socket, cause: u64, events: Happening<'_>) {
+    fn inject_faults(&mut self, now: Instant, socket: Socket, cause: u64, events: EventQueue<'_>) {
         loop {
             let Some(link) = self.links.get_mut(socket.link) else { return };
             let flow = link.flow_mut(socket.way);
-            let Some((_, Hit { of, what })) =
+            let Some((_, ByteFault { fault_index, what })) =
                 flow.hits.pop_front_if(|(byte, _)| *byte <= flow.sent)
             else {
                 return;
@@ -107,27 +107,27 @@ impl Net {
             if now >= self.heal {
                 continue;
             }
-            self.struck.insert(of);
+            self.triggered_faults.insert(fault_index);
             match what {
-                Blow::Reset => {
+                StreamFault::Reset => {
                     self.hit(socket.link);
                     for way in [Way::Up, Way::Down] {
                         self.reset(now, Socket { way, ..socket }, cause, events);
-                        self.hush(Socket { way, ..socket });
+                        self.blackhole(Socket { way, ..socket });
                     }
                     return;
                 }
-                Blow::Stall(Some(span)) => {
+                StreamFault::Stall(Some(span)) => {
                     flow.stalled = flow.stalled.max((now + span).min(self.heal));
                 }
-                Blow::Stall(None) => flow.silent = true,
+                StreamFault::Stall(None) => flow.silent = true,
             }
             self.hit(socket.link);
         }
     }
 
     /// Drops everything that this socket sends from now on.
-    fn hush(&mut self, socket: Socket) {
+    fn blackhole(&mut self, socket: Socket) {
         if let Some(link) = self.links.get_mut(socket.link) {
             link.flow_mut(socket.way).silent = true;
         }
@@ -140,38 +140,38 @@ impl Net {
         socket: Socket,
         what: Segment,
         cause: u64,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         self.counts.segments += 1;
         let (flow, back) = link.both_ways(socket.way);
         if flow.silent {
-            return flow.doom(now, socket, events);
+            return flow.schedule_timeout(now, socket, events);
         }
         let len = match &what {
             Segment::Bytes(bytes) => bytes.len(),
             Segment::Open | Segment::Fin | Segment::Reset { .. } => 0,
         };
         let depart = self.paths.depart(flow.path, now, len).max(flow.stalled);
-        let Some((leave, land)) = flow.carry(&self.paths, depart, len) else {
+        let Some((leave, land)) = flow.transmit(&self.paths, depart, len) else {
             flow.silent = true;
-            flow.doom(depart, socket, events);
+            flow.schedule_timeout(depart, socket, events);
             return self.hit(socket.link);
         };
         // Without an acknowledgment, the sender times out even if the segment arrived.
         let mut rng = flow.rng.split();
         if back.silent {
-            flow.doom(depart, socket, events);
-        } else if self.paths.has_spells(back.path) {
-            let echo = echo(&self.paths, [flow.path, back.path], land, &mut rng);
-            if echo.is_none_or(|at| at.since(depart) > PATIENCE) {
-                flow.doom(depart, socket, events);
+            flow.schedule_timeout(depart, socket, events);
+        } else if self.paths.has_faults(back.path) {
+            let ack_time = ack_time(&self.paths, [flow.path, back.path], land, &mut rng);
+            if ack_time.is_none_or(|at| at.since(depart) > RETRY_TOTAL) {
+                flow.schedule_timeout(depart, socket, events);
             }
         }
         flow.flights.push_back(Flight { leave, land, what, cause });
         events.add(land, Event::Arrive(socket));
         let late = leave > depart;
-        if late || self.paths.is_odd(flow.path, depart) {
+        if late || self.paths.has_active_fault(flow.path, depart) {
             self.counts.late += u64::from(late);
             self.hit(socket.link);
         }
@@ -183,7 +183,7 @@ impl Net {
         now: Instant,
         socket: Socket,
         most: usize,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) -> Read {
         let Some(link) = self.links.get_mut(socket.link) else {
             return Read::Lost(Fault::Reset, 0);
@@ -191,17 +191,17 @@ impl Net {
         let (back, flow) = link.both_ways(socket.way);
         if let Some(bytes) = flow.take(most) {
             let mut rng = flow.rng.split();
-            let edge = flow.read + flow.window;
+            let send_limit = flow.read + flow.window;
             let writer = Socket { way: socket.way.other(), ..socket };
-            match echo(&self.paths, [flow.path, back.path], now, &mut rng) {
+            match ack_time(&self.paths, [flow.path, back.path], now, &mut rng) {
                 Some(at) => {
-                    flow.grant(now, at, edge);
-                    back.be_heard(at);
+                    flow.send_window_update(now, at, send_limit);
+                    back.mark_received(at);
                 }
-                None => flow.doom(now, writer, events),
+                None => flow.schedule_timeout(now, writer, events),
             }
             if flow.blocked {
-                flow.poke_writer(writer, events);
+                flow.wake_writer(writer, events);
             }
             return Read::Bytes(bytes, flow.cause);
         }
@@ -218,7 +218,7 @@ impl Net {
         now: Instant,
         socket: Socket,
         cause: u64,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         let broken = link.end(socket.way).broken.is_some();
@@ -234,24 +234,24 @@ impl Net {
         now: Instant,
         socket: Socket,
         cause: u64,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         let unread = link.flow(socket.way.other()).held > 0;
         if !link.flow(socket.way).finished || unread {
             self.abort(now, socket, cause, events);
         }
-        self.shut(socket);
+        self.release_socket(socket);
     }
 
     /// Closes a socket as the operating system does when its driver exits: with a FIN, or with a
     /// reset if received data is unread.
-    pub(in crate::kernel) fn let_go(
+    pub(in crate::kernel) fn close_on_exit(
         &mut self,
         now: Instant,
         socket: Socket,
         cause: u64,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         self.finish(now, socket, cause, events);
         self.close(now, socket, cause, events);
@@ -263,14 +263,14 @@ impl Net {
         now: Instant,
         socket: Socket,
         cause: u64,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         let end = link.end_mut(socket.way);
         let broken = end.broken.is_some();
         end.aborted = true;
         let flow = link.flow_mut(socket.way);
-        flow.ground(now);
+        flow.cancel_unsent(now);
         let mut rng = flow.rng.split();
         let lost = self.paths.losses(flow.path, now, 1, &mut flow.burst, &mut rng) > 0;
         if lost || flow.silent {
@@ -286,11 +286,11 @@ impl Net {
         now: Instant,
         socket: Socket,
         cause: u64,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         let flow = link.flow_mut(socket.way);
-        flow.ground(now);
+        flow.cancel_unsent(now);
         let mut rng = flow.rng.split();
         let land = self.paths.arrival(flow.path, now, &mut rng).max(flow.last);
         flow.last = land;
@@ -300,7 +300,7 @@ impl Net {
     }
 
     /// Releases this end of a connection without notifying the peer.
-    pub(super) fn shut(&mut self, socket: Socket) {
+    pub(super) fn release_socket(&mut self, socket: Socket) {
         if socket.way == Way::Down {
             self.leave_queue(socket.link);
         }
@@ -320,7 +320,7 @@ impl Net {
         &mut self,
         now: Instant,
         socket: Socket,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) -> Landed {
         let Some(link) = self.links.get_mut(socket.link) else { return Landed::Nothing };
         let far = socket.way.other();
@@ -332,7 +332,7 @@ impl Net {
         while let Some(flight) = flow.flights.pop_front_if(|flight| flight.land <= now) {
             let Flight { leave, what, cause, .. } = flight;
             if !on {
-                flow.vanish(leave, socket, events);
+                flow.drop_and_retransmit(leave, socket, events);
                 self.hit(socket.link);
                 return Landed::Nothing;
             }
@@ -346,11 +346,11 @@ impl Net {
                 return landed;
             }
             if open && let Some((seat, conn)) = owner {
-                landed = Landed::Poke(seat, conn);
+                landed = Landed::Wake(seat, conn);
             }
             flow.cause = cause;
-            flow.heard = now;
-            back.be_heard(now);
+            flow.last_received = now;
+            back.mark_received(now);
             match what {
                 Segment::Open => return self.admit(now, socket, cause, events),
                 Segment::Bytes(bytes) => {
@@ -364,7 +364,7 @@ impl Net {
                         flow.held = 0;
                     }
                     flow.flights.clear();
-                    link.flow_mut(far).ground(now);
+                    link.flow_mut(far).cancel_unsent(now);
                     link.end_mut(far).broken.get_or_insert((Fault::Reset, cause));
                     return landed;
                 }
@@ -374,21 +374,27 @@ impl Net {
     }
 
     /// Queues an established connection for accept, or resets it if the listener is gone.
-    fn admit(&mut self, now: Instant, socket: Socket, cause: u64, events: Happening<'_>) -> Landed {
+    fn admit(
+        &mut self,
+        now: Instant,
+        socket: Socket,
+        cause: u64,
+        events: EventQueue<'_>,
+    ) -> Landed {
         if let Some((seat, incoming)) = self.enqueue(socket.link) {
-            return Landed::Knock(seat, incoming);
+            return Landed::Accept(seat, incoming);
         }
-        self.turn_away(now, Socket { way: socket.way.other(), ..socket }, cause, events);
+        self.reject(now, Socket { way: socket.way.other(), ..socket }, cause, events);
         Landed::Nothing
     }
 
     /// Responds with a reset to a segment for a closed socket.
-    fn refuse_segment(&mut self, now: Instant, socket: Socket, cause: u64, events: Happening<'_>) {
+    fn refuse_segment(&mut self, now: Instant, socket: Socket, cause: u64, events: EventQueue<'_>) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         let (flow, back) = link.both_ways(socket.way);
         let mut rng = back.rng.split();
         if self.paths.losses(back.path, now, 1, &mut back.burst, &mut rng) > 0 {
-            flow.vanish(now, socket, events);
+            flow.drop_and_retransmit(now, socket, events);
             return self.hit(socket.link);
         }
         flow.silent = true;
@@ -401,14 +407,14 @@ impl Net {
         &mut self,
         now: Instant,
         (socket, since, wait): (Socket, Instant, Duration),
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         let near = link.end(socket.way);
         if !near.open || near.broken.is_some() {
             return;
         }
-        if now.since(since) >= PATIENCE {
+        if now.since(since) >= RETRY_TOTAL {
             return self.give_up(now, socket, events);
         }
         let far = link.end(socket.way.other());
@@ -428,13 +434,13 @@ impl Net {
         &mut self,
         now: Instant,
         socket: Socket,
-        events: Happening<'_>,
+        events: EventQueue<'_>,
     ) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         let end = link.end_mut(socket.way);
         if end.open {
             end.broken.get_or_insert((Fault::TimedOut, 0));
-            events.add(now, Event::Poke(socket));
+            events.add(now, Event::Wake(socket));
         }
         self.hit(socket.link);
     }
@@ -442,7 +448,7 @@ impl Net {
     /// Clears a socket's pending wakeup and returns its owner, if the socket is open.
     pub(in crate::kernel) fn owner(&mut self, socket: Socket) -> Option<(SeatId, ConnId)> {
         let link = self.links.get_mut(socket.link)?;
-        link.flow_mut(socket.way).poked = false;
+        link.flow_mut(socket.way).wake_pending = false;
         link.end(socket.way).owner
     }
 }
