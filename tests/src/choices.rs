@@ -96,7 +96,7 @@ impl<'a> Choices<'a> {
     /// Returns one of `options`, or the first once the input is exhausted. Panics if `options` is
     /// empty.
     pub fn pick<'o, T>(&mut self, options: &'o [T]) -> &'o T {
-        assert!(!options.is_empty(), "nothing to pick from");
+        assert!(!options.is_empty(), "cannot pick from an empty list");
         &options[self.below(options.len())]
     }
 

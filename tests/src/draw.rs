@@ -36,7 +36,7 @@ pub trait Draw {
 
 impl Draw for Dice {
     fn index(&mut self, bound: usize) -> usize {
-        usize::try_from(self.below(bound as u64)).expect("below a usize")
+        usize::try_from(self.below(bound as u64)).expect("the bound is a usize")
     }
 
     fn between(&mut self, low: u64, high: u64) -> u64 {

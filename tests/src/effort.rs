@@ -1,5 +1,5 @@
 //! Selects how thorough the tests are. By default they run a sample of their cases. With
-//! `PICO_EFFORT=full`, which is used before a merge, they run all cases.
+//! `PICO_EFFORT=full`, which `.ci/full` sets, they run all cases.
 
 use std::sync::{Mutex, PoisonError};
 use std::thread;

@@ -38,7 +38,7 @@ impl Hash {
 
     /// Adds the `Debug` output of `value` to the hash.
     pub fn shown(&mut self, value: &dyn fmt::Debug) {
-        fmt::write(self, format_args!("{value:?}")).expect("hashing takes any text");
+        fmt::write(self, format_args!("{value:?}")).expect("hashing cannot fail");
     }
 
     /// Returns the final hash value.

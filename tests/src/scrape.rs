@@ -26,7 +26,11 @@ pub fn families(text: &str) -> Vec<Family> {
             if let Some((_, kind)) = line.strip_prefix("# TYPE ").and_then(|l| l.split_once(' ')) {
                 kind.clone_into(&mut last.kind);
             } else if !line.starts_with('#') {
-                assert!(line.starts_with(&last.name), "{line:?} among {}", last.name);
+                assert!(
+                    line.starts_with(&last.name),
+                    "the sample {line:?} is not in the family {}",
+                    last.name
+                );
                 last.labels.extend(labels(line).map(str::to_owned).filter(|label| label != "le"));
             }
         }

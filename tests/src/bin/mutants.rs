@@ -1,5 +1,5 @@
-//! `mutants`: plants one fault after the other in a copy of the tree and expects each to be
-//! found.
+//! The mutation test runner. Applies each mutant to a copy of the source tree and checks that its
+//! tests fail.
 
 use clap::Parser;
 use pico_sim::mutants::{self, Judged, Judges, Killers, Limits, Mutant, Tree};
@@ -9,30 +9,30 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Plants the faults of tests/mutants.yaml one by one and expects what is named there to fail
+/// Apply each deliberate bug in tests/mutants.yaml and check that its tests detect it
 #[derive(Parser)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+#[expect(clippy::struct_excessive_bools, reason = "each bool is a command-line flag")]
 #[command(name = "mutants", version)]
 struct Cli {
-    /// Where the copy of the tree is kept and built
+    /// Directory in which to copy and build the source tree
     #[arg(long, default_value = "target/mutants")]
     work: PathBuf,
-    /// Try this one only; repeatable
+    /// Run only this mutant (can be repeated)
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
-    /// Leave out those that only the simulator finds
+    /// Skip the mutants that only the simulator detects
     #[arg(long)]
     no_seeds: bool,
-    /// Do not try first whether the tests pass as they are
+    /// Skip the initial check that the tests pass without any mutant
     #[arg(long)]
     no_baseline: bool,
-    /// How long the tests of one file or one sweep may run
+    /// Time limit for each test module or simulator run
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     limit: u64,
-    /// Check that each mutant still applies and print the list, without running any
+    /// Check that each mutant still applies and list them, without running any tests
     #[arg(long)]
     list: bool,
-    /// Print the result as JSON
+    /// Print the results as JSON
     #[arg(long)]
     json: bool,
 }
@@ -52,7 +52,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     let bench = Judges::new(tree, Limits { run: Duration::from_secs(cli.limit) });
     let mut err = io::stderr();
     if !cli.no_baseline {
-        writeln!(err, "as it is ...")?;
+        writeln!(err, "checking that the tests pass without mutants ...")?;
         let wrong = bench.partial(&chosen)?;
         if !wrong.is_empty() {
             return Err(wrong.join("\n").into());
@@ -79,7 +79,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
 fn chosen(all: Vec<Mutant>, cli: &Cli) -> Result<Vec<Mutant>, String> {
     let known = |name: &&String| !all.iter().any(|mutant| mutant.name == **name);
     if let Some(unknown) = cli.only.iter().find(known) {
-        return Err(format!("there is no mutant {unknown}"));
+        return Err(format!("unknown mutant {unknown}; use --list to see all mutants"));
     }
     let wanted = |mutant: &Mutant| {
         let named = cli.only.is_empty() || cli.only.contains(&mutant.name);
@@ -111,7 +111,7 @@ fn print_table(judged: &[Judged]) -> io::Result<()> {
         writeln!(out, "{:<56} {word:<8} {:>4} s  {by}", one.name, one.took.as_secs())?;
     }
     let found = judged.iter().filter(|one| one.verdict.is_found()).count();
-    writeln!(out, "{found} of {} found", judged.len())
+    writeln!(out, "{found} of {} mutants killed", judged.len())
 }
 
 fn print_json(judged: &[Judged]) -> io::Result<()> {

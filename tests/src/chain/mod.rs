@@ -56,7 +56,7 @@ impl Chain {
         let place = Place { process, address: Address::Node };
         world.seat(place, "node", |_, now| Node::new(now, 1, settings));
         let to = agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() };
-        let endpoint = "a".parse().expect("a name");
+        let endpoint = "a".parse().expect("a valid name");
         let listener = agent::Listener { endpoint, service: to, host_header: HostHeader::Keep };
         let (host, port) = (UPSTREAM.ip().to_string(), UPSTREAM.port());
         let server = agent::Server { host, port, prefix: String::new() };
@@ -64,7 +64,7 @@ impl Chain {
         let process = world.process(Member { role: Role::Agent, at: 0 });
         let place = Place { process, address: Address::Worker(id) };
         let agent = world.seat(place, "agent", |seed, now| {
-            Agent::new(now, settings, seed.clone(), limits).expect("settings that work")
+            Agent::new(now, settings, seed.clone(), limits).expect("the settings are valid")
         });
         let process = world.process(Member { role: Role::Service, at: 0 });
         let place = Place { process, address: Address::Node };
@@ -92,7 +92,7 @@ impl Chain {
         let place = Place { process, address: Address::Node };
         let client = world.seat(place, "client", |_, now| Talker::client(now, PROXY, speech));
         world.run(world.now() + life, |world| world.host::<Talker>(client).over);
-        assert!(world.host::<Talker>(client).over, "the client is still there");
+        assert!(world.host::<Talker>(client).over, "the client did not disconnect in time");
         let (worker, agent, service) = (self.worker, self.agent, self.service);
         let calls = |world: &World| {
             (world.host::<Worker>(worker).calls(), world.host::<Agent>(agent).calls())
@@ -101,8 +101,12 @@ impl Chain {
             let tunnel_only = world.host::<Worker>(worker).connections() == 1;
             tunnel_only && world.host::<Talker>(service).is_alone() && calls(world) == (0, 0)
         });
-        assert_eq!(calls(world), (0, 0), "calls are left");
-        assert_eq!(world.host::<Worker>(self.worker).connections(), 1, "there is the tunnel");
+        assert_eq!(calls(world), (0, 0), "calls leaked after the client disconnected");
+        assert_eq!(
+            world.host::<Worker>(self.worker).connections(),
+            1,
+            "only the tunnel should remain open"
+        );
         let client = world.host::<Talker>(client);
         let service = world.host::<Talker>(self.service);
         let requests = service.requests.iter().cloned().zip(service.served_on.iter().copied());

@@ -122,7 +122,7 @@ impl Talker {
     /// Clears the recorded traffic and replaces the responses. Panics if a connection is still
     /// open.
     pub fn restart(&mut self, answers: Vec<Answer>) {
-        assert!(self.io.conns.is_empty(), "somebody is still connected");
+        assert!(self.io.conns.is_empty(), "cannot restart while a connection is open");
         self.answers = answers;
         self.requests.clear();
         self.served_on.clear();

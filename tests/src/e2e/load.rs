@@ -1,4 +1,4 @@
-//! A steady stream of requests, and what became of them.
+//! A load generator that sends requests at a steady rate and counts their outcomes.
 
 use super::PATIENCE;
 use super::wire::{Body, Head, bound};
@@ -9,40 +9,42 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// Requests at a steady rate, by clients that keep their connections for as long as they may.
+/// A running load: client threads that send requests at a steady rate over keep-alive connections.
 #[derive(Debug)]
 pub struct Load {
     clients: Vec<(Sender<()>, JoinHandle<Tally>)>,
     progress: Arc<(Mutex<usize>, Condvar)>,
 }
 
-/// What became of the requests of a load.
+/// The outcomes of a load's requests.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// Those that were answered with 200 and the name of a service.
+    /// The number of requests that got status 200 from one of the expected services.
     pub answered: usize,
-    /// What happened to each of the others, in words.
+    /// A description of each failed request.
     pub failed: Vec<String>,
 }
 
-/// How a load asks.
+/// The request rate, concurrency and method of a load.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// Requests in a second, all clients together. A machine that is busy makes fewer of them.
+    /// The target rate of all clients together, in requests per second. A busy machine achieves
+    /// less.
     pub per_second: u32,
-    /// Clients.
+    /// The number of concurrent clients.
     pub clients: u32,
-    /// The method: what may be run twice is tried again where it failed.
+    /// The HTTP method. Pico retries failed requests whose method is idempotent.
     pub method: &'static str,
 }
 
 impl Load {
-    /// Begins to ask for `endpoint` at `to`, where every answer is to be one of `names`.
+    /// Starts sending requests for `endpoint` to `to`. Each response body must be one of the
+    /// service names in `names`.
     pub fn start(to: SocketAddr, endpoint: &str, names: &[&str], pace: Pace) -> Self {
         Self::start_with(to, endpoint, names, pace, "")
     }
 
-    /// The same with further fields, each with its line end.
+    /// Like [`start`](Self::start), with extra header lines that each end in CRLF.
     pub fn start_with(
         to: SocketAddr,
         endpoint: &str,
@@ -87,21 +89,22 @@ impl Load {
         Self { clients, progress }
     }
 
-    /// Waits until so many more requests were answered.
+    /// Waits until `count` more requests have succeeded.
     pub fn wait_for_more(&self, count: usize) {
         let answered = self.progress.0.lock().unwrap_or_else(PoisonError::into_inner);
         let enough = *answered + count;
         let waited =
             self.progress.1.wait_timeout_while(answered, PATIENCE, |answered| *answered < enough);
         let timed_out = waited.unwrap_or_else(PoisonError::into_inner).1.timed_out();
-        assert!(!timed_out, "{count} more requests are not answered");
+        assert!(!timed_out, "timed out waiting for {count} more successful requests");
     }
 
-    /// Ends it, once every request that is under way is over.
+    /// Stops the load, waits for the requests in flight, and returns the outcomes.
     pub fn stop(self) -> Tally {
         let (senders, threads): (Vec<_>, Vec<_>) = self.clients.into_iter().unzip();
         drop(senders);
-        let tallies = threads.into_iter().map(|thread| thread.join().expect("no panic"));
+        let tallies =
+            threads.into_iter().map(|thread| thread.join().expect("a load client panicked"));
         tallies.fold(Tally::default(), |mut all, one| {
             all.answered += one.answered;
             all.failed.extend(one.failed);
@@ -110,7 +113,7 @@ impl Load {
     }
 }
 
-/// Makes a request, on the connection that there is or on a new one.
+/// Sends one request and reads its response, connecting first if `conn` is `None`.
 fn ask(
     conn: &mut Option<BufReader<TcpStream>>,
     to: SocketAddr,

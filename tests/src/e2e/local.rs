@@ -1,42 +1,42 @@
-//! A cluster on this machine, run by `pico cluster`.
+//! Controls a local cluster that is run by `pico cluster`.
 
 use super::{Process, Runtime};
 use std::net::SocketAddr;
 use std::process::Command;
 
-/// `pico cluster`, and its commands.
+/// A running `pico cluster` process, controlled through its interactive commands.
 #[derive(Debug)]
 pub struct Local {
-    /// The process that holds the nodes.
+    /// The `pico cluster` process, which supervises the nodes.
     pub process: Process,
-    /// Where clients connect to the balancer.
+    /// The load balancer's address for clients.
     pub proxy: SocketAddr,
-    /// Where agents connect to it.
+    /// The load balancer's address for agents.
     pub upstream: SocketAddr,
 }
 
-/// A node, as `status` shows it.
+/// One node's row in the output of the `status` command.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// Its state, in a word.
+    /// The state of the node's process.
     pub state: String,
-    /// What it says of itself.
+    /// The status that the node itself reports.
     pub says: String,
-    /// Its process.
+    /// The node's process ID, if it is running.
     pub process: Option<u32>,
-    /// Where clients connect.
+    /// The address of the node's proxy port.
     pub proxy: SocketAddr,
-    /// Where operators do.
+    /// The address of the node's admin port.
     pub admin: SocketAddr,
 }
 
 impl Local {
-    /// Starts so many nodes with a balancer, and waits until all of them are ready.
+    /// Starts `nodes` nodes and a load balancer, and waits until all are ready.
     pub fn start(runtime: &Runtime, nodes: usize) -> Self {
         Self::start_as(runtime.command(), &["--nodes", &nodes.to_string()])
     }
 
-    /// The same of a command that has its environment already, with these arguments.
+    /// Like [`start`](Self::start), with a prepared command and extra arguments.
     pub fn start_as(mut command: Command, more: &[&str]) -> Self {
         command.args(["cluster", "--drain-delay", "2s"]).args(more);
         command.args(["--proxy.bind-addr", "127.0.0.1:0", "--upstream.bind-addr", "127.0.0.1:0"]);
@@ -46,19 +46,19 @@ impl Local {
         };
         let proxy = process.wait_for("clients", |line| address(line, "clients at http://"));
         let upstream = process.wait_for("agents", |line| address(line, "agents at http://"));
-        process.wait_for("the commands", |line| line.contains("quit").then_some(()));
+        process.wait_for("the list of commands", |line| line.contains("quit").then_some(()));
         Self { process, proxy, upstream }
     }
 
-    /// Types a line.
+    /// Sends a command line to the cluster's standard input.
     pub fn tell(&mut self, line: &str) {
         self.process.tell(line);
     }
 
-    /// Waits until a line comes that has this word of this node, counted from 1, and is not one
-    /// that `status` brought.
+    /// Waits for an output line about node number `node` (starting at 1) that contains `word`. Rows
+    /// of the `status` table are ignored.
     pub fn wait_for(&mut self, node: usize, word: &str) {
-        let what = format!("word of node-{node} that {word:?}");
+        let what = format!("a line about node-{node} containing {word:?}");
         self.process.wait_for_next(&what, |line| {
             let mut parts = line.split_whitespace();
             let is = parts.next() == Some(&format!("node-{node}")[..]);
@@ -66,10 +66,10 @@ impl Local {
         });
     }
 
-    /// What `status` says of a node, counted from 1.
+    /// Runs `status` and returns the row of node number `node` (starting at 1).
     pub fn row(&mut self, node: usize) -> Row {
         self.tell("status");
-        let what = format!("a row of node-{node}");
+        let what = format!("the status row of node-{node}");
         self.process.wait_for_next(&what, |line| row(line, node))
     }
 }

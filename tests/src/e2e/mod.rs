@@ -1,8 +1,9 @@
-//! Runs the real binaries, for the tests that need sockets and processes.
+//! Helpers for end-to-end tests, which run the real binaries on real sockets.
 //!
-//! Everything listens on a port that the system chose, every wait is for an event (a line, a
-//! byte, the end of a process) and bounded by [`PATIENCE`], and every process dies with the value
-//! that stands for it. So the tests hold on a busy machine and leave nothing behind.
+//! All ports are chosen by the operating system. Every wait is for an event, such as an output
+//! line, a byte or a process exit, and times out after [`PATIENCE`]. Every process is killed when
+//! its handle is dropped. The tests are therefore reliable on a busy machine and leave no processes
+//! behind.
 
 mod isolation;
 mod load;
@@ -31,8 +32,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-/// How long a single wait may take before the test fails. Far more than is ever needed: what is
-/// slow is a test for a benchmark.
+/// The timeout for any single wait in a test. It is generous because these tests check correctness,
+/// and benchmarks check speed.
 pub const PATIENCE: Duration = Duration::from_mins(1);
 
 /// The `pico` binary of one runtime.
@@ -81,14 +82,14 @@ impl Runtime {
         folder.join(self.binary).with_extension(std::env::consts::EXE_EXTENSION)
     }
 
-    /// A command that runs this build.
+    /// Returns a command that runs this binary, with the default log level and without colors.
     pub fn command(&self) -> Command {
         let mut command = Command::new(self.path());
         command.env_remove("RUST_LOG").env("NO_COLOR", "1");
         command
     }
 
-    /// `pico` with these arguments.
+    /// Starts this binary with the given arguments.
     pub fn run(&self, args: &[&str]) -> Process {
         let mut command = self.command();
         command.args(args);
@@ -96,35 +97,35 @@ impl Runtime {
     }
 }
 
-/// A node.
+/// A running `pico server` process and its addresses.
 #[derive(Debug)]
 pub struct Server {
-    /// The process.
+    /// The server process.
     pub process: Process,
-    /// Where clients send requests.
+    /// The address of the proxy port, for clients.
     pub proxy: SocketAddr,
-    /// Where agents connect.
+    /// The address of the upstream port, for agents.
     pub upstream: SocketAddr,
-    /// Where operators ask.
+    /// The address of the admin port, for operators.
     pub admin: SocketAddr,
-    /// Where other nodes connect.
+    /// The address of the gossip port, for other nodes.
     pub gossip: SocketAddr,
 }
 
 impl Server {
-    /// Starts a node with these further arguments, and waits until its ports are bound.
+    /// Starts a node with extra arguments, and waits until its ports are bound.
     pub fn start(runtime: &Runtime, args: &[&str]) -> Self {
         Self::start_as(runtime.command(), args)
     }
 
-    /// The same, with its gossip port at this address.
+    /// Like [`start`](Self::start), with the gossip port bound to `gossip`.
     pub fn start_at(runtime: &Runtime, gossip: &str, args: &[&str]) -> Self {
         Self::begin(runtime.command(), gossip, args)
     }
 
-    /// The same of a command that has its environment already.
+    /// Like [`start`](Self::start), with a prepared command.
     pub fn start_as(command: Command, args: &[&str]) -> Self {
-        // A reserved port might not be free for datagrams.
+        // Gossip also needs UDP, for which a reserved TCP port might not be free.
         Self::begin(command, &format!("{}:0", ports::unique_loopback()), args)
     }
 
@@ -142,32 +143,33 @@ impl Server {
         Self { process, proxy, upstream, admin, gossip }
     }
 
-    /// A connection to the proxy port.
+    /// Opens a connection to the proxy port.
     pub fn client(&self) -> Client {
         Client::connect(self.proxy)
     }
 }
 
-/// An agent that forwards one endpoint.
+/// A running `pico agent` process that serves one endpoint.
 #[derive(Debug)]
 pub struct Agent {
-    /// The process.
+    /// The agent process.
     pub process: Process,
     node: usize,
 }
 
 impl Agent {
-    /// Starts `pico agent http` towards `service`, and waits until it is online.
+    /// Starts `pico agent http` for `endpoint` and `service`, and waits until it is connected to
+    /// `server`.
     pub fn start(runtime: &Runtime, server: &Server, endpoint: &str, service: &str) -> Self {
         Self::towards(runtime, server.upstream, endpoint, service)
     }
 
-    /// The same, towards whatever listens for agents at `to`.
+    /// Like [`start`](Self::start), but connects to the address `to`, such as a load balancer.
     pub fn towards(runtime: &Runtime, to: SocketAddr, endpoint: &str, service: &str) -> Self {
         Self::with(runtime, to, endpoint, service, &[])
     }
 
-    /// The same with these further arguments.
+    /// Like [`towards`](Self::towards), with extra arguments.
     pub fn with(
         runtime: &Runtime,
         to: SocketAddr,
@@ -183,16 +185,16 @@ impl Agent {
         agent
     }
 
-    /// The number in the name of the node at which it has last come online, such as 2 of
-    /// `node-2`; 0 if there is none.
+    /// Returns the number of the node that the agent last connected to, such as 2 for `node-2`, or
+    /// 0 if the node's name has no number.
     pub fn node(&self) -> usize {
         self.node
     }
 
-    /// Waits for the agent to say once more that it is online, or is so by one more node.
+    /// Waits for the agent's next report that it is online or has opened another tunnel.
     pub fn wait_until_online(&mut self) {
-        self.node = self.process.wait_for_next("word that it is online", |line| {
-            // The log says it too.
+        self.node = self.process.wait_for_next("the agent to come online", |line| {
+            // Match only the plain status lines, because the log reports the same event.
             let mut words = behind_time(line)?.split_whitespace();
             let kind = words.next();
             let online = matches!(
@@ -205,27 +207,28 @@ impl Agent {
     }
 }
 
-/// What a plain line of an agent says behind the date and the time; nothing, if it is no such line.
+/// Returns the text after the timestamp in a plain status line of an agent, or `None` for any other
+/// line.
 pub fn behind_time(line: &str) -> Option<&str> {
     let (time, said) = line.split_once("   ")?;
     let shape = time.chars().map(|c| if c.is_ascii_digit() { '0' } else { c });
     shape.eq("0000-00-00 00:00:00".chars()).then_some(said)
 }
 
-/// The address in a line that says that `port` is bound.
+/// Returns the address in an output line that reports `port` as listening.
 pub fn listening(line: &str, port: &str) -> Option<SocketAddr> {
     let mut words = line.split(|c: char| c.is_whitespace() || "\"=,".contains(c));
     let named = line.contains("listening") && words.clone().any(|word| word == port);
     named.then(|| words.find_map(|word| word.parse().ok()))?
 }
 
-/// Asks again and again until something holds, which has to be in time.
+/// Polls until `holds` returns true. Panics after [`PATIENCE`].
 #[track_caller]
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     until_some(what, || holds().then_some(()));
 }
 
-/// Asks again and again until something is found, which has to be in time.
+/// Polls until `find` returns a value. Panics after [`PATIENCE`].
 #[track_caller]
 pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
     let clock = pico_shell::Clock::start();
@@ -234,35 +237,36 @@ pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = find() {
             return found;
         }
-        assert!(clock.now() < end, "no {what} in time");
+        assert!(clock.now() < end, "timed out waiting for: {what}");
         // Polling without a pause would take CPU time from the processes that the test waits for.
         std::thread::park_timeout(Duration::from_millis(2));
     }
 }
 
-/// Says that a test is skipped because this machine lacks something. Where `PICO_HAS` names it,
-/// as `.ci/run` does with all that it has seen to be here, that is a failure instead: nobody is to
-/// take a test for passed that has not run.
+/// Prints that a test is skipped because the prerequisite `what` is missing.
+///
+/// Panics instead if `PICO_HAS` lists the prerequisite, so that a skipped test cannot be mistaken
+/// for a passed one. The CI scripts list every prerequisite that they detect.
 pub fn skip_without(what: &str) {
     let has = std::env::var("PICO_HAS").unwrap_or_default();
-    assert!(!has.split(',').any(|it| it == what), "PICO_HAS says that there is {what}");
-    println!("no {what} here: skipped");
+    assert!(!has.split(',').any(|it| it == what), "{what} is missing, but PICO_HAS lists it");
+    println!("skipped: {what} is not available");
 }
 
-/// A Python that has this package, which is installed where it is not there; nothing if there is no
-/// Python at all.
+/// Returns the path of a Python interpreter that has `package`, installing the package if
+/// necessary. Returns `None` if Python is not installed.
 pub fn python_with(package: &str) -> Option<PathBuf> {
     Command::new("python3").arg("--version").output().ok()?;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/python");
-    let made = Command::new("bash").args([script, package]).output().expect("there is a shell");
+    let made = Command::new("bash").args([script, package]).output().expect("bash starts");
     let error = String::from_utf8_lossy(&made.stderr);
     assert!(made.status.success(), "{package} could not be installed: {error}");
-    let path = String::from_utf8(made.stdout).expect("a path");
+    let path = String::from_utf8(made.stdout).expect("the interpreter's path is UTF-8");
     Some(PathBuf::from(path.trim()))
 }
 
-/// How many sockets one test may open in this process and each of its children without running
-/// out of descriptors, at most `wanted`.
+/// Returns how many concurrent calls, up to `wanted`, a test can make without exceeding the file
+/// descriptor limit of this process or its children.
 pub fn affordable(wanted: usize) -> usize {
     let output = Command::new("sh").args(["-c", "ulimit -n"]).output();
     let text = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());

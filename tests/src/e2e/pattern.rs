@@ -1,8 +1,8 @@
-//! Bodies of any length that need no memory and of which every byte can be checked.
+//! Generates and verifies bodies of any length in constant memory.
 
 use std::io::{self, Read, Write};
 
-/// The bytes of a body: a block that no power of two divides, over and over.
+/// A reader that produces a test body by repeating a pseudorandom block of prime length.
 #[derive(Debug)]
 pub struct Pattern {
     at: usize,
@@ -10,11 +10,12 @@ pub struct Pattern {
     block: Vec<u8>,
 }
 
-/// A prime, so that pieces that are lost, doubled or swapped do not fit in unseen.
+/// The block length. It is prime, so that lost, duplicated or reordered chunks are unlikely to
+/// align with the pattern.
 const BLOCK: usize = 65_521;
 
 impl Pattern {
-    /// A body of `len` bytes.
+    /// Creates a body of `len` bytes.
     pub fn new(len: u64) -> Self {
         Self { at: 0, left: len, block: block() }
     }
@@ -29,12 +30,12 @@ impl Read for Pattern {
             *to = *from;
         }
         self.at = (self.at + count) % BLOCK;
-        self.left -= u64::try_from(count).expect("no more than was left");
+        self.left -= u64::try_from(count).expect("the count fits in a u64");
         Ok(count)
     }
 }
 
-/// Takes the bytes of a body and compares them with the [`Pattern`].
+/// A writer that verifies its input against the [`Pattern`], and fails on a mismatch.
 #[derive(Debug)]
 pub struct Check {
     at: usize,
@@ -43,12 +44,12 @@ pub struct Check {
 }
 
 impl Check {
-    /// No byte was taken.
+    /// Creates a verifier that expects the start of the pattern.
     pub fn new() -> Self {
         Self { at: 0, count: 0, block: block() }
     }
 
-    /// How many bytes came, all of them right.
+    /// Returns the number of bytes verified so far.
     pub fn count(&self) -> u64 {
         self.count
     }
@@ -65,11 +66,11 @@ impl Write for Check {
         let rest = self.block.get(self.at..).unwrap_or_default();
         let count = rest.len().min(bytes.len());
         if bytes.get(..count) != rest.get(..count) {
-            let message = format!("a wrong byte within {count} after {}", self.count);
+            let message = format!("wrong byte in the {count} bytes at offset {}", self.count);
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         self.at = (self.at + count) % BLOCK;
-        self.count += u64::try_from(count).expect("a length fits 64 bits");
+        self.count += u64::try_from(count).expect("a length fits in a u64");
         Ok(count)
     }
 

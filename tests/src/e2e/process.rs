@@ -1,4 +1,4 @@
-//! A child process that dies with its guard, and what it says.
+//! Runs a child process, captures its output, and kills it on drop.
 
 use super::PATIENCE;
 use pico_shell::Clock;
@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 
-/// A running process, killed when this is dropped.
+/// A running child process, which is killed when this handle is dropped.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -23,24 +23,24 @@ enum Line {
     Err(String),
 }
 
-/// How a process ended.
+/// The exit status and output of a finished process.
 #[derive(Debug)]
 pub struct Ended {
-    /// Its status.
+    /// The exit status.
     pub status: ExitStatus,
-    /// What it wrote to its standard output, line by line.
+    /// The lines written to standard output.
     pub stdout: Vec<String>,
-    /// What it wrote to its standard error, line by line.
+    /// The lines written to standard error.
     pub stderr: Vec<String>,
 }
 
 impl Process {
-    /// Starts `command` without an input and with both outputs read.
+    /// Starts `command` with no standard input, and captures its standard output and error.
     pub fn start(name: &str, command: &mut Command) -> Self {
         Self::begin(name, command.stdin(Stdio::null()))
     }
 
-    /// The same with an input, for [`tell`](Self::tell).
+    /// Like [`start`](Self::start), with a standard input that [`tell`](Self::tell) can write to.
     pub fn start_with_input(name: &str, command: &mut Command) -> Self {
         Self::begin(name, command.stdin(Stdio::piped()))
     }
@@ -49,28 +49,28 @@ impl Process {
         let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let (sender, lines) = channel();
-        read(child.stdout.take().expect("it is piped"), sender.clone(), Line::Out);
-        read(child.stderr.take().expect("it is piped"), sender, Line::Err);
+        read(child.stdout.take().expect("the output is piped"), sender.clone(), Line::Out);
+        read(child.stderr.take().expect("the output is piped"), sender, Line::Err);
         let input = child.stdin.take();
         Self { name: name.to_owned(), child, input, lines, seen: Vec::new() }
     }
 
-    /// Types a line.
+    /// Writes a line to the process's standard input.
     pub fn tell(&mut self, line: &str) {
-        let input = self.input.as_mut().expect("it was started with an input");
-        writeln!(input, "{line}").expect("it takes what is typed");
+        let input = self.input.as_mut().expect("the process has a piped stdin");
+        writeln!(input, "{line}").expect("cannot write to the process's stdin");
     }
 
-    /// Waits for a line of either output from which `found` makes something. Lines that came
-    /// before count too.
+    /// Waits for a line of standard output or error for which `found` returns a value. Lines that
+    /// were read earlier also count.
     pub fn wait_for<T>(&mut self, what: &str, found: impl Fn(&str) -> Option<T>) -> T {
         let seen = self.seen.iter().find_map(|line| found(line.text()));
         seen.unwrap_or_else(|| self.wait_for_next(what, found))
     }
 
-    /// The same for lines that no wait has looked at so far.
+    /// Like [`wait_for`](Self::wait_for), but ignores lines that an earlier wait has read.
     pub fn wait_for_next<T>(&mut self, what: &str, found: impl Fn(&str) -> Option<T>) -> T {
-        // Whoever says other things all the time is not waited for any longer.
+        // Use one deadline for the whole wait, so that unrelated output cannot extend it.
         let clock = Clock::start();
         let end = clock.now() + PATIENCE;
         loop {
@@ -82,24 +82,28 @@ impl Process {
                         return found;
                     }
                 }
-                Err(RecvTimeoutError::Timeout) => panic!("{}: no {what} in time", self.name),
+                Err(RecvTimeoutError::Timeout) => {
+                    panic!("{}: timed out waiting for: {what}", self.name)
+                }
                 Err(RecvTimeoutError::Disconnected) => {
-                    panic!("{}: it ended before {what}", self.name)
+                    panic!("{}: exited while the test was waiting for: {what}", self.name)
                 }
             }
         }
     }
 
-    /// Waits for the process to end.
+    /// Waits for the process to exit and returns its status and output.
     pub fn wait(mut self) -> Ended {
         loop {
             match self.lines.recv_timeout(PATIENCE) {
                 Ok(line) => self.seen.push(line),
                 Err(RecvTimeoutError::Disconnected) => break,
-                Err(RecvTimeoutError::Timeout) => panic!("{}: it does not end", self.name),
+                Err(RecvTimeoutError::Timeout) => {
+                    panic!("{}: timed out waiting for exit", self.name)
+                }
             }
         }
-        let status = self.child.wait().expect("a child can be waited for");
+        let status = self.child.wait().expect("cannot wait for the child process");
         let mut ended = Ended { status, stdout: Vec::new(), stderr: Vec::new() };
         for line in self.seen.drain(..) {
             match line {
@@ -110,48 +114,52 @@ impl Process {
         ended
     }
 
-    /// Kills the process; it has no chance to say goodbye.
+    /// Kills the process with SIGKILL, without a graceful shutdown.
     pub fn kill(&mut self) {
-        // Both fail only if it has ended already, and then there is nothing to do.
+        // These calls fail only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// Closes both outputs at the next line of each.
+    /// Stops capturing output. Each output pipe is closed when its next line arrives.
     pub fn stop_reading(&mut self) {
         self.lines = channel().1;
     }
 
-    /// The system's number of the process.
+    /// Returns the process ID.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Asks the process to end, as an operator would.
+    /// Sends SIGTERM, which requests a graceful shutdown.
     pub fn terminate(&self) {
         self.signal("TERM");
     }
 
-    /// Tells it that its terminal has closed.
+    /// Sends SIGHUP, as when the process's terminal closes.
     pub fn hang_up(&self) {
         self.signal("HUP");
     }
 
-    /// Takes the processor from it: its sockets stay, and nobody answers on them.
+    /// Suspends the process with SIGSTOP. Its sockets stay open but unresponsive.
     pub fn pause(&self) {
         self.signal("STOP");
     }
 
-    /// Lets it go on.
+    /// Resumes a suspended process with SIGCONT.
     pub fn resume(&self) {
         self.signal("CONT");
     }
 
-    /// Sends it a signal, by its name without `SIG`.
+    /// Sends a signal, given by its name without the `SIG` prefix.
     pub fn signal(&self, name: &str) {
         let number = self.child.id().to_string();
         let status = Command::new("kill").args([&format!("-{name}"), &number]).status();
-        assert!(status.is_ok_and(|status| status.success()), "{}: no signal", self.name);
+        assert!(
+            status.is_ok_and(|status| status.success()),
+            "{}: cannot send SIG{name}",
+            self.name
+        );
     }
 }
 

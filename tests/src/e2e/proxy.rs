@@ -1,4 +1,4 @@
-//! An HTTP proxy that opens ways by `CONNECT`, as a test has it.
+//! A scriptable HTTP `CONNECT` proxy for tests.
 
 use super::PATIENCE;
 use super::relay::Passing;
@@ -8,39 +8,39 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-/// What a proxy does with a request.
+/// How the proxy responds to a `CONNECT` request.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// Says this, and passes on what either end says from then on.
+    /// Sends these bytes, then relays traffic between the client and this address.
     Open(Vec<u8>, SocketAddr),
-    /// Says this, and ends the connection.
+    /// Sends these bytes and closes the connection.
     Refuse(Vec<u8>),
-    /// Says nothing until the other has gone.
+    /// Sends nothing and waits for the client to disconnect.
     Hang,
 }
 
-/// Such a proxy.
+/// A running `CONNECT` proxy that records the requests it receives.
 #[derive(Debug)]
 pub struct ConnectProxy {
-    /// Where it listens.
+    /// The proxy's listening address.
     pub address: SocketAddr,
     heads: Receiver<String>,
     passing: Arc<Mutex<Vec<Arc<Passing>>>>,
 }
 
 impl ConnectProxy {
-    /// Starts one that answers each head so.
+    /// Starts a proxy that calls `answer` with each request head to decide its response.
     pub fn start(answer: impl Fn(&str) -> Answer + Send + Sync + 'static) -> Self {
-        Self::start_at("127.0.0.1:0".parse().expect("it is an address"), answer)
+        Self::start_at("127.0.0.1:0".parse().expect("a valid address"), answer)
     }
 
-    /// The same, at this address.
+    /// Like [`start`](Self::start), listening on `address`.
     pub fn start_at(
         address: SocketAddr,
         answer: impl Fn(&str) -> Answer + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind(address).expect("a loopback port can be bound");
-        let address = listener.local_addr().expect("it is bound");
+        let address = listener.local_addr().expect("the listener is bound");
         let passing: Arc<Mutex<Vec<Arc<Passing>>>> = Arc::default();
         let (sender, heads) = channel();
         let (all, answer) = (Arc::clone(&passing), Arc::new(answer));
@@ -53,17 +53,17 @@ impl ConnectProxy {
         Self { address, heads, passing }
     }
 
-    /// The next request that was not told before.
+    /// Waits for the next request and returns its head.
     pub fn request(&self) -> String {
-        self.heads.recv_timeout(PATIENCE).expect("a request arrives")
+        self.heads.recv_timeout(PATIENCE).expect("timed out waiting for a request")
     }
 
-    /// The requests that have come since, as far as they are known.
+    /// Returns the request heads that have arrived and not been returned yet, without waiting.
     pub fn requests(&self) -> Vec<String> {
         self.heads.try_iter().collect()
     }
 
-    /// Ends all connections that there are.
+    /// Closes all relayed connections.
     pub fn cut(&self) {
         for passing in self.passing.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
             passing.cut();
@@ -87,14 +87,15 @@ fn serve(
     }
     let head = String::from_utf8_lossy(&head).into_owned();
     let answer = answer(&head);
-    // Nobody needs to listen.
+    // Sending fails if the test has dropped the proxy, which is harmless.
     let _ = heads.send(head);
     match answer {
         Answer::Open(words, to) => {
             let Ok(far) = TcpStream::connect(to) else { return };
             let _ = near.set_read_timeout(None);
             if near.write_all(&words).is_ok() {
-                // Nothing passes before it can be found.
+                // Take the lock before relaying starts, so that `cut` finds every active
+                // connection.
                 all.lock()
                     .unwrap_or_else(PoisonError::into_inner)
                     .push(Passing::between(near, far));

@@ -1,19 +1,19 @@
-//! A way to a port on which everything can be lost without a word.
+//! A TCP relay that can silently drop all traffic, to simulate a network black hole.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-/// Passes connections on to a port.
+/// A TCP relay that forwards connections to a fixed address.
 #[derive(Debug)]
 pub struct Relay {
-    /// Where it listens.
+    /// The relay's listening address.
     pub address: SocketAddr,
     passing: Arc<Mutex<Vec<Arc<Passing>>>>,
 }
 
-/// A connection, both ends of which stay open as long as this is held.
+/// A relayed connection. Both sockets stay open for as long as this value exists.
 #[derive(Debug)]
 pub(super) struct Passing {
     ends: [TcpStream; 2],
@@ -21,16 +21,17 @@ pub(super) struct Passing {
 }
 
 impl Relay {
-    /// Starts one to `to`.
+    /// Starts a relay that forwards connections to `to`.
     pub fn start(to: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a loopback port can be bound");
-        let address = listener.local_addr().expect("it is bound");
+        let address = listener.local_addr().expect("the listener is bound");
         let passing: Arc<Mutex<Vec<Arc<Passing>>>> = Arc::default();
         let all = Arc::clone(&passing);
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
                 let Ok(far) = TcpStream::connect(to) else { continue };
-                // Nothing passes before it can be found.
+                // Take the lock before relaying starts, so that `fall_silent` finds every active
+                // connection.
                 all.lock()
                     .unwrap_or_else(PoisonError::into_inner)
                     .push(Passing::between(near, far));
@@ -39,8 +40,8 @@ impl Relay {
         Self { address, passing }
     }
 
-    /// From now on nothing passes on the connections that there are: no byte, no FIN, no reset.
-    /// Later ones are as good as ever.
+    /// Drops all further traffic on the existing connections, including FINs and resets. New
+    /// connections work normally.
     pub fn fall_silent(&self) {
         for passing in self.passing.lock().unwrap_or_else(PoisonError::into_inner).iter() {
             *passing.silent.lock().unwrap_or_else(PoisonError::into_inner) = true;
@@ -49,7 +50,7 @@ impl Relay {
 }
 
 impl Passing {
-    /// Passes on what either says, from now on.
+    /// Starts relaying bytes in both directions between two sockets.
     pub(super) fn between(near: TcpStream, far: TcpStream) -> Arc<Self> {
         let passing = Arc::new(Self { ends: [near, far], silent: Mutex::new(false) });
         for from in [0, 1] {
@@ -59,10 +60,10 @@ impl Passing {
         passing
     }
 
-    /// Ends it.
+    /// Shuts down both sockets.
     pub(super) fn cut(&self) {
         for end in &self.ends {
-            // It may have ended before.
+            // The socket may already be closed.
             let _ = end.shutdown(Shutdown::Both);
         }
     }
@@ -77,7 +78,7 @@ impl Passing {
                 _ if *silent => return,
                 Some(bytes) if count > 0 && to.write_all(bytes).is_ok() => {}
                 _ => {
-                    // Whoever has gone before hears nothing of it.
+                    // Ignore errors, because either socket may already be closed.
                     let _ = to.shutdown(Shutdown::Both);
                     let _ = from.shutdown(Shutdown::Both);
                     return;

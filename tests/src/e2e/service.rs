@@ -1,4 +1,4 @@
-//! The service behind an agent: a thread per connection, and a record of what reached it.
+//! Test services to run behind an agent. Each connection is served by its own thread.
 
 use super::wire::{Body, Client, Head, bound};
 use super::{Check, PATIENCE, Pattern};
@@ -8,22 +8,22 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-/// A small HTTP/1.1 service.
+/// A small HTTP/1.1 service that records the requests it receives.
 ///
-/// | target | answer |
+/// | path | response |
 /// | --- | --- |
-/// | `/` | its name |
-/// | `/head` | the request's head as lines, names in lower case |
-/// | `/peer` | the address that the connection comes from |
-/// | `/echo` | the request's body, chunk by chunk as it comes |
+/// | `/` | the service's name |
+/// | `/head` | the request line and headers, with lowercase header names |
+/// | `/peer` | the remote address of the connection |
+/// | `/echo` | the request body, streamed back as it arrives |
 /// | `/bytes/<n>` | n bytes of the [`Pattern`] |
-/// | `/sink` | the number of bytes of the request's body, checked against the pattern |
-/// | `/events` | two events, the second once [`Service::release`] was called |
-/// | `/gather/<n>` | nothing until n such requests are here |
-/// | `/hang/<name>` | nothing until the connection ends |
+/// | `/sink` | the length of the request body, which must match the pattern |
+/// | `/events` | two server-sent events, the second after [`Service::release`] is called |
+/// | `/gather/<n>` | delayed until n such requests have arrived |
+/// | `/hang/<name>` | none; waits until the connection closes |
 #[derive(Debug)]
 pub struct Service {
-    /// Where it listens.
+    /// The service's listening address.
     pub address: SocketAddr,
     arrivals: Mutex<Receiver<String>>,
     shared: Arc<Shared>,
@@ -42,17 +42,18 @@ struct State {
     requests: usize,
     gathered: usize,
     released: bool,
-    /// Calls of `/hang` that have ended and were not told of yet.
+    /// The number of `/hang` requests that have ended and that no `hung_up` call has consumed yet.
     hung_up: usize,
 }
 
 impl Service {
-    /// Starts a service that calls itself `name`.
+    /// Starts a service that responds to `/` with `name`.
     pub fn start(name: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a loopback port can be bound");
-        // A thousand may dial at once, and this thread be kept waiting: the usual 128 would drop them.
-        socket2::SockRef::from(&listener).listen(4096).expect("its backlog can be set");
-        let address = listener.local_addr().expect("it is bound");
+        // A thousand connections may arrive before this thread runs, which would overflow the
+        // default backlog of 128.
+        socket2::SockRef::from(&listener).listen(4096).expect("the backlog can be set");
+        let address = listener.local_addr().expect("the listener is bound");
         let (sender, arrivals) = channel();
         let shared = Arc::new(Shared {
             name: name.to_owned(),
@@ -64,36 +65,37 @@ impl Service {
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let shared = Arc::clone(&theirs);
-                // What ends a connection is for the client to judge.
+                // Ignore connection errors here, because the test checks the outcome on the client
+                // side.
                 thread::spawn(move || drop(shared.serve(stream)));
             }
         });
         Self { address, arrivals: Mutex::new(arrivals), shared }
     }
 
-    /// Its address, as an agent is told it.
+    /// Returns the service's address as an argument for `pico agent`.
     pub fn target(&self) -> String {
         self.address.to_string()
     }
 
-    /// How many requests have reached it.
+    /// Returns the number of requests that the service has received.
     pub fn requests(&self) -> usize {
         self.shared.state().requests
     }
 
-    /// The target of the next request to arrive that was not told before.
+    /// Waits for the next request and returns its target.
     pub fn arrival(&self) -> String {
         let arrivals = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
-        arrivals.recv_timeout(PATIENCE).expect("a request arrives")
+        arrivals.recv_timeout(PATIENCE).expect("timed out waiting for a request")
     }
 
-    /// Waits until the connection of a call of `/hang` has ended.
+    /// Waits until the connection of a `/hang` request has closed.
     pub fn hung_up(&self) {
-        self.shared.wait(|state| state.hung_up > 0).expect("the call ends");
+        self.shared.wait(|state| state.hung_up > 0).expect("timed out waiting for /hang to end");
         self.shared.state().hung_up -= 1;
     }
 
-    /// Lets `/events` go on.
+    /// Allows `/events` to send its second event.
     pub fn release(&self) {
         self.shared.state().released = true;
         self.shared.changed.notify_all();
@@ -105,7 +107,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until `done` holds.
+    /// Waits until `done` returns true, for at most `PATIENCE`.
     fn wait(&self, done: impl Fn(&State) -> bool) -> io::Result<()> {
         let state = self.state();
         let waited = self.changed.wait_timeout_while(state, PATIENCE, |state| !done(state));
@@ -120,7 +122,7 @@ impl Shared {
         let mut from = BufReader::new(stream);
         while let Some(head) = Head::read(&mut from)? {
             self.state().requests += 1;
-            // Nobody needs to listen.
+            // Sending fails if the test has dropped the service, which is harmless.
             let _ = self.arrivals.send(head.word(1).to_owned());
             self.answer(&head, &mut from, &mut out)?;
         }
@@ -191,47 +193,49 @@ impl Shared {
     }
 }
 
-/// A service that says what a test has it say, connection by connection.
+/// A service that hands each accepted connection to the test, which writes the responses itself.
 #[derive(Debug)]
 pub struct Scripted {
-    /// Where it listens.
+    /// The service's listening address.
     pub address: SocketAddr,
     accepted: Receiver<TcpStream>,
 }
 
 impl Scripted {
-    /// Starts it.
+    /// Starts listening on a loopback port.
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a loopback port can be bound");
-        let address = listener.local_addr().expect("it is bound");
+        let address = listener.local_addr().expect("the listener is bound");
         let (sender, accepted) = channel();
         thread::spawn(move || listener.incoming().flatten().try_for_each(|s| sender.send(s)));
         Self { address, accepted }
     }
 
-    /// The next connection that was opened to it.
+    /// Waits for the next incoming connection.
     pub fn accept(&self) -> Client {
-        Client::accepted(self.accepted.recv_timeout(PATIENCE).expect("a connection"))
+        Client::accepted(
+            self.accepted.recv_timeout(PATIENCE).expect("timed out waiting for a connection"),
+        )
     }
 
-    /// Whether nobody has connected whom the test did not accept.
+    /// Returns whether no connection is waiting to be accepted.
     pub fn is_left_alone(&self) -> bool {
         self.accepted.try_recv().is_err()
     }
 }
 
-/// A service that speaks WebSocket only, and echoes every message.
+/// A WebSocket service that echoes every message.
 #[derive(Debug)]
 pub struct Upgrades {
-    /// Where it listens.
+    /// The service's listening address.
     pub address: SocketAddr,
 }
 
 impl Upgrades {
-    /// Starts it.
+    /// Starts the service on a loopback port.
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a loopback port can be bound");
-        let address = listener.local_addr().expect("it is bound");
+        let address = listener.local_addr().expect("the listener is bound");
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 thread::spawn(move || drop(echo_messages(stream)));
@@ -271,7 +275,8 @@ fn chunk(out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
 }
 
 fn text(out: &mut impl Write, status: &str, body: &str) -> io::Result<()> {
-    // In one piece: whoever is killed between two has sent half of an answer.
+    // Send the response in a single write, so that killing the agent between two writes cannot
+    // truncate it.
     let answer = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     out.write_all(answer.as_bytes())
 }

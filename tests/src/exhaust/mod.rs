@@ -74,7 +74,7 @@ impl Odometer {
         for wheel in &*self.wheels.borrow() {
             let most = wheel.bound.unwrap_or(1).saturating_sub(1);
             let count = (usize::BITS - most.leading_zeros()).div_ceil(8);
-            let count = usize::try_from(count).expect("as few as a number has bytes");
+            let count = usize::try_from(count).expect("at most the size of a usize");
             let all = wheel.digit.to_be_bytes();
             bytes.extend_from_slice(&all[all.len() - count..]);
         }
@@ -90,10 +90,13 @@ impl Odometer {
         if *at == wheels.len() {
             wheels.push(Wheel { digit: 0, bound: None });
         }
-        let wheel = wheels.get_mut(*at).expect("decisions are taken in turn");
+        let wheel = wheels.get_mut(*at).expect("decisions are read in order");
         let known = *wheel.bound.get_or_insert(bound);
-        assert_eq!(known, bound, "decision {at} has other ways than before: the run is not pure");
-        assert!(wheel.digit < bound, "decision {at} has {bound} ways, not {}", wheel.digit);
+        assert_eq!(
+            known, bound,
+            "the bound of decision {at} changed: the test is not deterministic"
+        );
+        assert!(wheel.digit < bound, "decision {at} must be below {bound}, but is {}", wheel.digit);
         *at += 1;
         wheel.digit
     }
@@ -157,7 +160,7 @@ pub struct Searched {
 ///
 /// If a run panics, prints the decisions that reproduce it.
 pub fn search(depth: usize, runs_max: u64, mut run: impl FnMut(&mut Choices)) -> Searched {
-    #[expect(clippy::disallowed_methods, reason = "how long a search took is told to people")]
+    #[expect(clippy::disallowed_methods, reason = "the elapsed time is only reported")]
     let since = Instant::now();
     let mut odometer = Odometer::new(depth);
     let mut searched = Searched { runs: 0, whole: false, deepest: 0, took: Duration::ZERO };
@@ -180,7 +183,7 @@ pub fn all(name: &str, depth: usize, runs_max: u64, run: impl FnMut(&mut Choices
     let searched = search(depth, runs_max, run);
     let Searched { runs, whole, deepest, took } = searched;
     println!("{name}: {runs} runs, up to {deepest} decisions of {depth}, {took:.1?}");
-    assert!(whole, "{name}: {runs_max} runs are not enough");
+    assert!(whole, "{name}: the search is incomplete after {runs_max} runs");
     searched
 }
 

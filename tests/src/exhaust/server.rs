@@ -44,7 +44,7 @@ impl Server {
     pub fn accept(&mut self, now: Instant, port: Port) -> ConnId {
         let conn = self.ids.issue();
         self.conns.insert(conn, Conn::default());
-        let peer = "10.0.0.9:999".parse().expect("an address");
+        let peer = "10.0.0.9:999".parse().expect("a valid address");
         self.input(now, Input::Accepted { conn, port, peer });
         conn
     }
@@ -197,7 +197,7 @@ impl Server {
             | Action::Resolve { .. }
             | Action::Datagram { .. }
             | Action::Letter { to: Address::Verifier, .. } => {
-                panic!("{action:?} by a worker")
+                panic!("unexpected {action:?} from a worker")
             }
             Action::Write(_)
             | Action::Read(_)

@@ -36,10 +36,10 @@ pub(super) fn play(data: &[u8]) {
         let [to, from] = [&to, &played.client.bytes].map(|bytes| bytes.escape_ascii());
         let answers: Vec<_> = answers.iter().map(|a| format!("{a:?}")).collect();
         let said = said.escape_ascii();
-        format!("client: {said}\nservice heard: {to}\n{answers:#?}\nclient heard: {from}")
+        format!("client sent: {said}\nservice got: {to}\n{answers:#?}\nclient got: {from}")
     };
     if let Some(why) = &played.wrong {
-        panic!("the service heard {why}\n{}", shown());
+        panic!("the service received invalid HTTP: {why}\n{}", shown());
     }
     let compared =
         compare(&said, &answers, &played).and_then(|()| compare_requests(&said, &played));
@@ -60,7 +60,7 @@ fn compare_requests(said: &[u8], played: &Played) -> Result<(), String> {
     let (mut next, mut upgraded): (usize, bool) = (0, false);
     let mut last = None;
     for (_, conn) in &played.requests {
-        let served = heard[*conn].next().ok_or("a request that one reads and another does not")?;
+        let served = heard[*conn].next().ok_or("the reference parser missed a request")?;
         let same = |at: usize| asked.get(at).map(|asked| carried::request(asked, &served));
         // A request that got no response may be retried on another connection with the same request
         // ID. Requests that Pico answers itself are skipped.
@@ -70,8 +70,8 @@ fn compare_requests(said: &[u8], played: &Played) -> Result<(), String> {
         let from = if again { next.saturating_sub(1) } else { next };
         let until = if again { next } else { asked.len() };
         let Some(at) = (from..until).find(|at| same(*at) == Some(Ok(()))) else {
-            let why = same(from).map_or("nobody asked".into(), |same| format!("{same:?}"));
-            return Err(format!("the service heard what was not asked: {why}"));
+            let why = same(from).map_or("no request is left".into(), |same| format!("{same:?}"));
+            return Err(format!("the service got a request that was not sent: {why}"));
         };
         (next, last) = (at + 1, id);
         upgraded |= served.upgrade;
@@ -79,7 +79,7 @@ fn compare_requests(said: &[u8], played: &Played) -> Result<(), String> {
     // The service must have received no other requests. Bytes after an upgrade do not count,
     // because they are not HTTP.
     match heard.into_iter().find_map(|mut rest| rest.next()).filter(|_| !upgraded) {
-        Some(more) => Err(format!("the service heard more: {more:?}")),
+        Some(more) => Err(format!("the service got an extra request: {more:?}")),
         None => Ok(()),
     }
 }
@@ -112,10 +112,11 @@ fn compare(said: &[u8], answers: &[Answer], played: &Played) -> Result<(), Strin
         if let Some((_, at)) = head.split_once("x-served: ") {
             // A folded continuation line may follow the number.
             let number = at.split_ascii_whitespace().next();
-            let at: usize = number.and_then(|at| at.parse().ok()).ok_or("no number")?;
+            let at: usize =
+                number.and_then(|at| at.parse().ok()).ok_or("invalid X-Served header")?;
             origin = Some(at);
             let method = played.requests.get(at).map(|(head, _)| head.method.as_str());
-            reader.expect_no_body(method.ok_or("an answer to nothing")? == "HEAD");
+            reader.expect_no_body(method.ok_or("a response without a request")? == "HEAD");
         } else {
             reader.expect_no_body(false);
         }
@@ -132,16 +133,16 @@ fn compare(said: &[u8], answers: &[Answer], played: &Played) -> Result<(), Strin
                     let method = &played.requests[at].0.method;
                     match answers.get(at).map(|answer| judge(answer, method == "HEAD")) {
                         Some(Verdict::Complete(all)) if all != body => {
-                            return Err(format!("answer {at} has another body"));
+                            return Err(format!("response {at} has the wrong body"));
                         }
                         Some(Verdict::Incomplete) => {
-                            return Err(format!("answer {at} looks complete"));
+                            return Err(format!("truncated response {at} looks complete"));
                         }
                         Some(Verdict::Complete(_) | Verdict::Odd) | None => break,
                     }
                 }
                 Some(Event::Bad(why)) if why.contains("ends with") => return Ok(()),
-                Some(Event::Bad(why)) => return Err(format!("the client heard {why}")),
+                Some(Event::Bad(why)) => return Err(format!("the client got invalid HTTP: {why}")),
                 None => return Ok(()),
             }
         }

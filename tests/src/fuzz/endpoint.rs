@@ -30,7 +30,7 @@ pub(super) fn name(data: &[u8]) {
     match (&named[..], &found) {
         ([only], Ok(id)) => assert!(only.eq_ignore_ascii_case(id.as_str().as_bytes())),
         ([_] | [_, _, ..], Err(reason)) => assert_eq!(*reason, Reason::InvalidEndpoint),
-        ([_, _, ..], Ok(id)) => panic!("two fields, but {id}"),
+        ([_, _, ..], Ok(id)) => panic!("selected {id} despite duplicate endpoint headers"),
         ([], Ok(id)) => {
             let places = hosts.iter().copied().chain([target]);
             let stands = |place: &[u8]| {
@@ -38,7 +38,7 @@ pub(super) fn name(data: &[u8]) {
                     part.strip_suffix(b".").is_some_and(|label| label == id.as_str().as_bytes())
                 })
             };
-            assert!(places.into_iter().any(stands), "{id} stands nowhere as a label");
+            assert!(places.into_iter().any(stands), "{id} is not a label of the host or target");
             assert!(!id.as_str().contains('.'), "{id} is more than one label");
         }
         ([], Err(Reason::BadRequest)) => assert!(head.absolute().is_err()),

@@ -22,8 +22,9 @@ pub(super) fn sealed(data: &[u8]) {
     let mut choices = Choices::new(data);
     let ring: Ring = [Key::new([7; 32])].into_iter().collect();
     let seal = |boot| Seal::new(&ring, "pico", Boot(boot), &Seed::from_u64(boot));
-    let (mut one, mut two) = (seal(1).expect("a key"), seal(2).expect("a key"));
-    assert!(two.open(data).is_err(), "nobody has sealed this");
+    let (mut one, mut two) =
+        (seal(1).expect("the ring has a key"), seal(2).expect("the ring has a key"));
+    assert!(two.open(data).is_err(), "arbitrary bytes were decrypted");
     let to = *choices.pick(&[Boot(2), Boot(0), Boot(3)]);
     let inside = draw_packet(&mut choices);
     let sound = one.seal(to, &inside);
@@ -41,7 +42,7 @@ pub(super) fn sealed(data: &[u8]) {
     let opened = two.open(&sound).ok();
     let expected = Opened { bytes: inside.into(), ours: to == Boot(2) };
     assert_eq!(opened, (to != Boot(3)).then_some(expected));
-    assert!(two.open(&sound).is_err(), "it opens once");
+    assert!(two.open(&sound).is_err(), "a replayed datagram was accepted");
 }
 
 fn again(bytes: &[u8]) {
@@ -52,9 +53,14 @@ fn again(bytes: &[u8]) {
     for message in &read {
         message.put(&mut written);
     }
-    assert!(written.len() <= bytes.len(), "{} bytes became {}", bytes.len(), written.len());
-    let (same, messages) = wire::open(&written).expect("what was written can be read");
+    assert!(
+        written.len() <= bytes.len(),
+        "re-encoding grew {} bytes to {}",
+        bytes.len(),
+        written.len()
+    );
+    let (same, messages) = wire::open(&written).expect("the re-encoded packet parses");
     assert_eq!(same, envelope);
-    let again: Vec<Message> = messages.map(|read| read.expect("to its end")).collect();
+    let again: Vec<Message> = messages.map(|read| read.expect("every message parses")).collect();
     assert_eq!(again, read);
 }

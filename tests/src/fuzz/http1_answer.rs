@@ -48,10 +48,10 @@ fn relay_text(method: &Method, text: &[u8], fin: bool) {
     let limits = Limits::default();
     let first = understand(method, text, fin, None, limits.clone());
     let half = text.len() / 2;
-    assert_eq!(first, understand(method, text, fin, Some(half), limits), "cut at {half}");
+    assert_eq!(first, understand(method, text, fin, Some(half), limits), "split at byte {half}");
     for head in &first.heads {
         for (name, value) in head.fields.iter() {
-            assert!(valid_name(name) && valid_value(value), "a field in {head:?}");
+            assert!(valid_name(name) && valid_value(value), "invalid header in {head:?}");
         }
     }
     let (bytes, finished) = forward(method, &first);
@@ -105,7 +105,7 @@ fn hear(machine: &mut client::Machine, found: &mut Understood) {
     while let Some(action) = machine.poll() {
         match action {
             client::Action::Response { head, end } => {
-                assert!(!found.whole, "another answer behind the end of one");
+                assert!(!found.whole, "a second response after a complete response");
                 found.whole = end;
                 found.heads.push(head);
             }

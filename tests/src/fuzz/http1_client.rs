@@ -124,14 +124,17 @@ impl Subject for World {
     fn observe(&mut self, action: Action, seen: &mut Seen) {
         match action {
             Action::Response { .. } => {
-                assert!(self.flow.is_asked(), "a response to no request");
+                assert!(self.flow.is_asked(), "a response without a request");
                 seen.event("in", &action);
             }
             Action::Data { bytes, end } => self.flow.come(&bytes, end, seen),
             Action::Taken(count) => self.flow.take(count, seen),
             Action::Idle | Action::Failed { .. } => {
                 if let Action::Failed { started: false, .. } = action {
-                    assert!(!self.sent || self.reused && !self.heard, "not started, and gone out");
+                    assert!(
+                        !self.sent || self.reused && !self.heard,
+                        "a sent request was reported as not started"
+                    );
                 }
                 self.reused = true;
                 self.flow.end();

@@ -23,7 +23,7 @@ impl Flow {
     }
 
     pub(super) fn end(&mut self) {
-        assert!(self.asked, "the end of no exchange");
+        assert!(self.asked, "an exchange ended that had not begun");
         self.asked = false;
     }
 
@@ -41,9 +41,9 @@ impl Flow {
 
     /// Records a chunk of the peer's body, and asserts that it is within the granted credit.
     pub(super) fn come(&mut self, bytes: &[u8], end: bool, seen: &mut Seen) {
-        assert!(end || !bytes.is_empty(), "an empty piece");
+        assert!(end || !bytes.is_empty(), "an empty chunk of data");
         self.came += bytes.len();
-        assert!(self.came <= self.granted, "more than was granted");
+        assert!(self.came <= self.granted, "data exceeds the granted credit");
         seen.bytes("in", "body", bytes);
         if end {
             seen.event("in", &"end");
@@ -53,7 +53,7 @@ impl Flow {
     /// Records that `count` of the submitted bytes were written.
     pub(super) fn take(&mut self, count: usize, seen: &mut Seen) {
         self.taken += count;
-        assert!(self.taken <= self.given, "more was taken than was given");
+        assert!(self.taken <= self.given, "more bytes reported as written than were submitted");
         seen.count("taken", "bytes", count);
     }
 }
@@ -67,7 +67,7 @@ pub(super) fn is_full(outbox: &Outbox) -> bool {
 pub(super) fn check(outbox: &Outbox) -> Result<(), String> {
     let waiting = outbox.len();
     let fits = waiting <= OUTBOX + WORD_MAX;
-    if fits { Ok(()) } else { Err(format!("{waiting} bytes wait to be sent")) }
+    if fits { Ok(()) } else { Err(format!("outbox too large: {waiting} bytes")) }
 }
 
 /// Returns limits that are small enough for short scripts to reach.

@@ -46,16 +46,16 @@ fn relay_text(data: &[u8]) {
     let limits = Limits::default();
     let Some(first) = understand(data, None, limits.clone()) else { return };
     let half = data.len() / 2;
-    assert_eq!(Some(&first), understand(data, Some(half), limits).as_ref(), "cut at {half}");
-    assert!(valid_target(first.head.target()), "a target {:?}", first.head);
+    assert_eq!(Some(&first), understand(data, Some(half), limits).as_ref(), "split at byte {half}");
+    assert!(valid_target(first.head.target()), "invalid target in {:?}", first.head);
     for (name, value) in first.head.fields.iter() {
-        assert!(valid_name(name), "a field name in {:?}", first.head);
-        assert!(valid_value(value), "a field value in {:?}", first.head);
+        assert!(valid_name(name), "invalid header name in {:?}", first.head);
+        assert!(valid_value(value), "invalid header value in {:?}", first.head);
     }
     let bytes = forward(&first);
     let second = understand(&bytes, None, wide());
     let shown = || format!("{first:?}\nwas sent as {}\n", bytes.escape_ascii());
-    let Some(second) = second else { panic!("{} and was not understood", shown()) };
+    let Some(second) = second else { panic!("{} and could not be parsed", shown()) };
     assert_eq!(first.head.method, second.head.method, "{}", shown());
     assert_eq!(first.head.target(), second.head.target(), "{}", shown());
     assert_eq!(first.upgrade, second.upgrade, "{}", shown());
@@ -137,7 +137,7 @@ fn head_length(head: &RequestHead) -> Option<usize> {
 fn forward(request: &Understood) -> Vec<u8> {
     let mut machine = client::Machine::new(NOW, Arc::new(Limits::default()));
     let mut head = request.head.clone();
-    assert_ne!(head.method, Method::CONNECT, "tunnels of other kinds are not begun");
+    assert_ne!(head.method, Method::CONNECT, "the server must reject CONNECT requests");
     let trailers = rules::accepts_trailers(&head.fields);
     rules::strip_hop_by_hop(&mut head.fields, request.upgrade);
     if trailers {

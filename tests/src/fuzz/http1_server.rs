@@ -93,7 +93,7 @@ impl Subject for World {
     fn observe(&mut self, action: Action, seen: &mut Seen) {
         match action {
             Action::Request(request) => {
-                assert!(!self.0.is_asked(), "a request before the last one's end was told");
+                assert!(!self.0.is_asked(), "a request before the previous exchange ended");
                 self.0.begin();
                 seen.event("in", &request);
             }

@@ -115,7 +115,10 @@ impl World {
     /// run it twice.
     fn hold_not_started(&self) {
         for stream in self.not_started.intersection(&self.sent) {
-            assert!(self.refused.contains(stream), "{stream} is not started, and has gone out");
+            assert!(
+                self.refused.contains(stream),
+                "stream {stream} was sent, but reported as not started"
+            );
         }
     }
 
@@ -160,8 +163,7 @@ impl Subject for World {
     type Wire = ();
     type Step = Step;
 
-    // Per-stream stall timeouts are checked lazily, when the earliest one is due, so extra ticks
-    // can move the deadline.
+    // Per-stream timeouts are rechecked lazily, so extra ticks can move the deadline.
     const DEADLINES_HOLD: bool = false;
     const ENDS_SILENT: bool = true;
     const STEPS_MAX: usize = 32;
@@ -232,14 +234,14 @@ impl Subject for World {
         let lane = |stream: u32| format!("stream {stream}");
         match action {
             Action::Response { stream, .. } | Action::Trailers(stream, _) => {
-                self.calls.get_mut(&stream).expect("an answer to no call").heard = true;
+                self.calls.get_mut(&stream).expect("a response for an unknown call").heard = true;
                 seen.event(&lane(stream), &action);
             }
             Action::Data { stream, bytes, end } => {
-                let call = self.calls.get_mut(&stream).expect("a call that was begun");
-                assert!(end || !bytes.is_empty(), "an empty piece");
+                let call = self.calls.get_mut(&stream).expect("the call exists");
+                assert!(end || !bytes.is_empty(), "an empty chunk of data");
                 call.came += bytes.len();
-                assert!(call.came <= call.granted, "more than was granted");
+                assert!(call.came <= call.granted, "data exceeds the granted credit");
                 seen.bytes(&lane(stream), "body", &bytes);
                 if end {
                     seen.event(&lane(stream), &"end");
@@ -247,13 +249,16 @@ impl Subject for World {
             }
             // How much of a stream was written before the server reset it depends on chunking.
             Action::Taken(stream, _) => {
-                assert!(self.calls.contains_key(&stream), "taken of no call");
+                assert!(self.calls.contains_key(&stream), "bytes written for an unknown call");
                 seen.exact(&action);
             }
             Action::Finished(stream) | Action::Failed { stream, .. } => {
-                let call = self.calls.remove(&stream).expect("an end of no call");
+                let call = self.calls.remove(&stream).expect("an unknown call ended");
                 if let Action::Failed { started: false, .. } = action {
-                    assert!(!call.heard, "{stream} is not started, and was answered");
+                    assert!(
+                        !call.heard,
+                        "stream {stream} was answered, but reported as not started"
+                    );
                     self.not_started.insert(stream);
                     self.hold_not_started();
                 }
@@ -274,7 +279,7 @@ impl Subject for World {
     fn check(&self, machine: &Machine) -> Result<(), String> {
         let waiting = machine.outbox().len();
         let most = 2 * Limits::default().outbox_bytes;
-        if waiting <= most { Ok(()) } else { Err(format!("{waiting} bytes wait to be sent")) }
+        if waiting <= most { Ok(()) } else { Err(format!("outbox too large: {waiting} bytes")) }
     }
 }
 

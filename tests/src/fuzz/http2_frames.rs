@@ -27,7 +27,7 @@ impl Frame {
     /// Removes and parses the first frame in `bytes`, if it is complete.
     pub(crate) fn take(bytes: &mut BytesMut) -> Option<Self> {
         let mut head = bytes.get(..9)?;
-        let len = usize::try_from(head.get_uint(3)).expect("three bytes");
+        let len = usize::try_from(head.get_uint(3)).expect("a 24-bit length fits");
         let (kind, flags, stream) = (head.get_u8(), head.get_u8(), head.get_u32() & 0x7fff_ffff);
         let payload = bytes.get(9..9 + len)?.to_vec();
         bytes.advance(9 + len);
@@ -39,8 +39,9 @@ impl Frame {
         let stream = match self.on {
             On::Connection => 0,
             On::Old(which) => {
-                let opened = usize::try_from(*opened).expect("a few");
-                u32::try_from(which.checked_rem(opened).unwrap_or(0) * 2 + 1).expect("a few")
+                let opened = usize::try_from(*opened).expect("a small number");
+                u32::try_from(which.checked_rem(opened).unwrap_or(0) * 2 + 1)
+                    .expect("a small number")
             }
             On::New => {
                 *opened += 1;

@@ -88,8 +88,7 @@ impl Subject for World {
     type Wire = ();
     type Step = Step;
 
-    // Per-stream stall timeouts are checked lazily, when the earliest one is due, so extra ticks
-    // can move the deadline.
+    // Per-stream timeouts are rechecked lazily, so extra ticks can move the deadline.
     const DEADLINES_HOLD: bool = false;
     // Stay below the concurrent stream limit. Above it, which streams are refused depends on how
     // much output has been written.
@@ -158,10 +157,10 @@ impl Subject for World {
                 seen.event(&lane(stream), &action);
             }
             Action::Data { stream, bytes, end } => {
-                let call = self.calls.get_mut(&stream).expect("a call that was begun");
-                assert!(end || !bytes.is_empty(), "an empty piece");
+                let call = self.calls.get_mut(&stream).expect("the call exists");
+                assert!(end || !bytes.is_empty(), "an empty chunk of data");
                 call.came += bytes.len();
-                assert!(call.came <= call.granted, "more than was granted");
+                assert!(call.came <= call.granted, "data exceeds the granted credit");
                 seen.bytes(&lane(stream), "body", &bytes);
                 if end {
                     seen.event(&lane(stream), &"end");
@@ -170,11 +169,11 @@ impl Subject for World {
             Action::Trailers(stream, _) => seen.event(&lane(stream), &action),
             // How much of a stream was written before the client reset it depends on chunking.
             Action::Taken(stream, _) => {
-                assert!(self.calls.contains_key(&stream), "taken of no call");
+                assert!(self.calls.contains_key(&stream), "bytes written for an unknown call");
                 seen.exact(&action);
             }
             Action::Finished(stream) | Action::Canceled(stream, _) => {
-                self.calls.remove(&stream).expect("an end of no call");
+                self.calls.remove(&stream).expect("an unknown call ended");
                 if let Action::Canceled(..) = action {
                     self.canceled.push(stream);
                 }
@@ -189,6 +188,6 @@ impl Subject for World {
     fn check(&self, machine: &Machine) -> Result<(), String> {
         let waiting = machine.outbox().len();
         let most = 2 * Limits::default().outbox_bytes;
-        if waiting <= most { Ok(()) } else { Err(format!("{waiting} bytes wait to be sent")) }
+        if waiting <= most { Ok(()) } else { Err(format!("outbox too large: {waiting} bytes")) }
     }
 }

@@ -145,13 +145,13 @@ impl Subject for World {
         self.pass_step(seen);
         match action {
             Action::Ready(_) => {
-                assert!(!self.ready, "ready twice");
+                assert!(!self.ready, "reported ready twice");
                 self.ready = true;
                 seen.event("in", &action);
             }
             Action::Opened { stream, .. } => {
                 let call = Call { outbound: Stage::Head, credit: 0, untaken: 0 };
-                assert!(self.calls.insert(stream, call).is_none(), "{stream:?} is opened again");
+                assert!(self.calls.insert(stream, call).is_none(), "{stream:?} was opened twice");
                 seen.event("in", &action);
             }
             Action::Said { stream, tag, word } => self.hear(stream, tag, word, seen),
@@ -201,7 +201,7 @@ impl Subject for World {
         usize::MAX
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "whatever else there is counts as shown")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other variants are hashed via Debug")]
     fn sum_action(action: &Action<u64>, sum: &mut Hash) {
         match action {
             Action::Said { stream, tag, word } => {
@@ -218,10 +218,10 @@ impl Subject for World {
 
     fn check(&self, machine: &Machine) -> Result<(), String> {
         if machine.calls() > 2 * STREAMS {
-            return Err(format!("{} calls at once", machine.calls()));
+            return Err(format!("too many concurrent calls: {}", machine.calls()));
         }
         match self.calls.values().find(|call| call.untaken > WINDOW_MAX) {
-            Some(call) => Err(format!("{} bytes came that were not granted", call.untaken)),
+            Some(call) => Err(format!("{} unconsumed bytes exceed the window", call.untaken)),
             None => Ok(()),
         }
     }
@@ -298,7 +298,9 @@ impl World {
 
     fn hear(&mut self, stream: StreamId, tag: Option<u64>, word: Word, seen: &mut Seen) {
         let lane = format!("call {}", stream.0);
-        let Some(call) = self.calls.get_mut(&stream) else { panic!("{word:?} of no call") };
+        let Some(call) = self.calls.get_mut(&stream) else {
+            panic!("{word:?} for an unknown call")
+        };
         match word {
             Word::Request { .. } => panic!("a request in the middle of a call"),
             Word::Response { ref head, .. } => {
@@ -308,7 +310,7 @@ impl World {
                 seen.event(&lane, &(tag, &word));
             }
             Word::Data { bytes, end } => {
-                assert!(end || !bytes.is_empty(), "an empty piece");
+                assert!(end || !bytes.is_empty(), "an empty chunk of data");
                 call.untaken += bytes.len();
                 seen.bytes(&lane, &format!("body of {tag:?}"), &bytes);
                 if end {
@@ -393,7 +395,7 @@ fn open(role: Role) -> Machine {
     }
     machine.handle(NOW, Input::Received(BytesMut::from(&rpc_wire::hello()[..])));
     machine.handle(NOW, Input::MessageEnd);
-    assert!(matches!(machine.poll(), Some(Action::Ready(_))), "the hello is taken");
+    assert!(matches!(machine.poll(), Some(Action::Ready(_))), "the hello was not accepted");
     machine
 }
 

@@ -45,14 +45,14 @@ pub(super) fn hear(data: &[u8]) {
         }
         told
     });
-    assert_eq!(one, other, "it matters where the bytes are cut");
+    assert_eq!(one, other, "the result depends on chunking");
 }
 
 fn pass(from: &mut Tls, to: &mut Tls) {
     let bytes = drain(from);
     if !bytes.is_empty() {
         to.received(bytes);
-        while to.poll().expect("both are right").is_some() {}
+        while to.poll().expect("the handshake is valid").is_some() {}
     }
 }
 
@@ -74,21 +74,21 @@ impl Told {
                 Ok(Some(Event::Bytes(bytes))) => self.bytes.extend_from_slice(&bytes),
                 Ok(Some(Event::End)) => self.ended = true,
                 Ok(Some(event @ (Event::Plain(_) | Event::Truncated | Event::Expiring))) => {
-                    panic!("nobody here says {event:?}")
+                    panic!("unexpected {event:?}")
                 }
                 Ok(None) => break,
                 Err(why) => {
                     self.over = Some(why);
-                    assert_eq!(end.poll(), Err(why), "that was the end of it");
+                    assert_eq!(end.poll(), Err(why), "the error must be permanent");
                     let mut more = Outbox::new();
                     more.put(b"more");
-                    assert_eq!(end.seal(&more), 0, "nobody would hear it");
+                    assert_eq!(end.seal(&more), 0, "a failed session must not encrypt data");
                     break;
                 }
             }
         }
         self.answer += drain(end).remaining();
-        assert!(self.answer < ANSWER_MAX, "{} bytes were said for nothing", self.answer);
+        assert!(self.answer < ANSWER_MAX, "sent {} bytes in reply to arbitrary input", self.answer);
     }
 }
 

@@ -39,12 +39,15 @@ pub(super) fn play(data: &[u8]) {
     let [dialler, acceptor] = &ends;
     hold(&ends, altered, agree);
     if !agree {
-        let why = acceptor.over.expect("the acceptor notices");
+        let why = acceptor.over.expect("the acceptor detects the mismatch");
         assert!(why == Distrust::Key || altered[0], "{why:?}");
     } else if altered == [false; 2] {
         assert!(dialler.open && dialler.over.is_none() && acceptor.over.is_none());
         let spoken = !dialler.said.is_empty() || dialler.finished;
-        assert_eq!(acceptor.open, spoken, "it is let in once it has proven itself");
+        assert_eq!(
+            acceptor.open, spoken,
+            "the acceptor opens only after the dialer has authenticated"
+        );
         assert_eq!(acceptor.ended, dialler.finished);
     }
 }
@@ -68,7 +71,8 @@ pub(super) fn play_tls(data: &[u8]) {
 pub(super) fn tls_ends() -> [Tls; 2] {
     let term = Term { from: Wall::from_unix(0), until: Wall::from_unix(2) };
     let dialler = Tls::dial(tls::client(), tls::name());
-    [dialler, Tls::accept(tls::server(term))].map(|end| end.expect("what is made here works"))
+    [dialler, Tls::accept(tls::server(term))]
+        .map(|end| end.expect("the test TLS configuration is valid"))
 }
 
 /// Runs the script in `choices` on both ends, then delivers all remaining bytes. Returns, for each
@@ -105,13 +109,13 @@ fn hold(ends: &[End; 2], altered: [bool; 2], agree: bool) {
     let [dialler, acceptor] = ends;
     for ((from, to), altered) in [(dialler, acceptor), (acceptor, dialler)].into_iter().zip(altered)
     {
-        assert!(from.said.starts_with(&to.got), "what came is not what was said");
-        assert!(agree || !to.open, "an end without the keys was let in");
+        assert!(from.said.starts_with(&to.got), "the received bytes differ from the sent bytes");
+        assert!(agree || !to.open, "a peer without the key was accepted");
         let whole = to.got.len() == from.said.len();
         let sound = agree && !altered && from.over.is_none() && to.over.is_none();
         let both = from.open && to.open;
-        assert!(!sound || !both || whole, "{} of {} came", to.got.len(), from.said.len());
-        assert!(!to.ended || (from.finished && whole), "an end that nobody said");
+        assert!(!sound || !both || whole, "received {} of {} bytes", to.got.len(), from.said.len());
+        assert!(!to.ended || (from.finished && whole), "premature end of stream");
     }
 }
 
@@ -122,7 +126,7 @@ fn wires(keys: &[u8], name: &str, seed: u64) -> Wires {
 
 impl End {
     fn new(wire: Wire) -> Self {
-        let Wire::Noise(noise) = wire else { unreachable!("there are keys") };
+        let Wire::Noise(noise) = wire else { unreachable!("the ring has keys") };
         Self::of(*noise)
     }
 
@@ -178,7 +182,7 @@ impl End {
         loop {
             match self.session.poll() {
                 Ok(Some(Event::Open)) => {
-                    assert!(!self.open, "it is open once");
+                    assert!(!self.open, "the session opened twice");
                     self.open = true;
                 }
                 Ok(Some(Event::Bytes(bytes))) => {
@@ -191,12 +195,12 @@ impl End {
                 }
                 Ok(Some(Event::Negotiated(_))) => assert!(self.open && self.got.is_empty()),
                 Ok(Some(event @ (Event::Plain(_) | Event::Truncated | Event::Expiring))) => {
-                    panic!("nobody here says {event:?}")
+                    panic!("unexpected {event:?}")
                 }
                 Ok(None) => return,
                 Err(why) => {
                     self.over = Some(why);
-                    assert_eq!(self.session.poll(), Err(why), "that was the end of it");
+                    assert_eq!(self.session.poll(), Err(why), "the error must be permanent");
                     return;
                 }
             }

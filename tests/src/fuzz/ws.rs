@@ -105,7 +105,7 @@ impl<const SERVER: bool> Subject for World<SERVER> {
     fn observe(&mut self, action: Action, seen: &mut Seen) {
         match action {
             Action::Piece { kind, bytes } => {
-                assert!(!bytes.is_empty(), "an empty piece");
+                assert!(!bytes.is_empty(), "an empty chunk of data");
                 if kind == Kind::Text {
                     self.text.extend_from_slice(&bytes);
                 }
@@ -113,7 +113,7 @@ impl<const SERVER: bool> Subject for World<SERVER> {
             }
             Action::MessageEnd { kind } => {
                 let text = core::mem::take(&mut self.text);
-                assert!(core::str::from_utf8(&text).is_ok(), "text that is not UTF-8 was taken");
+                assert!(core::str::from_utf8(&text).is_ok(), "accepted text that is not UTF-8");
                 seen.event("in", &kind);
             }
             Action::Pong(payload) => seen.event("in", &payload),
@@ -128,8 +128,11 @@ impl<const SERVER: bool> Subject for World<SERVER> {
             let rest = self.got.split_off(frame);
             let [first, second, ..] = self.got[..] else { panic!("a frame has two bytes") };
             assert_eq!(second & 0x80 == 0, SERVER, "clients mask, servers do not");
-            assert!([0x81, 0x82, 0x88, 0x89, 0x8a].contains(&first), "a frame of kind {first:x}");
-            assert!(!self.told, "a frame behind the close frame");
+            assert!(
+                [0x81, 0x82, 0x88, 0x89, 0x8a].contains(&first),
+                "unexpected frame type {first:x}"
+            );
+            assert!(!self.told, "a frame after the close frame");
             self.told = first == 0x88;
             self.got = rest;
         }
@@ -141,13 +144,13 @@ impl<const SERVER: bool> Subject for World<SERVER> {
         let waiting = machine.outbox().len();
         let most = OUTBOX + MESSAGE_MAX + 14 + 2 * CONTROL;
         if waiting > most {
-            return Err(format!("{waiting} bytes wait, more than {most}"));
+            return Err(format!("the outbox has {waiting} bytes, limit {most}"));
         }
         let limits = limits();
         let longest = limits.linger_timeout.max(limits.write_timeout);
         match machine.deadline() {
             Some(at) if at.since(Instant::ZERO) > longest + WORLD_ENDS => {
-                Err(format!("a deadline at {at:?}"))
+                Err(format!("the deadline {at:?} is too far in the future"))
             }
             Some(_) | None => Ok(()),
         }

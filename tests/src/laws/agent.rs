@@ -147,7 +147,7 @@ impl Subject for Agent {
         let limits = Arc::new(limits);
         let endpoints = if choices.chance(1, 2) { &["a", "b"][..] } else { &["a"] };
         let listener = |name: &&str| Listener {
-            endpoint: name.parse().expect("a name"),
+            endpoint: name.parse().expect("a valid name"),
             service: Service { host: (*choices.pick(&["10.0.0.2", "service"])).into(), port: 80 },
             host_header: HostHeader::Keep,
         };
@@ -157,7 +157,7 @@ impl Subject for Agent {
         settings.log_requests = true;
         settings.fresh_tokens = true;
         let machine = Machine::new(now, settings, Seed::from_u64(5), Arc::clone(&limits));
-        let mut machine = machine.expect("settings that work");
+        let mut machine = machine.expect("the settings are valid");
         let (conns, dials, asks) = (Vec::new(), VecDeque::new(), VecDeque::new());
         let mut world = Self { limits, shortcuts, conns, dials, asks };
         // The agent starts at its first poll, so poll now to give it the same start time in every
@@ -243,7 +243,7 @@ impl Subject for Agent {
                 self.conns.iter_mut().filter(|conn| conn.id == id).for_each(|c| c.held = false);
             }
             Action::Letter { .. } | Action::Unlisten(_) | Action::Datagram { .. } => {
-                panic!("{action:?} by an agent")
+                panic!("unexpected {action:?} from an agent")
             }
             Action::Write(_)
             | Action::Read(_)
@@ -280,12 +280,15 @@ impl Subject for Agent {
         let shaking = |conn: &&Conn| conn.server && conn.held && conn.node.is_none();
         let trying = dialled + self.conns.iter().filter(shaking).count();
         if limits.slow_dial > PLAY && trying > limits.dials + usize::from(self.shortcuts) {
-            return Err(format!("{trying} attempts to register of {}", limits.dials));
+            return Err(format!(
+                "{trying} concurrent registration attempts, limit {}",
+                limits.dials
+            ));
         }
         let tunnels = self.conns.iter().filter(|conn| conn.node.is_some()).count();
         let (calls, calls_max) = (machine.calls(), limits.streams * tunnels);
         if calls > calls_max {
-            return Err(format!("{calls} calls of {calls_max}"));
+            return Err(format!("{calls} calls, limit {calls_max}"));
         }
         Ok(())
     }

@@ -85,7 +85,7 @@ impl Subject for Load {
             timeout: Duration::from_secs(*choices.pick(&[1, 30])),
             ..Plan::with(rate)
         };
-        let places: Vec<SocketAddr> = vec!["10.0.0.1:80".parse().expect("an address")];
+        let places: Vec<SocketAddr> = vec!["10.0.0.1:80".parse().expect("a valid address")];
         let share = Share { plan: Arc::new(plan), places, connections, me: (0, 1) };
         let (sender, reports) = channel();
         let world = Self {
@@ -123,7 +123,7 @@ impl Subject for Load {
             Step::Dialed(reached) => self.dials.pop_front().map(|conn| {
                 Event::Input(if *reached {
                     self.conns.push(Conn { id: conn, held: true, heard: Vec::new() });
-                    let peer = "10.0.0.1:80".parse().expect("an address");
+                    let peer = "10.0.0.1:80".parse().expect("a valid address");
                     Input::Connected { conn, peer }
                 } else {
                     Input::Unreachable { conn, fault: Fault::Refused }
@@ -159,7 +159,7 @@ impl Subject for Load {
             | Action::Unlisten(_)
             | Action::Datagram { .. }
             | Action::Resolve { .. }
-            | Action::Note(_) => panic!("{action:?} by a load"),
+            | Action::Note(_) => panic!("unexpected {action:?} from the load generator"),
             Action::Write(_) | Action::Read(_) | Action::Finish(_) => {}
         }
     }
@@ -192,7 +192,7 @@ impl Subject for Load {
     fn check(&self, _machine: &Machine) -> Result<(), String> {
         let open = self.dials.len() + self.conns.iter().filter(|conn| conn.held).count();
         if open > self.connections && !self.done {
-            return Err(format!("{open} connections of {}", self.connections));
+            return Err(format!("{open} connections, limit {}", self.connections));
         }
         // A response with an error status is counted twice: as a response and as a failure.
         let refused = |(status, count): (&u16, &u64)| if *status < 400 { 0 } else { *count };
@@ -200,7 +200,7 @@ impl Subject for Load {
         let unreachable = self.total.errors.get("unreachable").copied().unwrap_or(0);
         let told = self.total.answers() + self.total.failures() - unreachable - refused;
         if self.done && told < self.asked {
-            return Err(format!("{told} told of {} that were asked", self.asked));
+            return Err(format!("reported {told} of {} requests sent", self.asked));
         }
         Ok(())
     }

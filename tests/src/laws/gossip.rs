@@ -116,7 +116,7 @@ pub fn draw_message(choices: &mut Choices) -> Message {
             1 => Message::Behind { boot, head: draw_number(choices) },
             _ => {
                 let name = draw_name(choices);
-                let after = choices.chance(1, 2).then(|| name.parse().expect("a name"));
+                let after = choices.chance(1, 2).then(|| name.parse().expect("a valid name"));
                 Message::PageWant { boot, after }
             }
         },
@@ -153,12 +153,12 @@ fn draw_number(choices: &mut Choices) -> u64 {
 }
 
 fn draw_addr(choices: &mut Choices) -> SocketAddr {
-    addr(u16::try_from(choices.below(6)).expect("a few"))
+    addr(u16::try_from(choices.below(6)).expect("a small number"))
 }
 
 fn draw_ops(choices: &mut Choices) -> Vec<Op> {
     let op = |choices: &mut Choices| Op {
-        endpoint: draw_name(choices).parse().expect("a name"),
+        endpoint: draw_name(choices).parse().expect("a valid name"),
         weight: *choices.pick(&[1, 0, 255]),
     };
     (0..choices.below(6)).map(|_| op(choices)).collect()
@@ -174,7 +174,8 @@ fn draw_member(choices: &mut Choices, boot: Boot) -> Member {
     };
     let id = if choices.chance(1, 16) { choices.pick(&["me", "two", "three"]) } else { usual };
     let generation = *choices.pick(&[GENERATION, 1, GENERATION + 1, GENERATION_MAX, ABSURD]);
-    let notes = (0..choices.below(3)).map(|key| (u8::try_from(key).expect("few"), "x".into()));
+    let notes =
+        (0..choices.below(3)).map(|key| (u8::try_from(key).expect("a small number"), "x".into()));
     Member {
         boot,
         generation,
@@ -182,7 +183,7 @@ fn draw_member(choices: &mut Choices, boot: Boot) -> Member {
         state: *choices.pick(&State::ALL),
         addr: draw_addr(choices),
         versions: (1, 1),
-        id: NodeId::parse(id.as_bytes()).expect("a name"),
+        id: NodeId::parse(id.as_bytes()).expect("a valid name"),
         notes: notes.collect(),
     }
 }
@@ -206,7 +207,7 @@ impl Gossip {
             keys,
             boot: ME,
             generation: GENERATION,
-            id: NodeId::parse(b"me").expect("a name"),
+            id: NodeId::parse(b"me").expect("a valid name"),
             addr: addr(0),
             notes: Vec::new(),
             pace: Pace::default(),
@@ -228,18 +229,18 @@ impl Gossip {
     /// Parses a packet that the node sent, and asserts that it is valid and at most `most` bytes
     /// long.
     fn read(bytes: &[u8], most: usize) -> Vec<Message> {
-        assert!(bytes.len() <= most, "{} bytes of {most}", bytes.len());
-        let (envelope, messages) = wire::open(bytes).expect("what is sent can be read");
+        assert!(bytes.len() <= most, "a packet of {} bytes, limit {most}", bytes.len());
+        let (envelope, messages) = wire::open(bytes).expect("the sent packet parses");
         assert_eq!(envelope, Envelope { cluster: CLUSTER, from: ME });
-        messages.map(|message| message.expect("what is sent can be read to its end")).collect()
+        messages.map(|message| message.expect("every sent message parses")).collect()
     }
 
     fn told(&mut self, member: &Member, before: Option<State>) {
         let old = self.told.insert(member.boot, member.state);
         let same = before == old || before.is_some_and(|state| !state.is_live());
-        assert!(before.is_none() || same, "{member:?}: {before:?} and not {old:?}");
+        assert!(before.is_none() || same, "{member:?}: previous state {before:?}, not {old:?}");
         let again = !member.state.is_live() && old.is_some_and(|old| !old.is_live());
-        assert!(!again, "{member:?} was gone already: {old:?}");
+        assert!(!again, "{member:?} was already reported as gone: {old:?}");
     }
 }
 
@@ -261,7 +262,7 @@ impl Subject for Gossip {
 
     fn draw(choices: &mut Choices) -> Step {
         let which = choices.below(8);
-        let from = u16::try_from(which).expect("few");
+        let from = u16::try_from(which).expect("a small number");
         match choices.below(32) {
             0..=13 => Step::Datagram(from, draw_packet(choices)),
             14..=17 => Step::Ack(which, draw_messages(choices)),
@@ -308,9 +309,10 @@ impl Subject for Gossip {
                 Input::Answered { ask, answer: None }
             }
             Step::Seeds(count) => Input::Seeds((1..=*count).map(addr).collect()),
-            Step::Serve(name, upstreams) => {
-                Input::Serve { endpoint: name.parse().expect("a name"), upstreams: *upstreams }
-            }
+            Step::Serve(name, upstreams) => Input::Serve {
+                endpoint: name.parse().expect("a valid name"),
+                upstreams: *upstreams,
+            },
             Step::LinkLost(boot) => Input::LinkLost(*boot),
             Step::Drain => Input::Drain,
             Step::Leave => Input::Leave,
@@ -342,7 +344,7 @@ impl Subject for Gossip {
             }
             Action::Answer { ask, bytes } => {
                 let at = self.asked.iter().position(|asked| *asked == ask);
-                self.asked.remove(at.expect("only questions are answered, and once"));
+                self.asked.remove(at.expect("an unknown or duplicate sync response"));
                 if !bytes.is_empty() {
                     drop(Self::read(&bytes, CONSULT_MAX));
                 }
@@ -356,7 +358,7 @@ impl Subject for Gossip {
                     } else {
                         routes.insert(endpoint.clone(), weight)
                     };
-                    assert!(old.unwrap_or(0) != weight, "{endpoint} has changed to what it was");
+                    assert!(old.unwrap_or(0) != weight, "reported a no-op change for {endpoint}");
                 }
             }
             Action::Ready { .. }
@@ -415,19 +417,22 @@ impl Subject for Gossip {
 
     fn check(&self, machine: &Machine) -> Result<(), String> {
         if let Some((what, count)) = machine.held().beyond(&MOST) {
-            return Err(format!("{count} of {what}"));
+            return Err(format!("too many {what}: {count}"));
         }
         if machine.me().generation == ABSURD {
-            return Err("it says a generation that nobody believes".into());
+            return Err("the node adopted an implausible generation".into());
         }
         for member in machine.members() {
             if member.generation == ABSURD {
-                return Err(format!("{member:?} is believed"));
+                return Err(format!("accepted an implausible generation: {member:?}"));
             }
             let told = self.told.get(&member.boot).copied();
             let gone = !member.state.is_live() && told.is_some_and(|told| !told.is_live());
             if told != Some(member.state) && !gone {
-                return Err(format!("{member:?} was told as {:?}", self.told.get(&member.boot)));
+                return Err(format!(
+                    "{member:?} was reported as {:?}",
+                    self.told.get(&member.boot)
+                ));
             }
         }
         let none = BTreeMap::new();
@@ -435,7 +440,7 @@ impl Subject for Gossip {
             let told = self.routes.get(boot).unwrap_or(&none);
             let held = machine.directory(*boot).into_iter().flat_map(Replica::iter);
             if !held.eq(told.iter().map(|(endpoint, weight)| (endpoint, *weight))) {
-                return Err(format!("{boot:?} serves other than was told: {told:?}"));
+                return Err(format!("the endpoints of {boot:?} differ from the reported {told:?}"));
             }
         }
         Ok(())

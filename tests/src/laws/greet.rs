@@ -19,7 +19,7 @@ pub(super) fn agreed(head: &[u8], node: Boot) -> Vec<u8> {
     let shortcut = text.split_inclusive('\n').find(|line| line.starts_with("x-pico-shortcut:"));
     let shortcut = shortcut.filter(|_| node == Boot(2)).unwrap_or_default();
     let asked = RequestHead::new(Method::GET, b"/", fields);
-    let answer = ws::handshake::respond(&asked).expect("a handshake");
+    let answer = ws::handshake::respond(&asked).expect("a valid handshake");
     let mut text = "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\n".to_owned();
     for (name, value) in answer.fields.iter() {
         let [name, value] = [name, value].map(String::from_utf8_lossy);

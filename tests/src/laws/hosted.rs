@@ -47,7 +47,7 @@ pub(super) fn waits(
     for conn in conns {
         let len = machine.outbox(conn).map_or(0, Outbox::len);
         if len > len_max {
-            return Err(format!("{len} bytes of {len_max} wait on {conn:?}"));
+            return Err(format!("{len} bytes queued on {conn:?}, limit {len_max}"));
         }
     }
     Ok(())

@@ -191,7 +191,7 @@ pub enum Law {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "broken law: {:?}\n{}\nthe script:", self.law, self.detail)?;
+        writeln!(f, "law violated: {:?}\n{}\nscript:", self.law, self.detail)?;
         for (at, line) in self.script.iter().enumerate() {
             writeln!(f, "  {at:3} {}", shorten(line))?;
         }
@@ -233,22 +233,22 @@ pub fn check<S: Subject>(bytes: &[u8]) -> Result<(), Box<Violation>> {
     let story = || script.iter().map(|m| format!("{m:?}")).collect();
     let broken = |law, detail| Err(Box::new(Violation { law, detail, script: story() }));
     if let Some(at) = differing(&cut.as_ref().unwrap_or(&whole).sums, &again.sums) {
-        let detail = format!("played twice, move {at} and what followed were different");
+        let detail = format!("two identical runs diverged at script entry {at}");
         return broken(Law::Determinism, detail);
     }
-    if let Some(detail) = whole.seen.difference("as due", &ticked.seen, "ticked more") {
+    if let Some(detail) = whole.seen.difference("normal ticks", &ticked.seen, "extra ticks") {
         return broken(Law::IdempotentTime, detail);
     }
     whole.seen.forget_exact();
     again.seen.forget_exact();
-    if let Some(detail) = whole.seen.difference("whole", &again.seen, "cut") {
+    if let Some(detail) = whole.seen.difference("unsplit", &again.seen, "chunked") {
         return broken(Law::Chunking, detail);
     }
     if S::DEADLINES_HOLD
         && let Some(at) = differing(&whole.deadlines, &ticked.deadlines)
     {
         let [due, more] = [&whole, &ticked].map(|p| p.deadlines.get(at));
-        let detail = format!("after move {at} deadline {due:?}, but {more:?} if ticked more");
+        let detail = format!("deadline after entry {at} is {due:?}, but {more:?} with extra ticks");
         return broken(Law::IdempotentTime, detail);
     }
     Ok(())

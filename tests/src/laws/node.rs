@@ -81,7 +81,7 @@ impl Node {
     fn came(&mut self, name: &'static str) -> Event<Self> {
         let worker = WorkerId(u16::from(self.tunnels.len() % 2 == 1));
         let place = Place::Tunnel { worker, conn: self.ids.issue() };
-        let endpoint: EndpointId = name.parse().expect("a name");
+        let endpoint: EndpointId = name.parse().expect("a valid name");
         self.tunnels.push((endpoint.clone(), place));
         let upstream = Upstream { place, weight: 1 };
         Self::letter(Letter::Changed(Change::Put(endpoint, upstream)))
@@ -99,7 +99,7 @@ impl Node {
         let conn = ConnIds::new(Side::Accepted).issue();
         let call = CallId { worker: WorkerId(1), conn, serial: self.serial };
         let head = RequestHead::new(Method::GET, b"/", Fields::new());
-        let endpoint = name.parse().expect("a name");
+        let endpoint = name.parse().expect("a valid name");
         Self::letter(Letter::Seek(Box::new(PendingCall {
             call,
             endpoint,
@@ -120,14 +120,14 @@ impl Node {
     fn letter_from(&mut self, to: Address, letter: Letter) {
         match letter {
             Letter::Consulted { to: conn, bytes } => {
-                assert!(self.open.remove(&conn), "only questions are answered, and once");
+                assert!(self.open.remove(&conn), "an unknown or duplicate sync response");
                 if !bytes.is_empty() {
                     read(&bytes);
                 }
             }
             Letter::Sought(sought) => {
-                assert_eq!(to, Address::Worker(sought.call.worker), "whoever sought is told");
-                assert!(self.sought.remove(&sought.call.serial), "a call is given back once");
+                assert_eq!(to, Address::Worker(sought.call.worker), "returned to the wrong worker");
+                assert!(self.sought.remove(&sought.call.serial), "a call was returned twice");
             }
             Letter::Peers(peers) => self.peers = peers.keys().copied().collect(),
             Letter::Routes(routes) => self.routes = Some(routes),
@@ -163,7 +163,7 @@ impl Node {
             | Letter::Asked { .. }
             | Letter::Draining(_)
             | Letter::Quiet(_)
-            | Letter::Parted(_) => panic!("{letter:?} by a node"),
+            | Letter::Parted(_) => panic!("unexpected {letter:?} from a node"),
         }
     }
 
@@ -179,9 +179,9 @@ impl Node {
 
 /// Parses a gossip packet that the node sent, and asserts that it is valid.
 fn read(bytes: &[u8]) -> Vec<Message> {
-    let (envelope, messages) = open(bytes).expect("what is sent can be read");
+    let (envelope, messages) = open(bytes).expect("the sent packet parses");
     assert_eq!(envelope, Envelope { cluster: CLUSTER, from: ME });
-    messages.map(|message| message.expect("what is sent can be read to its end")).collect()
+    messages.map(|message| message.expect("every sent message parses")).collect()
 }
 
 fn packet(from: Boot, messages: &[u8]) -> BytesMut {
@@ -234,7 +234,7 @@ impl Subject for Node {
             boot: ME,
             keys: gossip::Ring::default(),
             generation: GENERATION,
-            id: NodeId::parse(b"me").expect("a name"),
+            id: NodeId::parse(b"me").expect("a valid name"),
             addr: addr(0),
             notes: Vec::new(),
             pace: Pace::default(),
@@ -358,7 +358,7 @@ impl Subject for Node {
             Action::Letter { to, letter } => self.letter_from(to, letter),
             Action::Done => self.over = true,
             Action::Write(_) | Action::Read(_) | Action::Finish(_) | Action::Note(_) => {}
-            Action::Unlisten(_) => panic!("{action:?} by a node"),
+            Action::Unlisten(_) => panic!("unexpected {action:?} from a node"),
         }
     }
 
@@ -371,30 +371,33 @@ impl Subject for Node {
     fn check(&self, machine: &Machine) -> Result<(), String> {
         let Some(gossip) = machine.gossip().filter(|_| !self.over) else { return Ok(()) };
         if let Some((what, count)) = gossip.held().beyond(&MOST) {
-            return Err(format!("{count} of {what}"));
+            return Err(format!("too many {what}: {count}"));
         }
         let dials = self.dialing.len() + self.consults.len();
         if dials > MOST.consults {
-            return Err(format!("{dials} consultations"));
+            return Err(format!("too many concurrent sync requests: {dials}"));
         }
         let live = gossip.members().filter(|member| member.state.is_live());
         let live: BTreeSet<Boot> = live.map(|member| member.boot).collect();
         if live != self.peers {
-            return Err(format!("{live:?} live, and workers were told {:?}", self.peers));
+            return Err(format!(
+                "the live members are {live:?}, but workers have {:?}",
+                self.peers
+            ));
         }
         if self
             .routes
             .as_ref()
             .map_or(!machine.routes().is_empty(), |told| **told != *machine.routes())
         {
-            return Err("workers were told of other routes than the node has".into());
+            return Err("the workers' routes differ from the node's".into());
         }
         let mut meant: BTreeMap<(EndpointId, Option<Boot>), u32> = BTreeMap::new();
         for boot in live {
             for (endpoint, weight) in gossip.directory(boot).into_iter().flat_map(Replica::iter) {
                 if let Some(revocation) = Revocation::read(endpoint) {
                     if !self.revoked.contains(&revocation) {
-                        return Err(format!("the verifier was not told of {revocation:?}"));
+                        return Err(format!("the verifier did not receive {revocation:?}"));
                     }
                     continue;
                 }
@@ -423,7 +426,7 @@ impl Subject for Node {
         let own = gossip.directory(ME).into_iter().flat_map(Replica::iter);
         let wrong = |weight: u8| weight_of(u32::from(weight)) != weight;
         if let Some((endpoint, weight)) = own.into_iter().find(|(_, weight)| wrong(*weight)) {
-            return Err(format!("{endpoint} is said to have weight {weight}"));
+            return Err(format!("{endpoint} is announced with invalid weight {weight}"));
         }
         Ok(())
     }

@@ -70,7 +70,7 @@ fn of_worker(query: &Query, other: WorkerId, node: Boot) -> WorkerPart {
         Query::Nodes(_) => WorkerPart::Links(vec![(node, LinkState::Up)]),
         Query::Tunnels(_) => {
             let row = TunnelRow {
-                endpoint: "a".parse().expect("a name"),
+                endpoint: "a".parse().expect("a valid name"),
                 id: (other, 1),
                 peer: ([10, 0, 0, 9], 999).into(),
                 subject: String::new(),
@@ -98,7 +98,7 @@ fn of_node(query: &Query, node: Boot) -> NodePart {
         Box::new(numbers)
     };
     let row = || EndpointRow {
-        endpoint: "a".parse().expect("a name"),
+        endpoint: "a".parse().expect("a valid name"),
         upstreams: 1,
         nodes: vec!["n2".into()],
         nodes_total: 1,
@@ -141,24 +141,27 @@ pub(super) fn agree(machine: &Machine) -> Result<(), String> {
     let counts = machine.counts();
     let told = (requests.accepted, requests.answered, requests.failed.total(), requests.in_flight);
     if told != (counts.begun, counts.answered, counts.failed, counts.under_way) {
-        return Err(format!("{told:?} is told of {counts:?}"));
+        return Err(format!("request metrics are {told:?}, expected {counts:?}"));
     }
     let over = requests.answered + requests.failed.total();
     if requests.statuses.total() != over || requests.first.count() > over {
-        return Err(format!("{} statuses of {over} requests", requests.statuses.total()));
+        return Err(format!("{} statuses counted for {over} requests", requests.statuses.total()));
     }
     let (relayed, counts) = (tally.relayed, machine.relayed());
     let told = (relayed.accepted, relayed.answered, relayed.failed, relayed.in_flight);
     if told != (counts.begun, counts.answered, counts.failed, counts.under_way) {
-        return Err(format!("{told:?} is told of {counts:?}, which were forwarded"));
+        return Err(format!("forwarded request metrics are {told:?}, expected {counts:?}"));
     }
     let open: u64 = tally.ports.each().iter().map(|(_, port)| port.open).sum();
     if open != machine.connections() as u64 {
-        return Err(format!("{open} connections are told of {}", machine.connections()));
+        return Err(format!(
+            "metrics count {open} connections, expected {}",
+            machine.connections()
+        ));
     }
     let calls = tally.calls;
     if calls.on_tunnels + calls.on_links != machine.calls() {
-        return Err(format!("{calls:?} are told of {}", machine.calls()));
+        return Err(format!("call metrics are {calls:?}, expected {} in total", machine.calls()));
     }
     Ok(())
 }

@@ -189,7 +189,7 @@ impl<S: Subject> Play<S> {
             let Some(outbox) = S::outbox(&self.machine, wire) else { return Ok(()) };
             let count = outbox.len().min(left);
             if self.closed && S::ENDS_SILENT && !outbox.is_empty() {
-                let detail = format!("{} bytes after the last action", outbox.len());
+                let detail = format!("{} bytes queued after the final action", outbox.len());
                 return Err((Law::Finality, detail));
             }
             if count == 0 || self.closed {
@@ -242,7 +242,10 @@ impl<S: Subject> Play<S> {
     fn tick(&mut self, now: Instant) -> Played<()> {
         self.machine.tick(now);
         if let Some(due) = self.machine.deadline().filter(|due| *due <= now) {
-            return Err((Law::Progress, format!("due at {due:?} still, after a tick at {now:?}")));
+            return Err((
+                Law::Progress,
+                format!("deadline {due:?} still due after a tick at {now:?}"),
+            ));
         }
         self.drain()?;
         if self.manner.ticks.is_some() && self.eager {
@@ -281,7 +284,7 @@ impl<S: Subject> Play<S> {
         while let Some(action) = self.machine.poll() {
             S::sum_action(&action, &mut self.sum);
             if self.closed {
-                return Err((Law::Finality, format!("{action:?} after the last action")));
+                return Err((Law::Finality, format!("{action:?} after the final action")));
             }
             polls += 1;
             if polls > S::POLLS_MAX {
@@ -292,7 +295,7 @@ impl<S: Subject> Play<S> {
         }
         self.world.drained(&mut self.machine, self.now, &mut self.seen);
         if let (true, Some(due)) = (self.closed, self.machine.deadline()) {
-            return Err((Law::Finality, format!("a deadline at {due:?} after the last action")));
+            return Err((Law::Finality, format!("a deadline at {due:?} after the final action")));
         }
         // Skip the bounds check in a run with extra ticks. That run either behaves like the plain
         // run, which was checked, or violates another law.

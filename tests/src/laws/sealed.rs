@@ -68,7 +68,7 @@ fn seal(boot: Boot, stranger: Stranger) -> Seal {
         Stranger::OtherCluster => ([1; 32], "another"),
     };
     let ring: Ring = [Key::new(keys)].into_iter().collect();
-    Seal::new(&ring, cluster, boot, &Seed::from_u64(boot.0)).expect("there is a key")
+    Seal::new(&ring, cluster, boot, &Seed::from_u64(boot.0)).expect("the ring has a key")
 }
 
 impl Sealed {
@@ -117,7 +117,7 @@ struct Openers {
 impl Openers {
     fn new() -> Self {
         let seal = |boot| Seal::new(&ring(), CLUSTER, Boot(boot), &Seed::from_u64(9));
-        let seals = BOOTS.map(|boot| seal(boot).expect("there are keys")).into();
+        let seals = BOOTS.map(|boot| seal(boot).expect("the ring has keys")).into();
         Self { seals, last: BTreeMap::new() }
     }
 
@@ -131,7 +131,7 @@ impl Openers {
         let (at, opened) = all.find_map(|at| match self.seals[at].open(bytes) {
             Ok(opened) => Some((at, opened)),
             Err(Unopened::Strange { .. }) => None,
-            Err(Unopened::Replayed) => panic!("a nonce comes twice"),
+            Err(Unopened::Replayed) => panic!("a nonce was reused"),
         })?;
         self.last.insert(to, at);
         let mut plain = BytesMut::new();

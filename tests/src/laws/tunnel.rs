@@ -60,7 +60,7 @@ pub enum Act {
     Take(usize, usize),
     /// Starts draining the tunnel, so that the peer opens no more calls.
     Drain,
-    /// Offers (`true`) or withdraws a shortcut to the given node.
+    /// Asks the peer to open (`true`) or close a shortcut to the given node.
     Shortcut(Boot, bool),
 }
 
@@ -347,7 +347,7 @@ impl Subject for Tunnel {
         machine.room()
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "whatever else there is counts as shown")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other variants are hashed via Debug")]
     fn sum_input(input: &Input<u32>, sum: &mut Hash) {
         match input {
             Input::Rpc(rpc::Input::Say { stream, word }) => sum_word(*stream, word, sum),
@@ -355,7 +355,7 @@ impl Subject for Tunnel {
         }
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "whatever else there is counts as shown")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other variants are hashed via Debug")]
     fn sum_action(action: &Action<u32>, sum: &mut Hash) {
         match action {
             Action::Rpc(rpc::Action::Said { stream, tag, word }) => {
@@ -377,7 +377,7 @@ impl Subject for Tunnel {
         let len_max = self.limits.outbox_bytes * 4 + self.limits.message_bytes * 2;
         let calls_max = self.limits.streams * 2;
         if len > len_max || calls > calls_max {
-            return Err(format!("{len} bytes of {len_max} wait, {calls} calls of {calls_max}"));
+            return Err(format!("{len}/{len_max} bytes queued, {calls}/{calls_max} calls"));
         }
         Ok(())
     }

@@ -85,7 +85,7 @@ impl Worker {
     fn accept(&mut self, port: Port) -> Event<Self> {
         let id = self.ids.issue();
         self.conns.push(Conn::new(id, port, None));
-        let peer = "10.0.0.9:999".parse().expect("an address");
+        let peer = "10.0.0.9:999".parse().expect("a valid address");
         Event::Input(Input::Accepted { conn: id, port, peer })
     }
 
@@ -209,7 +209,7 @@ impl Worker {
             | Letter::Shed(_)
             | Letter::Drain
             | Letter::Part
-            | Letter::Left => panic!("{letter:?} by a worker"),
+            | Letter::Left => panic!("unexpected {letter:?} from a worker"),
         }
     }
 
@@ -321,12 +321,13 @@ impl Subject for Worker {
             Step::Routes(other, node) => {
                 let mut routes = self.routes.clone();
                 if *node {
-                    let put = Change::Put("a".parse().expect("a name"), serving(Place::Node(NODE)));
+                    let put =
+                        Change::Put("a".parse().expect("a valid name"), serving(Place::Node(NODE)));
                     routes.apply(&put);
                 }
                 if *other {
                     let place = Place::Tunnel { worker: OTHER, conn: self.elsewhere };
-                    routes.apply(&Change::Put("a".parse().expect("a name"), serving(place)));
+                    routes.apply(&Change::Put("a".parse().expect("a valid name"), serving(place)));
                 }
                 Some(Self::letter(Letter::Routes(Arc::new(routes))))
             }
@@ -356,7 +357,7 @@ impl Subject for Worker {
                 Said::Part => Letter::Part,
                 Said::Left => Letter::Left,
                 Said::VerifyAgain => Letter::VerifyAgain,
-                Said::Disconnect => Letter::Disconnect("a".parse().expect("a name")),
+                Said::Disconnect => Letter::Disconnect("a".parse().expect("a valid name")),
                 Said::Revoked => Letter::Revoked(Revocation {
                     of: Revoked::Endpoint,
                     name: RevokedName::new("a"),
@@ -372,7 +373,7 @@ impl Subject for Worker {
     fn observe(&mut self, action: Action<Letter>, seen: &mut Seen) {
         match action {
             Action::Letter { to, letter } => {
-                assert_ne!(to, Address::Worker(ME), "a worker does not write to itself");
+                assert_ne!(to, Address::Worker(ME), "a worker sent a message to itself");
                 self.letter_from(letter, seen);
             }
             Action::Close(id) => {
@@ -381,11 +382,13 @@ impl Subject for Worker {
                 self.dialing.retain(|conn| *conn != id);
             }
             Action::Dial { conn, to, .. } => {
-                assert_eq!(to, ADDRESS, "a worker dials its peers");
+                assert_eq!(to, ADDRESS, "a worker dialed an unknown address");
                 seen.exact(&action);
                 self.dialing.push(conn);
             }
-            Action::Resolve { .. } | Action::Datagram { .. } => panic!("{action:?} by a worker"),
+            Action::Resolve { .. } | Action::Datagram { .. } => {
+                panic!("unexpected {action:?} from a worker")
+            }
             Action::Write(_)
             | Action::Read(_)
             | Action::Finish(_)
@@ -437,11 +440,11 @@ impl Subject for Worker {
         let (calls, clients) = (machine.calls(), self.conns.len() as u64);
         let relayed = machine.relayed();
         if calls > clients + relayed.under_way {
-            return Err(format!("{calls} calls of {clients} clients, {relayed:?}"));
+            return Err(format!("{calls} calls for only {clients} clients and {relayed:?}"));
         }
         for counts in [machine.counts(), relayed] {
             if counts.begun != counts.answered + counts.failed + counts.under_way {
-                return Err(format!("they do not add up: {counts:?}"));
+                return Err(format!("the request counts do not add up: {counts:?}"));
             }
         }
         agree(machine)
@@ -463,7 +466,7 @@ impl Conn {
 /// Returns the permissions of a token that allows all endpoints and expires soon.
 fn grant() -> Grant {
     Grant {
-        endpoints: vec![EndpointPattern::parse("*").expect("a pattern")],
+        endpoints: vec![EndpointPattern::parse("*").expect("a valid pattern")],
         subject: None,
         lasts: Duration::from_secs(30),
         leeway: Duration::from_secs(5),

@@ -1,4 +1,4 @@
-//! Whether a fault is found.
+//! Runs mutants and decides whether the tests killed them.
 
 use super::killer::{self, Built, Ended, Limits};
 use super::list::{Killers, Mutant, Seeds, Tests};
@@ -7,31 +7,31 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// What became of a fault.
+/// The outcome of running one mutant.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// It was found, by this.
+    /// The named tests or simulator run detected the mutant.
     Killed(String),
-    /// This was still running when its time was up, on the clock on the wall.
+    /// The named tests or simulator run exceeded the time limit.
     Hung(String),
-    /// Nothing noticed.
+    /// No test detected the mutant.
     Survived,
-    /// It does not compile, which proves nothing: the compiler's words.
+    /// The mutant does not compile, so it proves nothing. Holds the compiler's error message.
     Invalid(String),
 }
 
-/// A fault that was tried.
+/// The result of running one mutant.
 #[derive(Clone, Debug)]
 pub struct Judged {
-    /// Its name.
+    /// The mutant's name.
     pub name: String,
-    /// What became of it.
+    /// Whether the mutant was killed.
     pub verdict: Verdict,
-    /// How long that took.
+    /// The time taken to build and test the mutant.
     pub took: Duration,
 }
 
-/// Tries faults on a copy of the tree.
+/// Runs mutants in a copy of the source tree.
 #[derive(Debug)]
 pub struct Judges {
     tree: Tree,
@@ -39,15 +39,16 @@ pub struct Judges {
 }
 
 impl Judges {
-    /// Judges for this copy.
+    /// Creates a runner for the copy `tree`.
     pub const fn new(tree: Tree, limits: Limits) -> Self {
         Self { tree, limits }
     }
 
-    /// What fails without any fault, and so can find none: a sentence for each.
+    /// Runs the baseline: the tests of `mutants` on the unmodified code. Returns a message for each
+    /// test that fails or does not exist, since it cannot detect a mutant.
     ///
     /// # Errors
-    /// What cannot be read, written or started.
+    /// Fails if a file cannot be read or written, or a command cannot be started.
     pub fn partial(&self, mutants: &[Mutant]) -> io::Result<Vec<String>> {
         let mut tests = BTreeSet::new();
         let mut seeds = BTreeSet::new();
@@ -61,10 +62,10 @@ impl Judges {
         for tests in tests {
             let tried = self.try_tests(tests)?;
             let none = matches!(tried, Tried::Ended(Ended::Well(0)));
-            wrong.extend(none.then(|| format!("{} is no test", tests.0)));
+            wrong.extend(none.then(|| format!("{} matches no test", tests.0)));
             wrong.extend(tried.objection(&tests.0));
         }
-        // The more seeds, the more can fail: the longest sweep of each kind stands for all.
+        // All seed ranges start at 0, so the longest range of each kind covers the others.
         for calm in [true, false] {
             let most = seeds.iter().filter(|s| s.calm == calm).max_by_key(|s| s.count);
             if let Some(most) = most {
@@ -74,10 +75,10 @@ impl Judges {
         Ok(wrong)
     }
 
-    /// Tries one fault.
+    /// Applies one mutant and runs the tests that must kill it.
     ///
     /// # Errors
-    /// What cannot be read, written or started.
+    /// Fails if a file cannot be read or written, or a command cannot be started.
     pub fn judge(&self, mutant: &Mutant) -> io::Result<Judged> {
         let began = now();
         let verdict = self.tree.with(mutant, |_| self.try_killers(&mutant.killed_by))??;
@@ -117,8 +118,8 @@ impl Judges {
 }
 
 impl Verdict {
-    /// Whether the fault was found. That something takes longer than it may is no proof: a busy
-    /// machine does that too.
+    /// Returns whether the mutant was killed. A timeout does not count, because a busy machine can
+    /// also cause one.
     pub const fn is_found(&self) -> bool {
         match self {
             Self::Killed(_) => true,
@@ -126,7 +127,7 @@ impl Verdict {
         }
     }
 
-    /// What became of it, in a word.
+    /// Returns a one-word label for the verdict.
     pub const fn word(&self) -> &'static str {
         match self {
             Self::Killed(_) => "killed",
@@ -136,7 +137,7 @@ impl Verdict {
         }
     }
 
-    /// By what, or why not.
+    /// Returns the tests that failed or timed out, or the compiler's error message.
     pub fn by(&self) -> &str {
         match self {
             Self::Killed(by) | Self::Hung(by) | Self::Invalid(by) => by,
@@ -145,7 +146,7 @@ impl Verdict {
     }
 }
 
-/// What came of trying one killer.
+/// The result of building and running one test module or seed range.
 enum Tried {
     Broken(String),
     Ended(Ended),
@@ -161,13 +162,15 @@ impl Tried {
         }
     }
 
-    /// What is wrong, if it should have ended well.
+    /// Describes the problem if this baseline run did not pass.
     fn objection(self, name: &str) -> Option<String> {
         match self {
             Self::Broken(why) => Some(format!("{name} does not compile: {why}")),
             Self::Ended(Ended::Well(_)) => None,
-            Self::Ended(Ended::Failed(by)) => Some(format!("{name} fails as it is: {by}")),
-            Self::Ended(Ended::Hung) => Some(format!("{name} takes too long as it is")),
+            Self::Ended(Ended::Failed(by)) => Some(format!("{name} fails without mutants: {by}")),
+            Self::Ended(Ended::Hung) => {
+                Some(format!("{name} times out without mutants; raise --limit"))
+            }
         }
     }
 }
@@ -176,7 +179,7 @@ fn swept(seeds: Seeds) -> &'static str {
     if seeds.calm { "calm seeds" } else { "seeds" }
 }
 
-#[expect(clippy::disallowed_methods, reason = "how long it took is for people only")]
+#[expect(clippy::disallowed_methods, reason = "the elapsed time is only reported")]
 fn now() -> Instant {
     Instant::now()
 }

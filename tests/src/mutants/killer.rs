@@ -1,4 +1,4 @@
-//! Builds what shall find a fault, and runs it.
+//! Builds and runs the tests or simulations that must kill a mutant.
 
 use super::list::{Seeds, Tests};
 use super::tree::Tree;
@@ -9,34 +9,34 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-/// How long things may take.
+/// Time limits for mutation testing.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The tests of one file, or one sweep. What takes longer is taken to hang.
+    /// The time limit for one test module or seed range. A run that exceeds it counts as hung.
     pub run: Duration,
 }
 
-/// What was built.
+/// The result of a build.
 #[derive(Debug)]
 pub(super) enum Built {
-    /// The executable.
+    /// The build produced this executable.
     Ready(PathBuf),
-    /// It did not compile: the compiler's last words.
+    /// The build failed. Holds the start of the compiler's first error.
     Broken(String),
 }
 
-/// How a run ended.
+/// The result of running tests or the simulator.
 #[derive(Debug)]
 pub(super) enum Ended {
-    /// Nothing was noticed, by so many tests.
+    /// The run succeeded, with this many passed tests.
     Well(usize),
-    /// It failed: by these tests, or in these words.
+    /// The run failed. Holds a summary of the failed tests, or the first line of output.
     Failed(String),
-    /// It was still running when time was up.
+    /// The run exceeded its time limit.
     Hung,
 }
 
-/// Builds the program that tests are in.
+/// Builds the test binary that contains `tests`.
 pub(super) fn build_tests(tree: &Tree, tests: &Tests) -> io::Result<Built> {
     let (program, _) = tests.parts();
     let mut cargo = cargo(tree, &QUICK);
@@ -51,8 +51,8 @@ pub(super) fn build_simulator(tree: &Tree) -> io::Result<Built> {
     build(cargo, SIMULATOR)
 }
 
-/// Runs tests that were built. Shrinking is left out, and what is random is the same each time:
-/// a verdict is not a matter of luck.
+/// Runs `tests` in the binary `built`. Disables proptest's shrinking and fixes its seed, so that
+/// verdicts are reproducible.
 pub(super) fn run_tests(
     tree: &Tree,
     built: PathBuf,
@@ -69,14 +69,14 @@ pub(super) fn run_tests(
     run(command, limits.run)
 }
 
-/// Plays seeds with a simulator that was built.
+/// Runs the simulator binary `built` on `seeds`.
 pub(super) fn run_seeds(built: PathBuf, seeds: Seeds, limits: Limits) -> io::Result<Ended> {
     let mut command = bounded(built);
     command.args(swarm(seeds));
     run(command, limits.run)
 }
 
-/// The command line that plays seeds and fails if one of them breaks an invariant.
+/// Returns the simulator arguments that run `seeds` and fail on any invariant violation.
 fn swarm(seeds: Seeds) -> Vec<String> {
     let faults = if seeds.calm { "off" } else { "swarm" };
     let range = format!("0..{}", seeds.count);
@@ -102,29 +102,30 @@ fn build(mut cargo: Command, name: &str) -> io::Result<Built> {
     }
     let told = String::from_utf8_lossy(&output.stdout);
     let built = told.lines().filter_map(|line| executable(line, name)).next_back();
-    Ok(built.map_or_else(|| Built::Broken(format!("cargo built no {name}")), Built::Ready))
+    Ok(built.map_or_else(|| Built::Broken(format!("cargo did not build {name}")), Built::Ready))
 }
 
-/// The executable of the target `name`, if that is what cargo tells of in this line.
+/// Returns the executable of the target `name`, if this line of Cargo's JSON output reports it.
 fn executable(line: &str, name: &str) -> Option<PathBuf> {
     let told: serde_json::Value = serde_json::from_str(line).ok()?;
     let path = told.get("executable")?.as_str()?;
     (told.get("target")?.get("name")?.as_str()? == name).then(|| path.into())
 }
 
-/// A command that fails before it has eaten the machine: a fault may fill memory for ever.
+/// Returns a command that runs `program` with 8 GiB of address space, because a mutant may allocate
+/// without bound.
 fn bounded(program: PathBuf) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", "ulimit -v 8388608; exec \"$0\" \"$@\""]).arg(program);
     command
 }
 
-/// Runs it to its end or to the end of its time.
+/// Runs `command` until it exits or `limit` has elapsed.
 fn run(mut command: Command, limit: Duration) -> io::Result<Ended> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn()?;
     let (said, errors) = (listen(child.stdout.take()), listen(child.stderr.take()));
-    // Its output ends when it does.
+    // Standard output closes when the process exits, so this waits for the exit with a timeout.
     let Ok(said) = said.recv_timeout(limit) else {
         end(&mut child)?;
         return Ok(Ended::Hung);
@@ -148,7 +149,7 @@ fn end(child: &mut Child) -> io::Result<()> {
     child.wait().map(drop)
 }
 
-/// Reads to the end, aside.
+/// Reads `from` to its end on a background thread.
 fn listen(from: Option<impl Read + Send + 'static>) -> mpsc::Receiver<String> {
     let (tell, told) = mpsc::channel();
     thread::spawn(move || {
@@ -169,13 +170,14 @@ fn failed(said: &str) -> Vec<String> {
     ended(said, " ... FAILED")
 }
 
-/// The tests that ended so.
+/// Returns the names of the tests whose result lines end with `how`.
 fn ended(said: &str, how: &str) -> Vec<String> {
     let name = |line: &str| Some(line.strip_prefix("test ")?.strip_suffix(how)?.to_owned());
     said.lines().filter_map(name).collect()
 }
 
-/// Tests are built more often than they are run: what is built fast counts.
+/// Cargo settings that disable optimization. Every mutant needs a rebuild, so build time matters
+/// more than run time.
 const QUICK: [&str; 2] =
     ["profile.dev.package.pico-core.opt-level=0", "profile.dev.package.pico-sim.opt-level=0"];
 

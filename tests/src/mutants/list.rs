@@ -1,82 +1,82 @@
-//! The list of faults.
+//! Loads and validates the list of mutants in `tests/mutants.yaml`.
 
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// One deliberate fault.
+/// A deliberate bug, defined as a text replacement in one source file.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Mutant {
-    /// What is wrong, in lower case with hyphens.
+    /// A description of the bug, in lowercase words joined by hyphens.
     pub name: String,
-    /// The file, from the root of the tree.
+    /// The path of the file to modify, relative to the repository root.
     pub file: String,
-    /// The text that is replaced: it occurs once in the file.
+    /// The text to replace, which must occur exactly once in the file.
     pub find: String,
-    /// What takes its place.
+    /// The replacement text.
     pub replace: String,
-    /// What must fail.
+    /// The tests or simulations that must fail with this mutant applied.
     pub killed_by: Killers,
 }
 
-/// What must notice a fault.
+/// The tests or simulations that must detect a mutant.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Killers {
-    /// One of these tests.
+    /// At least one of these tests must fail.
     Tests(Vec<Tests>),
-    /// A sweep over simulated runs.
+    /// The simulator must find a violation in this range of seeds.
     Seeds(Seeds),
 }
 
-/// Tests, by how their names begin: `PROGRAM::MODULE` for all of a file in `tests/tests/`, or
+/// Selects tests by name prefix: `PROGRAM::MODULE` for all tests of a file in `tests/tests/`, or
 /// `PROGRAM::MODULE::TEST` for some of them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize)]
 #[serde(transparent)]
 pub struct Tests(pub String);
 
-/// Simulated runs.
+/// A range of simulator seeds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Seeds {
-    /// How many, from seed 0.
+    /// The number of seeds, starting at seed 0.
     pub count: u64,
-    /// Whether nothing goes wrong but what clients and services do.
+    /// Whether fault injection is off, so that only clients and services misbehave.
     pub calm: bool,
 }
 
-/// Why there is no list.
+/// An error from loading the list of mutants.
 #[derive(Debug, thiserror::Error)]
 pub enum ListError {
     /// The file cannot be read.
     #[error("{path}: {error}")]
     File {
-        /// Which.
+        /// The path of the list.
         path: String,
-        /// What happened.
+        /// The underlying I/O error.
         error: io::Error,
     },
-    /// It is no list of faults.
+    /// The file is not a valid list of mutants.
     #[error("{path}: {error}")]
     Text {
-        /// Which.
+        /// The path of the list.
         path: String,
-        /// What is wrong with it.
+        /// The parser's error message.
         error: String,
     },
 }
 
-/// The root of the tree that this was built from.
+/// Returns the root of the source tree that this crate was built from.
 pub fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The faults that the tree at `root` lists.
+/// Loads the list of mutants from the source tree at `root`.
 ///
 /// # Errors
-/// A list that cannot be read.
+/// Fails if the list cannot be read or parsed.
 pub fn load(root: &Path) -> Result<Vec<Mutant>, ListError> {
     let path = root.join(LIST);
     let name = path.display().to_string();
@@ -87,21 +87,21 @@ pub fn load(root: &Path) -> Result<Vec<Mutant>, ListError> {
     }
 }
 
-/// What is wrong with the list, held against the tree at `root`: a sentence for each.
+/// Validates `mutants` against the source tree at `root`, and returns a message for each problem.
 pub fn flaws(mutants: &[Mutant], root: &Path) -> Vec<String> {
     let mut names = BTreeSet::new();
     let mut flaws = Vec::new();
     for mutant in mutants {
         let mut wrong = |why: String| flaws.push(format!("{}: {why}", mutant.name));
         if !names.insert(&mutant.name) {
-            wrong("the name stands twice".into());
+            wrong("duplicate name".into());
         }
         let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if mutant.name.is_empty() || !mutant.name.bytes().all(plain) {
-            wrong("a name is lower-case words with hyphens".into());
+            wrong("the name may only contain lowercase letters, digits and hyphens".into());
         }
         if !mutant.file.starts_with("core/src/") {
-            wrong(format!("{} is not a file of the core", mutant.file));
+            wrong(format!("{} is not in core/src", mutant.file));
         }
         match fs::read_to_string(root.join(&mutant.file)) {
             Ok(source) => drop(mutant.apply(&source).map_err(&mut wrong)),
@@ -113,17 +113,17 @@ pub fn flaws(mutants: &[Mutant], root: &Path) -> Vec<String> {
 }
 
 impl Mutant {
-    /// The source of its file with the fault in it.
+    /// Returns `source` with this mutant applied.
     ///
     /// # Errors
-    /// A sentence, if the text to replace does not occur exactly once or nothing would change.
+    /// Fails if `find` does not occur exactly once, or equals `replace`.
     pub fn apply(&self, source: &str) -> Result<String, String> {
         if self.find == self.replace {
-            return Err("it changes nothing".into());
+            return Err("`find` and `replace` are identical".into());
         }
         match source.matches(&self.find).count() {
             1 => Ok(source.replacen(&self.find, &self.replace, 1)),
-            count => Err(format!("what it replaces occurs {count} times in {}", self.file)),
+            count => Err(format!("`find` occurs {count} times in {}, expected once", self.file)),
         }
     }
 }
@@ -131,19 +131,21 @@ impl Mutant {
 impl Killers {
     fn flaws(&self, root: &Path) -> Vec<String> {
         match self {
-            Self::Tests(tests) if tests.is_empty() => vec!["no test is named".into()],
+            Self::Tests(tests) if tests.is_empty() => vec!["`killed-by` lists no tests".into()],
             Self::Tests(tests) => {
                 let missing = tests.iter().filter(|tests| !tests.are_there(root));
-                missing.map(|tests| format!("there are no tests {}", tests.0)).collect()
+                missing.map(|tests| format!("no test module matches {}", tests.0)).collect()
             }
-            Self::Seeds(seeds) if seeds.count == 0 => vec!["no seed is played".into()],
+            Self::Seeds(seeds) if seeds.count == 0 => {
+                vec!["`killed-by` has a seed count of 0".into()]
+            }
             Self::Seeds(_) => Vec::new(),
         }
     }
 }
 
 impl Tests {
-    /// Whether the tree at `root` has the file that they are said to be in.
+    /// Returns whether the module that these tests refer to exists in the source tree at `root`.
     pub fn are_there(&self, root: &Path) -> bool {
         let mut names = self.0.split("::");
         let (program, module) = (names.next().unwrap_or(""), names.next().unwrap_or(""));
@@ -152,7 +154,7 @@ impl Tests {
             || folder.join(module).join("mod.rs").is_file()
     }
 
-    /// The program that they are in, and how their names begin there.
+    /// Returns the name of the test binary and the test name filter to pass to it.
     pub(super) fn parts(&self) -> (&str, String) {
         let (program, inside) = self.0.split_once("::").unwrap_or((&self.0, ""));
         let is_module = !inside.contains("::");
@@ -160,7 +162,7 @@ impl Tests {
     }
 }
 
-/// Where the list is.
+/// The path of the list of mutants, relative to the repository root.
 const LIST: &str = "tests/mutants.yaml";
 
 #[cfg(test)]
@@ -177,7 +179,7 @@ mod tests {
     fn a_fault_replaces_what_occurs_once() {
         assert_eq!(
             mutant("b", "c").apply("abba"),
-            Err("what it replaces occurs 2 times in core/src/lib.rs".into())
+            Err("`find` occurs 2 times in core/src/lib.rs, expected once".into())
         );
         assert_eq!(mutant("bb", "c").apply("abba"), Ok("aca".into()));
         assert!(mutant("x", "c").apply("abba").is_err());
@@ -194,7 +196,9 @@ mod tests {
             ..good.clone()
         };
         let told = flaws(&[good, bad], &root()).join("\n");
-        for part in ["twice", "not a file of the core", "0 times", "no tests rpc::nowhere"] {
+        for part in
+            ["duplicate name", "not in core/src", "0 times", "no test module matches rpc::nowhere"]
+        {
             assert!(told.contains(part), "{part} in {told}");
         }
     }

@@ -1,7 +1,8 @@
-//! Deliberate faults in the core, and what finds each: evidence that the tests would notice.
+//! Mutation testing: checks that the tests detect deliberate bugs (mutants) in the core.
 //!
-//! `tests/mutants.yaml` is the list. The binary `mutants` applies them one at a time to a copy of
-//! the tree and expects what is named there to fail; a test holds the list to the tree.
+//! `tests/mutants.yaml` lists the mutants and the tests that must kill each one. The `mutants`
+//! binary applies them one at a time to a copy of the source tree and expects those tests to fail.
+//! `mutants --list` checks that the list still matches the source.
 
 mod judge;
 mod killer;

@@ -1,4 +1,4 @@
-//! A copy of the tree in which a fault can be planted.
+//! A scratch copy of the source tree to which mutants are applied.
 
 use super::list::Mutant;
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-/// A copy of the files of a tree that git does not ignore, and the folder in which it is built.
+/// A copy of the source files that Git does not ignore, with its own build directory.
 #[derive(Debug)]
 pub struct Tree {
     root: PathBuf,
@@ -16,16 +16,16 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// A copy of what git does not ignore in `root`, as it lies there, below `work`. What a copy from an
-    /// earlier time has already is left untouched, so that little has to be built again.
+    /// Copies the files in `root` that Git does not ignore, including uncommitted changes, into
+    /// `work`. Unchanged files from an earlier copy are left untouched to keep rebuilds small.
     ///
     /// # Errors
-    /// Files that cannot be read or written, and a `root` that is not in a git repository.
+    /// Fails if a file cannot be read or written, or if `root` is not in a Git repository.
     pub fn copy(root: &Path, work: &Path) -> io::Result<Self> {
         fs::create_dir_all(work)?;
         let tree = Self { root: root.canonicalize()?, work: work.canonicalize()? };
         if tree.root.starts_with(&tree.work) {
-            return Err(io::Error::other("this runner was built from the copy and would empty it"));
+            return Err(io::Error::other("--work must not contain the source tree"));
         }
         let wanted = files(&tree.root)?;
         let listing = tree.work.join("files");
@@ -41,20 +41,20 @@ impl Tree {
         Ok(tree)
     }
 
-    /// The root of the copy.
+    /// Returns the root directory of the copy.
     pub fn sources(&self) -> PathBuf {
         self.work.join("tree")
     }
 
-    /// Where it is built.
+    /// Returns the Cargo target directory of the copy.
     pub fn target(&self) -> PathBuf {
         self.work.join("target")
     }
 
-    /// Does something while the fault is planted.
+    /// Applies `mutant`, calls `act`, and restores the original file.
     ///
     /// # Errors
-    /// Files that cannot be read or written, and a fault that does not fit its file.
+    /// Fails if the file cannot be read or written, or if the mutant does not apply to it.
     pub fn with<T>(&self, mutant: &Mutant, act: impl FnOnce(&Self) -> T) -> io::Result<T> {
         let file = self.sources().join(&mutant.file);
         let source = fs::read_to_string(&file)?;
@@ -64,7 +64,7 @@ impl Tree {
         Ok(result)
     }
 
-    /// Copies one file unless the copy is the same.
+    /// Copies one file, unless the copy is already identical.
     fn refresh(&self, file: &Path) -> io::Result<()> {
         let (from, to) = (self.root.join(file), self.sources().join(file));
         let bytes = fs::read(from)?;
@@ -76,12 +76,12 @@ impl Tree {
     }
 }
 
-/// The files of a tree that are not ignored, from its root.
+/// Returns the paths, relative to `root`, of the files that Git does not ignore.
 fn files(root: &Path) -> io::Result<BTreeSet<PathBuf>> {
     let list = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
     let listed = Command::new("git").args(list).current_dir(root).output()?;
     if !listed.status.success() {
-        return Err(io::Error::other(format!("git does not know {}", root.display())));
+        return Err(io::Error::other(format!("git ls-files failed in {}", root.display())));
     }
     let all = paths(&listed.stdout);
     Ok(all.into_iter().filter(|path| root.join(path).is_file()).collect())

@@ -64,7 +64,7 @@ pub fn hold_client(
     if upgrade {
         fields.push(b"Upgrade", b"echo");
     }
-    let method = Method::from_bytes(method.as_bytes()).expect("a method");
+    let method = Method::from_bytes(method.as_bytes()).expect("a valid method");
     let head = RequestHead::new(method, b"/", fields);
     machine.handle(NOW, client::Input::Request { head, end: !upgrade, upgrade });
     machine.handle(NOW, client::Input::Sent(machine.outbox().len()));
@@ -107,23 +107,23 @@ impl Did {
         match (&must.end, self.refused) {
             (End::Waits(_) | End::Over, None) => {}
             (End::Waits(flaws) | End::Refused(flaws), Some(reason)) if flaws.contains(&reason) => {}
-            (End::Refused(_), None) => panic!("this was not refused: {}", shown()),
-            (_, Some(reason)) => panic!("this was refused for {reason}: {}", shown()),
+            (End::Refused(_), None) => panic!("invalid input was accepted: {}", shown()),
+            (_, Some(reason)) => panic!("wrongly rejected with {reason}: {}", shown()),
         }
         let waits = matches!(must.end, End::Waits(_)) && self.refused.is_none();
-        assert!(!waits || !self.closed, "this was closed: {}", shown());
+        assert!(!waits || !self.closed, "closed while more input was expected: {}", shown());
     }
 
     fn data(&mut self, bytes: &[u8], end: bool) {
-        let message = self.messages.last_mut().expect("data of a message");
-        assert!(!message.whole, "more of a body behind its end");
+        let message = self.messages.last_mut().expect("data follows a head");
+        assert!(!message.whole, "data after the end of the body");
         message.body.extend_from_slice(bytes);
         message.whole = end;
     }
 
     fn trailers(&mut self, fields: &Fields) {
-        let message = self.messages.last_mut().expect("trailers of a message");
-        assert!(!message.whole, "trailers behind the end");
+        let message = self.messages.last_mut().expect("trailers follow a head");
+        assert!(!message.whole, "trailers after the end of the body");
         (message.trailers, message.whole) = (list(fields), true);
     }
 }
@@ -190,7 +190,7 @@ fn ask(machine: &mut client::Machine, did: &mut Did) {
             client::Action::Data { bytes, end } => did.data(&bytes, end),
             client::Action::Trailers(fields) => did.trailers(&fields),
             client::Action::Failed { reason, started } => {
-                assert!(started, "it was sent before");
+                assert!(started, "a sent request was reported as not started");
                 did.refused = Some(reason);
             }
             client::Action::Idle => did.idle = true,

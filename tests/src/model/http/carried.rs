@@ -12,7 +12,7 @@ pub fn request(asked: &Message, served: &Message) -> Result<(), String> {
     same("the method", method, &served.first[0])?;
     same("the target", &origin, &served.first[1])?;
     let hosts = all(&served.fields, "host");
-    let [host] = hosts[..] else { return Err(format!("{} hosts", hosts.len())) };
+    let [host] = hosts[..] else { return Err(format!("{} Host headers", hosts.len())) };
     let said = all(&asked.fields, "host").first().map(|host| host.to_vec());
     if let Some(said) = authority.or(said) {
         same("the host", &said, host)?;
@@ -30,12 +30,12 @@ pub fn request(asked: &Message, served: &Message) -> Result<(), String> {
     for name in ["x-forwarded-for", "x-forwarded-proto", "x-request-id", "via"] {
         let count = served.fields.iter().filter(|(other, _)| plain(other) == name).count();
         if count != 1 && name != "via" || count == 0 {
-            return Err(format!("{count} times {name}"));
+            return Err(format!("{name} occurs {count} times"));
         }
     }
     for (name, _) in &served.fields {
         if plain(name).starts_with("x-pico-") {
-            return Err("a field that is for Pico alone".into());
+            return Err("an X-Pico-* header reached the service".into());
         }
     }
     body(asked, served)
@@ -47,7 +47,7 @@ pub fn response(said: &Message, got: &Message) -> Result<(), String> {
     same("the status", &said.first[0], &got.first[0])?;
     let phrase: &[u8] = if said.first[1].is_ascii() { &said.first[1] } else { &[] };
     let blanks = phrase.iter().take_while(|byte| **byte == b' ').count();
-    same("the phrase", &phrase[blanks..], &got.first[1])?;
+    same("the reason phrase", &phrase[blanks..], &got.first[1])?;
     let dated = !all(&said.fields, "date").is_empty();
     let keeps = |name: &str| {
         let added = name == "via" || name == "content-length" || name == "date" && !dated;
@@ -55,12 +55,12 @@ pub fn response(said: &Message, got: &Message) -> Result<(), String> {
     };
     same_fields(said, got, keeps)?;
     if said.first[0] == b"426" && all(&said.fields, "upgrade") != all(&got.fields, "upgrade") {
-        return Err("what a 426 wants".into());
+        return Err("the Upgrade header of a 426 response changed".into());
     }
     let lengths = [all(&said.fields, "content-length"), all(&got.fields, "content-length")];
     let bare = said.first[0] == b"204" || said.first[0].starts_with(b"1");
     match (&lengths[0][..], &lengths[1][..]) {
-        (_, [_]) if bare => return Err("a length where there is none".into()),
+        (_, [_]) if bare => return Err("a 1xx or 204 response has a Content-Length".into()),
         ([said], [got]) => same("the length", said, got)?,
         _ => {}
     }
@@ -85,10 +85,10 @@ fn trailers_accepted(asked: &Message, served: &Message) -> Result<(), String> {
 fn body(sent: &Message, came: &Message) -> Result<(), String> {
     if !came.whole {
         let begins = sent.body.starts_with(&came.body);
-        return if begins { Ok(()) } else { Err("another body".into()) };
+        return if begins { Ok(()) } else { Err("the partial body differs".into()) };
     }
     if !sent.whole {
-        return Err("a whole message, of which only a part was sent".into());
+        return Err("a truncated message arrived as complete".into());
     }
     same("the body", &sent.body, &came.body)?;
     let named = |name: &[u8]| framing::is_named(&sent.fields, name);
@@ -99,7 +99,7 @@ fn body(sent: &Message, came: &Message) -> Result<(), String> {
     if came.trailers.iter().eq(trailers) || !chunked && came.trailers.is_empty() {
         return Ok(());
     }
-    Err(format!("trailers {:?} for {:?}", came.trailers, sent.trailers))
+    Err(format!("the trailers are {:?}, but {:?} were sent", came.trailers, sent.trailers))
 }
 
 /// Checks that headers keep their names, values and order. Ignores headers that `keeps` rejects,
@@ -114,7 +114,11 @@ fn same_fields(sent: &Message, came: &Message, keeps: impl Fn(&str) -> bool) -> 
     };
     let must: Vec<&Field> = sent.fields.iter().filter(stays).collect();
     let are: Vec<&Field> = came.fields.iter().filter(|(name, _)| keeps(&lower(name))).collect();
-    if must == are { Ok(()) } else { Err(format!("fields {} for {}", shown(&are), shown(&must))) }
+    if must == are {
+        Ok(())
+    } else {
+        Err(format!("the headers are {}, expected {}", shown(&are), shown(&must)))
+    }
 }
 
 /// Splits a request target into its authority, if it is in absolute form, and its origin or
@@ -154,7 +158,7 @@ fn same(what: &str, must: &[u8], is: &[u8]) -> Result<(), String> {
     if must == is {
         return Ok(());
     }
-    Err(format!("{what} {} for {}", is.escape_ascii(), must.escape_ascii()))
+    Err(format!("{what} is {}, expected {}", is.escape_ascii(), must.escape_ascii()))
 }
 
 fn shown(fields: &[&Field]) -> String {

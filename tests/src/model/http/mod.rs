@@ -24,7 +24,7 @@ pub struct Reading {
 
 /// A parsed request or response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "facts that do not hang together")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Message {
     /// The method and target of a request, or the status code and reason phrase of a response.
     pub first: [Vec<u8>; 2],

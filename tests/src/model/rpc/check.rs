@@ -9,22 +9,22 @@ use pico_core::{Instant, Reason};
 impl Model {
     /// Checks and records an action that the state machine of `side` emits at `now`.
     pub fn told(&mut self, side: usize, now: Instant, action: Action<u64>) {
-        assert!(!self.sides[side].closed, "side {side} is told {action:?} behind the end");
+        assert!(!self.sides[side].closed, "side {side} emitted {action:?} after closing");
         match action {
             Action::Ready(_) => {
-                assert!(!self.sides[side].ready, "side {side} is ready twice");
+                assert!(!self.sides[side].ready, "side {side} reported ready twice");
                 self.sides[side].ready = true;
             }
             Action::Opened { stream, head, end } => {
-                assert!(!self.sides[side].drained, "a call behind the end of a drain");
-                assert!(stream.0 > self.sides[side].highest, "calls come out of turn");
+                assert!(!self.sides[side].drained, "a call opened after the drain finished");
+                assert!(stream.0 > self.sides[side].highest, "calls opened out of order");
                 self.sides[side].highest = stream.0;
                 let items = [Item::Request(head)];
                 self.words(side, stream.0, items.into_iter().chain(end.then_some(Item::End)));
             }
             Action::Said { stream, tag, word } => {
-                let call = self.calls.get(&stream.0).expect("a word of no call");
-                assert_eq!(tag, call.tags[side], "call {} has another name", stream.0);
+                let call = self.calls.get(&stream.0).expect("a stream event for an unknown call");
+                assert_eq!(tag, call.tags[side], "call {} has the wrong tag", stream.0);
                 self.said(side, now, stream.0, word);
             }
             Action::RoundTrip(_) => self.sides[side].round_trips += 1,
@@ -33,25 +33,28 @@ impl Model {
             | Action::Token(_)
             | Action::Paused(_)
             | Action::Shortcut(..) => {
-                panic!("nobody speaks of nodes, URLs or tokens")
+                panic!("unexpected {action:?}")
             }
             Action::PeerDrains => {
-                assert!(self.sides[1 - side].drains, "nobody drains");
-                assert!(!self.sides[side].peer_drains, "the other drains twice");
+                assert!(
+                    self.sides[1 - side].drains,
+                    "reported a drain that the peer did not start"
+                );
+                assert!(!self.sides[side].peer_drains, "reported the peer's drain twice");
                 self.sides[side].peer_drains = true;
             }
             Action::Drained => {
-                assert!(self.sides[side].drains && !self.sides[side].drained, "drained, untimely");
-                assert!(self.sides[1 - side].peer_drains, "drained before the other knows");
+                assert!(self.sides[side].drains && !self.sides[side].drained, "unexpected Drained");
+                assert!(self.sides[1 - side].peer_drains, "drained before the peer was notified");
                 self.sides[side].drained = true;
                 let theirs = |call: &Call| call.caller != side && !call.over[side] && !call.unseen;
                 let left: Vec<_> = self.calls.iter().filter(|(_, call)| theirs(call)).collect();
-                assert!(left.is_empty(), "drained, but there is {left:?}");
+                assert!(left.is_empty(), "drained with open calls: {left:?}");
             }
             Action::Closed(reason) => {
                 self.ends(side, now, reason);
                 let left = self.open_calls(side);
-                assert!(left.is_empty(), "closed, and calls {left:?} were not told");
+                assert!(left.is_empty(), "closed without resetting the calls {left:?}");
                 self.sides[side].closed = true;
             }
         }
@@ -65,7 +68,7 @@ impl Model {
                 self.words(side, id, [response(head)].into_iter().chain(end(last)));
             }
             Word::Data { bytes, end: last } => {
-                assert!(last || !bytes.is_empty(), "a piece of nothing");
+                assert!(last || !bytes.is_empty(), "an empty chunk of data");
                 let line = &mut self.call(id).lines[1 - side];
                 line.came += bytes.len();
                 let bytes = bytes.into_iter().map(Item::Byte);
@@ -82,12 +85,12 @@ impl Model {
     /// Checks that the items delivered to `side` are the next items that its peer sent.
     fn words(&mut self, side: usize, id: u64, items: impl Iterator<Item = Item>) {
         let call = self.call(id);
-        assert!(!call.over[side], "call {id} goes on behind its end");
-        assert!(!call.unseen, "call {id} was said not to have been seen");
+        assert!(!call.over[side], "call {id} continues after its end");
+        assert!(!call.unseen, "call {id} was delivered, but reported as not started");
         for item in items {
             let line = &call.lines[1 - side];
             let due = line.said.get(line.heard);
-            assert_eq!(due, Some(&item), "side {side}, call {id}, after {} words", line.heard);
+            assert_eq!(due, Some(&item), "side {side}, call {id}, after {} items", line.heard);
             call.lines[1 - side].heard += 1;
         }
         call.look(side);
@@ -97,28 +100,32 @@ impl Model {
     fn credit(&mut self, side: usize, id: u64, count: usize) {
         let limits = std::sync::Arc::clone(&self.sides[1 - side].limits);
         let call = self.call(id);
-        assert!(!call.over[side], "call {id} goes on behind its end");
+        assert!(!call.over[side], "call {id} continues after its end");
         let line = &mut call.lines[side];
         assert_ne!(line.said.last(), Some(&Item::End), "credit for an ended direction");
-        assert!(count > 0, "credit of nothing");
+        assert!(count > 0, "zero credit");
         if line.allowed == 0 {
-            assert_eq!(count, limits.window_bytes, "the first credit is the other's window");
+            assert_eq!(count, limits.window_bytes, "the first credit must be the peer's window");
         }
         line.allowed += count;
         let open = line.allowed - line.taken;
-        assert!(open <= limits.window_bytes_max, "{open} bytes are open on call {id}");
+        assert!(open <= limits.window_bytes_max, "call {id} has too much credit: {open} bytes");
         // Exclude abandoned calls. Their response credit cannot be spent, because they end with the
         // response headers.
         let open_calls = self.calls.values().filter(|c| !c.over[side] && !c.is_undelivered());
         let all: usize = open_calls.map(|c| c.lines[side].allowed - c.lines[side].taken).sum();
-        assert!(all <= limits.tunnel_bytes, "{all} bytes are open towards side {}", 1 - side);
+        assert!(
+            all <= limits.tunnel_bytes,
+            "side {} granted too much credit: {all} bytes",
+            1 - side
+        );
     }
 
     fn was_reset(&mut self, side: usize, now: Instant, id: u64, reset: Reset) {
         let call = self.call(id);
-        assert!(!call.over[side], "call {id} is reset behind its end");
+        assert!(!call.over[side], "call {id} was reset after its end");
         if let Some(due) = call.due[side].take() {
-            assert_eq!(reset, due, "call {id} is refused otherwise");
+            assert_eq!(reset, due, "call {id} was rejected with the wrong reset");
             call.over[side] = true;
             return;
         }
@@ -127,10 +134,10 @@ impl Model {
             let later = self.calls.range(id + 1..);
             let crowded = later.map(|(_, call)| call).any(|c| c.caller != side && !c.was_told());
             let call = self.call(id);
-            assert!(call.was_told(), "call {id} is reset and was not opened");
-            assert!(crowded || !call.is_undelivered(), "call {id} ends before its body is taken");
+            assert!(call.was_told(), "call {id} was reset before it was opened");
+            assert!(crowded || !call.is_undelivered(), "call {id} ended with its body unread");
             if call.is_sated(1 - side) {
-                assert!(call.lines[1 - side].heard_end(), "an answer is cut by its own end");
+                assert!(call.lines[1 - side].heard_end(), "a normal close truncated the message");
             }
             call.over[side] = true;
             return;
@@ -139,7 +146,10 @@ impl Model {
         let call = self.call(id);
         call.over[side] = true;
         if !reset.started {
-            assert!(call.caller == side && !call.was_told(), "call {id} was seen, was it not?");
+            assert!(
+                call.caller == side && !call.was_told(),
+                "call {id} wrongly reported as not started"
+            );
             call.unseen = true;
         }
     }
@@ -152,10 +162,10 @@ impl Model {
         let state = &mut self.sides[side];
         if let Some(why) = state.ending {
             // The tunnel may have timed out earlier and still be closing its WebSocket.
-            assert!(reason == why || late, "side {side} ends otherwise than it began to");
+            assert!(reason == why || late, "side {side} changed its close reason");
             return;
         }
-        assert!(late, "side {side} closes, for {reason}, and nothing is wrong");
+        assert!(late, "side {side} closed with {reason} without a cause");
         state.ending = Some(reason);
     }
 
@@ -164,36 +174,39 @@ impl Model {
     pub fn check_time(&self, now: Instant) {
         for (at, side) in self.sides.iter().enumerate() {
             let late = now >= side.patience().1;
-            assert!(side.ending.is_some() || !late, "side {at} is too patient");
+            assert!(side.ending.is_some() || !late, "side {at} missed its timeout");
         }
     }
 
     /// Checks that everything sent was delivered. Call this only when no bytes are in flight.
     pub fn check_rest(&self) {
-        assert!(self.sides.iter().all(|side| side.ending.is_none()), "this is no rest");
+        assert!(
+            self.sides.iter().all(|side| side.ending.is_none()),
+            "the tunnel is closing, not idle"
+        );
         for at in [0, 1] {
             let [side, other] = [at, 1 - at].map(|at| &self.sides[at]);
             assert!(side.ready, "side {at} never became ready");
-            assert!(side.round_trips > 0, "side {at} knows no round trip");
-            assert_eq!(side.peer_drains, other.drains, "side {at} does not know of a drain");
+            assert!(side.round_trips > 0, "side {at} measured no round-trip time");
+            assert_eq!(side.peer_drains, other.drains, "side {at} missed the peer's drain");
             let theirs = |call: &Call| call.caller != at && !call.over[at] && !call.unseen;
             let drained = side.drains && !self.calls.values().any(theirs);
-            assert_eq!(side.drained, drained, "side {at} does not know how its drain is");
+            assert_eq!(side.drained, drained, "side {at} has the wrong drain state");
         }
         for (id, call) in &self.calls {
-            assert_eq!(call.due, [None; 2], "call {id}: a refusal was not told");
+            assert_eq!(call.due, [None; 2], "call {id}: a rejection was not reported");
             if call.unseen {
                 continue;
             }
             if call.resets == [None; 2] {
                 for (side, line) in call.lines.iter().enumerate() {
                     let (heard, said) = (line.heard, line.said.len());
-                    assert_eq!(heard, said, "call {id}: words of side {side} were lost");
+                    assert_eq!(heard, said, "call {id}: items from side {side} were lost");
                 }
-                assert_eq!(call.over[0], call.over[1], "call {id} is over on one side only");
+                assert_eq!(call.over[0], call.over[1], "call {id} ended on one side only");
                 self.check_credit(*id, call);
             } else if !call.is_undelivered() {
-                assert_eq!(call.over, [true; 2], "call {id} was reset and goes on");
+                assert_eq!(call.over, [true; 2], "call {id} is still open after a reset");
             }
         }
     }
@@ -207,12 +220,12 @@ impl Model {
                 continue;
             }
             let open = line.allowed - line.taken;
-            assert!(open > window / 2, "call {id}: {open} of {window} are open to side {side}");
+            assert!(open > window / 2, "call {id}: side {side} has only {open} of {window} credit");
         }
     }
 
     fn call(&mut self, id: u64) -> &mut Call {
-        self.calls.get_mut(&id).expect("a word of no call")
+        self.calls.get_mut(&id).expect("a stream event for an unknown call")
     }
 }
 

@@ -28,7 +28,7 @@ pub struct Model {
 
 /// The tunnel's state as seen from one side.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "facts that do not hang together")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Side {
     limits: Arc<Limits>,
     since: Instant,
@@ -166,7 +166,7 @@ impl Model {
         if end {
             call.lines[side].said.push(Item::End);
         }
-        assert!(self.calls.insert(id, call).is_none(), "call {id} is begun twice");
+        assert!(self.calls.insert(id, call).is_none(), "call {id} was opened twice");
     }
 
     /// Records that `side` sends response headers. See [`open`](Self::open) for `refusal`.
@@ -177,7 +177,7 @@ impl Model {
         (head, end): (&ResponseHead, bool),
         refusal: Option<Reason>,
     ) {
-        let call = self.calls.get_mut(&id).expect("a call that was begun");
+        let call = self.calls.get_mut(&id).expect("the call exists");
         if let Some(reason) = refusal {
             return call.cut(side, reason);
         }
@@ -191,7 +191,7 @@ impl Model {
 
     /// Records that `side` sends body data, which ends the body if `end` is set.
     pub fn data(&mut self, side: usize, id: u64, bytes: &[u8], end: bool) {
-        let call = self.calls.get_mut(&id).expect("a call that was begun");
+        let call = self.calls.get_mut(&id).expect("the call exists");
         let line = &mut call.lines[side];
         line.spent += bytes.len();
         line.said.extend(bytes.iter().copied().map(Item::Byte));
@@ -202,7 +202,7 @@ impl Model {
 
     /// Records that `side` ends its body with trailers. See [`open`](Self::open) for `refusal`.
     pub fn trailers(&mut self, side: usize, id: u64, fields: &Fields, refusal: Option<Reason>) {
-        let call = self.calls.get_mut(&id).expect("a call that was begun");
+        let call = self.calls.get_mut(&id).expect("the call exists");
         if let Some(reason) = refusal {
             return call.cut(side, reason);
         }
@@ -212,20 +212,20 @@ impl Model {
 
     /// Records that `side` resets a call.
     pub fn reset(&mut self, side: usize, id: u64, reset: Reset) {
-        let call = self.calls.get_mut(&id).expect("a call that was begun");
+        let call = self.calls.get_mut(&id).expect("the call exists");
         call.resets[side] = Some(reset);
         call.over[side] = true;
     }
 
     /// Records that `side` has consumed `count` received bytes.
     pub fn take(&mut self, side: usize, id: u64, count: usize) {
-        let call = self.calls.get_mut(&id).expect("a call that was begun");
+        let call = self.calls.get_mut(&id).expect("the call exists");
         call.lines[1 - side].taken += count;
     }
 
     /// Records that `side` assigns a tag to a call.
     pub fn tag(&mut self, side: usize, id: u64, tag: u64) {
-        let call = self.calls.get_mut(&id).expect("a call that was begun");
+        let call = self.calls.get_mut(&id).expect("the call exists");
         call.tags[side] = Some(tag);
     }
 

@@ -206,9 +206,9 @@ impl<E: End> Pair<E> {
             self.model.told(side, self.now, action);
         }
         let may = self.ends[side].may_open();
-        assert!(!may || self.model.may_open(side), "side {side} would take one call too many");
+        assert!(!may || self.model.may_open(side), "side {side} allows too many calls");
         let (has, open) = (self.ends[side].calls(), self.model.open_calls(side).len());
-        assert!(has >= open, "side {side} has {has} calls of {open}");
+        assert!(has >= open, "side {side} tracks only {has} of {open} open calls");
     }
 
     /// Opens a call from `side` and returns its stream ID.
@@ -302,9 +302,9 @@ impl<E: End> Pair<E> {
             }
             self.say(side, Input::Lost(Reason::ConnectionLost));
         }
-        assert!(self.model.sides[side].closed, "side {side} lost its connection and lives");
-        assert_eq!(self.ends[side].calls(), 0, "calls are left behind the end");
-        assert_eq!(self.ends[side].deadline(), None, "it wants to be woken behind the end");
+        assert!(self.model.sides[side].closed, "side {side} is still open after a failure");
+        assert_eq!(self.ends[side].calls(), 0, "calls leaked after closing");
+        assert_eq!(self.ends[side].deadline(), None, "a deadline remains after closing");
     }
 
     /// Writes up to about `room` bytes from `side`. Returns whether any were written.
@@ -374,9 +374,9 @@ impl<E: End> Pair<E> {
         self.model.check_rest();
         for side in [0, 1] {
             let (has, open) = (self.ends[side].calls(), self.model.open_calls(side).len());
-            assert_eq!(has, open, "side {side} has not forgotten its finished calls");
+            assert_eq!(has, open, "side {side} leaks finished calls");
             let may = (self.ends[side].may_open(), self.model.may_open(side));
-            assert_eq!(may.0, may.1, "whether side {side} may call");
+            assert_eq!(may.0, may.1, "may_open of side {side} differs from the model");
         }
     }
 
@@ -455,7 +455,7 @@ fn step<E: End>(pair: &mut Pair<E>, choices: &mut Choices) {
 fn respond<E: End>(pair: &mut Pair<E>, side: usize, id: u64, choices: &mut Choices) {
     let code = *choices.pick(&[200, 200, 200, 404, 100, 103, 101]);
     let end = code >= 200 && choices.chance(1, 4);
-    let status = StatusCode::from_u16(code).expect("a status");
+    let status = StatusCode::from_u16(code).expect("a valid status");
     pair.respond(side, id, &ResponseHead::new(status, b"Fine", fields(choices)), end);
 }
 
