@@ -156,7 +156,7 @@ impl Talker {
         }
     }
 
-    fn say(&mut self, conn: ConnId) {
+    fn run_next_action(&mut self, conn: ConnId) {
         let Some(talk) = self.io.conns.get_mut(conn) else { return };
         match talk.queue.pop_front() {
             Some((_, Say::Bytes(_))) if talk.silent => {}
@@ -186,12 +186,12 @@ impl Talker {
     /// Records the end of a connection and cancels its timer.
     fn end(&mut self, conn: ConnId, how: Ending) {
         self.io.timers.clear(conn);
-        self.note(conn, how);
+        self.record_ending(conn, how);
         self.over = true;
     }
 
     /// Records how a connection ended, unless an earlier ending is already recorded.
-    fn note(&mut self, conn: ConnId, how: Ending) {
+    fn record_ending(&mut self, conn: ConnId, how: Ending) {
         if let Some(one) = self.io.conns.get(conn).and_then(|t| self.transcripts.get_mut(t.at)) {
             one.ending.get_or_insert(how);
         }
@@ -284,7 +284,7 @@ impl App for Talker {
             Socket::Received(bytes) => self.received(conn, &bytes),
             Socket::Sent(_) => self.flush(conn),
             Socket::Eof | Socket::Truncated => {
-                self.note(conn, Ending::Fin);
+                self.record_ending(conn, Ending::Fin);
                 if let Some(talk) = self.io.conns.get_mut(conn) {
                     // Finish the queued script before closing.
                     talk.queue.push_back((Duration::ZERO, Say::Close));
@@ -299,6 +299,6 @@ impl App for Talker {
     }
 
     fn fire(&mut self, conn: ConnId) {
-        self.say(conn);
+        self.run_next_action(conn);
     }
 }

@@ -1,7 +1,7 @@
 //! A load generator that sends requests at a steady rate and counts their outcomes.
 
 use super::PATIENCE;
-use super::wire::{Body, Head, bound};
+use super::wire::{Body, Head, set_timeouts};
 use std::io::{self, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -68,7 +68,7 @@ impl Load {
                 let mut tally = Tally::default();
                 let mut conn = None;
                 while stop.recv_timeout(gap) == Err(RecvTimeoutError::Timeout) {
-                    match ask(&mut conn, to, &request) {
+                    match send_request(&mut conn, to, &request) {
                         Ok((200, text)) if names.contains(&text) => {
                             tally.answered += 1;
                             *progress.0.lock().unwrap_or_else(PoisonError::into_inner) += 1;
@@ -114,14 +114,14 @@ impl Load {
 }
 
 /// Sends one request and reads its response, connecting first if `conn` is `None`.
-fn ask(
+fn send_request(
     conn: &mut Option<BufReader<TcpStream>>,
     to: SocketAddr,
     request: &str,
 ) -> io::Result<(u16, String)> {
     if conn.is_none() {
         let stream = TcpStream::connect_timeout(&to, PATIENCE)?;
-        bound(&stream);
+        set_timeouts(&stream);
         *conn = Some(BufReader::new(stream));
     }
     let stream = conn.as_mut().ok_or(io::ErrorKind::NotConnected)?;

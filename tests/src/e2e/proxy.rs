@@ -1,7 +1,7 @@
 //! A scriptable HTTP `CONNECT` proxy for tests.
 
 use super::PATIENCE;
-use super::relay::Passing;
+use super::relay::Relayed;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -25,7 +25,7 @@ pub struct ConnectProxy {
     /// The proxy's listening address.
     pub address: SocketAddr,
     heads: Receiver<String>,
-    passing: Arc<Mutex<Vec<Arc<Passing>>>>,
+    relayed: Arc<Mutex<Vec<Arc<Relayed>>>>,
 }
 
 impl ConnectProxy {
@@ -41,16 +41,16 @@ impl ConnectProxy {
     ) -> Self {
         let listener = TcpListener::bind(address).expect("a loopback port can be bound");
         let address = listener.local_addr().expect("the listener is bound");
-        let passing: Arc<Mutex<Vec<Arc<Passing>>>> = Arc::default();
+        let relayed: Arc<Mutex<Vec<Arc<Relayed>>>> = Arc::default();
         let (sender, heads) = channel();
-        let (all, answer) = (Arc::clone(&passing), Arc::new(answer));
+        let (all, answer) = (Arc::clone(&relayed), Arc::new(answer));
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
                 let (all, answer, sender) = (Arc::clone(&all), Arc::clone(&answer), sender.clone());
                 thread::spawn(move || serve(near, &*answer, &sender, &all));
             }
         });
-        Self { address, heads, passing }
+        Self { address, heads, relayed }
     }
 
     /// Waits for the next request and returns its head.
@@ -65,8 +65,8 @@ impl ConnectProxy {
 
     /// Closes all relayed connections.
     pub fn cut(&self) {
-        for passing in self.passing.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
-            passing.cut();
+        for relayed in self.relayed.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+            relayed.cut();
         }
     }
 }
@@ -75,7 +75,7 @@ fn serve(
     mut near: TcpStream,
     answer: &dyn Fn(&str) -> Answer,
     heads: &Sender<String>,
-    all: &Mutex<Vec<Arc<Passing>>>,
+    all: &Mutex<Vec<Arc<Relayed>>>,
 ) {
     let _ = near.set_read_timeout(Some(PATIENCE));
     let (mut head, mut byte) = (Vec::new(), [0]);
@@ -98,7 +98,7 @@ fn serve(
                 // connection.
                 all.lock()
                     .unwrap_or_else(PoisonError::into_inner)
-                    .push(Passing::between(near, far));
+                    .push(Relayed::between(near, far));
             }
         }
         Answer::Refuse(words) => drop(near.write_all(&words)),

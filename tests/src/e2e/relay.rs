@@ -10,12 +10,12 @@ use std::thread;
 pub struct Relay {
     /// The relay's listening address.
     pub address: SocketAddr,
-    passing: Arc<Mutex<Vec<Arc<Passing>>>>,
+    relayed: Arc<Mutex<Vec<Arc<Relayed>>>>,
 }
 
 /// A relayed connection. Both sockets stay open for as long as this value exists.
 #[derive(Debug)]
-pub(super) struct Passing {
+pub(super) struct Relayed {
     ends: [TcpStream; 2],
     silent: Mutex<bool>,
 }
@@ -25,8 +25,8 @@ impl Relay {
     pub fn start(to: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a loopback port can be bound");
         let address = listener.local_addr().expect("the listener is bound");
-        let passing: Arc<Mutex<Vec<Arc<Passing>>>> = Arc::default();
-        let all = Arc::clone(&passing);
+        let relayed: Arc<Mutex<Vec<Arc<Relayed>>>> = Arc::default();
+        let all = Arc::clone(&relayed);
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
                 let Ok(far) = TcpStream::connect(to) else { continue };
@@ -34,30 +34,30 @@ impl Relay {
                 // connection.
                 all.lock()
                     .unwrap_or_else(PoisonError::into_inner)
-                    .push(Passing::between(near, far));
+                    .push(Relayed::between(near, far));
             }
         });
-        Self { address, passing }
+        Self { address, relayed }
     }
 
     /// Drops all further traffic on the existing connections, including FINs and resets. New
     /// connections work normally.
     pub fn fall_silent(&self) {
-        for passing in self.passing.lock().unwrap_or_else(PoisonError::into_inner).iter() {
-            *passing.silent.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        for relayed in self.relayed.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            *relayed.silent.lock().unwrap_or_else(PoisonError::into_inner) = true;
         }
     }
 }
 
-impl Passing {
+impl Relayed {
     /// Starts relaying bytes in both directions between two sockets.
     pub(super) fn between(near: TcpStream, far: TcpStream) -> Arc<Self> {
-        let passing = Arc::new(Self { ends: [near, far], silent: Mutex::new(false) });
+        let relayed = Arc::new(Self { ends: [near, far], silent: Mutex::new(false) });
         for from in [0, 1] {
-            let passing = Arc::clone(&passing);
-            thread::spawn(move || passing.pass(from));
+            let relayed = Arc::clone(&relayed);
+            thread::spawn(move || relayed.pass(from));
         }
-        passing
+        relayed
     }
 
     /// Shuts down both sockets.

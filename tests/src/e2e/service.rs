@@ -1,6 +1,6 @@
 //! Test services to run behind an agent. Each connection is served by its own thread.
 
-use super::wire::{Body, Client, Head, bound};
+use super::wire::{Body, Client, Head, set_timeouts};
 use super::{Check, PATIENCE, Pattern};
 use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -117,7 +117,7 @@ impl Shared {
     }
 
     fn serve(&self, stream: TcpStream) -> io::Result<()> {
-        bound(&stream);
+        set_timeouts(&stream);
         let mut out = stream.try_clone()?;
         let mut from = BufReader::new(stream);
         while let Some(head) = Head::read(&mut from)? {
@@ -246,7 +246,7 @@ impl Upgrades {
 }
 
 fn echo_messages(stream: TcpStream) -> Result<(), tungstenite::Error> {
-    bound(&stream);
+    set_timeouts(&stream);
     let Ok(mut socket) = tungstenite::accept(stream) else { return Ok(()) };
     loop {
         let message = socket.read()?;

@@ -170,7 +170,7 @@ impl Client {
 
     /// Wraps an accepted connection, on which the test acts as the service.
     pub(super) fn accepted(stream: TcpStream) -> Self {
-        bound(&stream);
+        set_timeouts(&stream);
         Self { stream: BufReader::new(stream) }
     }
 
@@ -291,12 +291,12 @@ fn until_closed(from: &mut impl Read, sent: &str) -> Vec<u8> {
 /// Connects to `address`, with timeouts for connecting, reading and writing.
 fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect_timeout(&address, PATIENCE).expect("cannot connect");
-    bound(&stream);
+    set_timeouts(&stream);
     stream
 }
 
 /// Sets the read and write timeouts of `stream`, and disables Nagle's algorithm.
-pub(super) fn bound(stream: &TcpStream) {
+pub(super) fn set_timeouts(stream: &TcpStream) {
     stream.set_read_timeout(Some(PATIENCE)).expect("the timeout is not zero");
     stream.set_write_timeout(Some(PATIENCE)).expect("the timeout is not zero");
     stream.set_nodelay(true).expect("cannot set TCP_NODELAY");

@@ -166,7 +166,7 @@ pub fn search(depth: usize, runs_max: u64, mut run: impl FnMut(&mut Choices)) ->
     let mut searched = Searched { runs: 0, whole: false, deepest: 0, took: Duration::ZERO };
     while searched.runs < runs_max && !searched.whole {
         {
-            let shown = Shown(&odometer);
+            let shown = PrintOnPanic(&odometer);
             run(&mut Choices::shown_by(shown.0));
         }
         searched.runs += 1;
@@ -188,9 +188,9 @@ pub fn all(name: &str, depth: usize, runs_max: u64, run: impl FnMut(&mut Choices
 }
 
 /// A guard that prints the odometer's current combination if a run panics.
-struct Shown<'a>(&'a Odometer);
+struct PrintOnPanic<'a>(&'a Odometer);
 
-impl Drop for Shown<'_> {
+impl Drop for PrintOnPanic<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("digits: {:?}\nbytes: {:02x?}", self.0.digits(), self.0.bytes());

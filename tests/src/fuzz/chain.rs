@@ -17,7 +17,7 @@ enum Verdict {
     /// The response is truncated.
     Incomplete,
     /// The response is ambiguous, malformed or an upgrade, so its body is not compared.
-    Odd,
+    Ambiguous,
 }
 
 /// Decodes a client script and a service script from `data`, runs them, and checks what each side
@@ -28,23 +28,23 @@ pub(super) fn play(data: &[u8]) {
     let answers: Vec<Answer> =
         (0..choices.between(1, 4)).map(|at| answer(&mut choices, at)).collect();
     let speech = request(&mut choices);
-    let said: Vec<u8> = bytes(&speech);
+    let sent: Vec<u8> = bytes(&speech);
     let mut chain = Chain::new(seed, limits());
     let played = chain.play(speech, answers.clone(), LIFE, LIFE);
-    let shown = || {
+    let describe = || {
         let to: Vec<u8> = played.service.iter().flat_map(|one| &one.bytes).copied().collect();
         let [to, from] = [&to, &played.client.bytes].map(|bytes| bytes.escape_ascii());
         let answers: Vec<_> = answers.iter().map(|a| format!("{a:?}")).collect();
-        let said = said.escape_ascii();
-        format!("client sent: {said}\nservice got: {to}\n{answers:#?}\nclient got: {from}")
+        let sent = sent.escape_ascii();
+        format!("client sent: {sent}\nservice got: {to}\n{answers:#?}\nclient got: {from}")
     };
     if let Some(why) = &played.wrong {
-        panic!("the service received invalid HTTP: {why}\n{}", shown());
+        panic!("the service received invalid HTTP: {why}\n{}", describe());
     }
     let compared =
-        compare(&said, &answers, &played).and_then(|()| compare_requests(&said, &played));
+        compare(&sent, &answers, &played).and_then(|()| compare_requests(&sent, &played));
     if let Err(why) = compared {
-        panic!("{why}\n{}", shown());
+        panic!("{why}\n{}", describe());
     }
 }
 
@@ -53,14 +53,14 @@ pub(super) fn play(data: &[u8]) {
 /// must not arrive complete.
 ///
 /// [RFC 9112]: crate::model::http
-fn compare_requests(said: &[u8], played: &Played) -> Result<(), String> {
-    let asked = requests(said, &limits()).messages;
-    let read = |heard: &Transcript| requests(&heard.bytes, &limits()).messages.into_iter();
-    let mut heard: Vec<_> = played.service.iter().map(read).collect();
+fn compare_requests(sent: &[u8], played: &Played) -> Result<(), String> {
+    let asked = requests(sent, &limits()).messages;
+    let read = |received: &Transcript| requests(&received.bytes, &limits()).messages.into_iter();
+    let mut received: Vec<_> = played.service.iter().map(read).collect();
     let (mut next, mut upgraded): (usize, bool) = (0, false);
     let mut last = None;
     for (_, conn) in &played.requests {
-        let served = heard[*conn].next().ok_or("the reference parser missed a request")?;
+        let served = received[*conn].next().ok_or("the reference parser missed a request")?;
         let same = |at: usize| asked.get(at).map(|asked| carried::request(asked, &served));
         // A request that got no response may be retried on another connection with the same request
         // ID. Requests that Pico answers itself are skipped.
@@ -78,7 +78,7 @@ fn compare_requests(said: &[u8], played: &Played) -> Result<(), String> {
     }
     // The service must have received no other requests. Bytes after an upgrade do not count,
     // because they are not HTTP.
-    match heard.into_iter().find_map(|mut rest| rest.next()).filter(|_| !upgraded) {
+    match received.into_iter().find_map(|mut rest| rest.next()).filter(|_| !upgraded) {
         Some(more) => Err(format!("the service got an extra request: {more:?}")),
         None => Ok(()),
     }
@@ -100,8 +100,8 @@ fn limits() -> Limits {
 
 /// Parses the responses that the client received and compares them with those that the service
 /// sent.
-fn compare(said: &[u8], answers: &[Answer], played: &Played) -> Result<(), String> {
-    let heads = said.windows(5).any(|five| five == b"HEAD ");
+fn compare(sent: &[u8], answers: &[Answer], played: &Played) -> Result<(), String> {
+    let heads = sent.windows(5).any(|five| five == b"HEAD ");
     let mut reader = Reader::responses();
     reader.push(&played.client.bytes);
     loop {
@@ -131,14 +131,14 @@ fn compare(said: &[u8], answers: &[Answer], played: &Played) -> Result<(), Strin
                 Some(Event::End(_)) => {
                     let Some(at) = origin else { break };
                     let method = &played.requests[at].0.method;
-                    match answers.get(at).map(|answer| judge(answer, method == "HEAD")) {
+                    match answers.get(at).map(|answer| classify(answer, method == "HEAD")) {
                         Some(Verdict::Complete(all)) if all != body => {
                             return Err(format!("response {at} has the wrong body"));
                         }
                         Some(Verdict::Incomplete) => {
                             return Err(format!("truncated response {at} looks complete"));
                         }
-                        Some(Verdict::Complete(_) | Verdict::Odd) | None => break,
+                        Some(Verdict::Complete(_) | Verdict::Ambiguous) | None => break,
                     }
                 }
                 Some(Event::Bad(why)) if why.contains("ends with") => return Ok(()),
@@ -150,23 +150,23 @@ fn compare(said: &[u8], answers: &[Answer], played: &Played) -> Result<(), Strin
 }
 
 /// Classifies a scripted response with a strict parser.
-fn judge(answer: &Answer, bodiless: bool) -> Verdict {
-    let said = bytes(&answer.speech);
+fn classify(answer: &Answer, bodiless: bool) -> Verdict {
+    let sent = bytes(&answer.speech);
     let finishes = answer.speech.iter().any(|(_, say)| matches!(say, Say::Finish));
     let mut reader = Reader::responses();
     reader.expect_no_body(bodiless);
-    reader.push(&said);
+    reader.push(&sent);
     let mut body = Vec::new();
     loop {
         match reader.find() {
-            Some(Event::Head(head)) if head.status == 101 => return Verdict::Odd,
+            Some(Event::Head(head)) if head.status == 101 => return Verdict::Ambiguous,
             Some(Event::Head(_)) => {}
             Some(Event::Body(bytes)) => body.extend_from_slice(&bytes),
             Some(Event::End(_)) => return Verdict::Complete(body),
             Some(Event::Bad(why)) if why.contains("ends with") && finishes => {
                 return Verdict::Complete(reader.rest().to_vec());
             }
-            Some(Event::Bad(_)) => return Verdict::Odd,
+            Some(Event::Bad(_)) => return Verdict::Ambiguous,
             // Truncated, although Pico may parse a chunk size line more leniently than this parser.
             None => return Verdict::Incomplete,
         }
@@ -174,14 +174,14 @@ fn judge(answer: &Answer, bodiless: bool) -> Verdict {
 }
 
 fn bytes(speech: &Speech) -> Vec<u8> {
-    let said = speech.iter().filter_map(|(_, say)| say.bytes());
-    said.collect::<Vec<_>>().concat()
+    let sent = speech.iter().filter_map(|(_, say)| say.bytes());
+    sent.collect::<Vec<_>>().concat()
 }
 
 /// Generates the service's response number `at`, tagged with that number.
 fn answer(choices: &mut Choices, at: usize) -> Answer {
     let mut text = if choices.chance(1, 2) {
-        http1_text::said(choices, true)
+        http1_text::fragment(choices, true)
     } else {
         choices.pick(&ANSWERS).to_vec()
     };
@@ -210,7 +210,7 @@ fn request(choices: &mut Choices) -> Speech {
     for _ in 0..choices.between(1, 4) {
         text.extend(match choices.below(4) {
             0 | 1 => choices.pick(&REQUESTS).to_vec(),
-            2 => http1_text::said(choices, false),
+            2 => http1_text::fragment(choices, false),
             _ => choices.bytes(400).to_vec(),
         });
     }

@@ -12,8 +12,8 @@ use pico_core::id::Boot;
 /// Checks that packets survive a decode and encode round trip. Uses `data` both as a raw packet and
 /// as choices that generate one.
 pub(super) fn packets(data: &[u8]) {
-    again(data);
-    again(&draw_packet(&mut Choices::new(data)));
+    round_trip(data);
+    round_trip(&draw_packet(&mut Choices::new(data)));
 }
 
 /// Checks that decryption rejects `data` as a raw datagram and rejects a corrupted datagram, and
@@ -27,9 +27,9 @@ pub(super) fn sealed(data: &[u8]) {
     assert!(two.open(data).is_err(), "arbitrary bytes were decrypted");
     let to = *choices.pick(&[Boot(2), Boot(0), Boot(3)]);
     let inside = draw_packet(&mut choices);
-    let sound = one.seal(to, &inside);
-    assert_eq!(sound.len(), inside.len() + OVERHEAD);
-    let mut altered = sound.to_vec();
+    let intact = one.seal(to, &inside);
+    assert_eq!(intact.len(), inside.len() + OVERHEAD);
+    let mut altered = intact.to_vec();
     match choices.below(4) {
         0 => altered.truncate(choices.below(altered.len())),
         1 => altered.push(choices.byte()),
@@ -39,13 +39,13 @@ pub(super) fn sealed(data: &[u8]) {
         }
     }
     assert!(matches!(two.open(&altered), Err(Unopened::Strange { .. })));
-    let opened = two.open(&sound).ok();
+    let opened = two.open(&intact).ok();
     let expected = Opened { bytes: inside.into(), ours: to == Boot(2) };
     assert_eq!(opened, (to != Boot(3)).then_some(expected));
-    assert!(two.open(&sound).is_err(), "a replayed datagram was accepted");
+    assert!(two.open(&intact).is_err(), "a replayed datagram was accepted");
 }
 
-fn again(bytes: &[u8]) {
+fn round_trip(bytes: &[u8]) {
     let Ok((envelope, messages)) = wire::open(bytes) else { return };
     let mut written = BytesMut::new();
     envelope.put(&mut written);

@@ -2,7 +2,7 @@
 //! identically. Otherwise a response could be matched to the wrong request, or a truncated response
 //! could appear complete.
 
-use super::http1_relay::{end_to_end, pairs, wide};
+use super::http1_relay::{end_to_end, next_hop_limits, pairs};
 use super::http1_text;
 use crate::choices::Choices;
 use crate::model::http::Field;
@@ -17,7 +17,7 @@ const NOW: Instant = Instant::from_nanos(1);
 
 /// The result of parsing a response with the HTTP/1 client.
 #[derive(PartialEq, Eq, Debug, Default)]
-struct Understood {
+struct Parsed {
     /// The interim and final response heads.
     heads: Vec<ResponseHead>,
     body: Vec<u8>,
@@ -36,7 +36,7 @@ pub(super) fn relay(kind: u8, data: &[u8]) {
         let mut choices = Choices::new(data);
         let mut text = Vec::new();
         while !choices.is_empty() && text.len() < 4096 {
-            text.extend(http1_text::said(&mut choices, true));
+            text.extend(http1_text::fragment(&mut choices, true));
         }
         relay_text(&method, &text, fin);
     } else {
@@ -46,16 +46,16 @@ pub(super) fn relay(kind: u8, data: &[u8]) {
 
 fn relay_text(method: &Method, text: &[u8], fin: bool) {
     let limits = Limits::default();
-    let first = understand(method, text, fin, None, limits.clone());
+    let first = parse(method, text, fin, None, limits.clone());
     let half = text.len() / 2;
-    assert_eq!(first, understand(method, text, fin, Some(half), limits), "split at byte {half}");
+    assert_eq!(first, parse(method, text, fin, Some(half), limits), "split at byte {half}");
     for head in &first.heads {
         for (name, value) in head.fields.iter() {
             assert!(valid_name(name) && valid_value(value), "invalid header in {head:?}");
         }
     }
     let (bytes, finished) = forward(method, &first);
-    let second = understand(method, &bytes, finished, None, wide());
+    let second = parse(method, &bytes, finished, None, next_hop_limits());
     let shown = || format!("{first:?}\nwas sent as {}, FIN {finished}", bytes.escape_ascii());
     assert_eq!(first.heads.len(), second.heads.len(), "{}", shown());
     for (first, second) in first.heads.iter().zip(&second.heads) {
@@ -70,13 +70,7 @@ fn relay_text(method: &Method, text: &[u8], fin: bool) {
 }
 
 /// Parses `text` with the HTTP/1 client, delivered whole or split at `cut`.
-fn understand(
-    method: &Method,
-    text: &[u8],
-    fin: bool,
-    cut: Option<usize>,
-    limits: Limits,
-) -> Understood {
+fn parse(method: &Method, text: &[u8], fin: bool, cut: Option<usize>, limits: Limits) -> Parsed {
     let mut machine = client::Machine::new(NOW, Arc::new(limits));
     let mut fields = Fields::new();
     fields.push(b"Host", b"a");
@@ -84,15 +78,15 @@ fn understand(
     machine.handle(NOW, client::Input::Request { head, end: true, upgrade: false });
     machine.handle(NOW, client::Input::Sent(machine.outbox().len()));
     machine.handle(NOW, client::Input::Credit(usize::MAX));
-    let mut found = Understood::default();
+    let mut found = Parsed::default();
     let (left, right) = text.split_at(cut.unwrap_or(text.len()));
     for piece in [left, right] {
         machine.handle(NOW, client::Input::Received(BytesMut::from(piece)));
-        hear(&mut machine, &mut found);
+        collect_actions(&mut machine, &mut found);
     }
     if fin {
         machine.handle(NOW, client::Input::Eof);
-        hear(&mut machine, &mut found);
+        collect_actions(&mut machine, &mut found);
     }
     // The amount of body delivered before a failure may depend on chunking.
     if found.failed {
@@ -101,7 +95,7 @@ fn understand(
     found
 }
 
-fn hear(machine: &mut client::Machine, found: &mut Understood) {
+fn collect_actions(machine: &mut client::Machine, found: &mut Parsed) {
     while let Some(action) = machine.poll() {
         match action {
             client::Action::Response { head, end } => {
@@ -128,7 +122,7 @@ fn hear(machine: &mut client::Machine, found: &mut Understood) {
 
 /// Returns the bytes that a proxy forwards for a response, and whether it then sends a FIN. The
 /// proxy aborts an incomplete response.
-fn forward(method: &Method, answer: &Understood) -> (Vec<u8>, bool) {
+fn forward(method: &Method, answer: &Parsed) -> (Vec<u8>, bool) {
     let mut machine = server::Machine::new(NOW, Arc::new(Limits::default()));
     let request = format!("{method} / HTTP/1.1\r\nHost: a\r\n\r\n");
     machine.handle(NOW, server::Input::Received(BytesMut::from(request.as_bytes())));

@@ -23,13 +23,13 @@ pub(super) struct World {
     reused: bool,
     /// Whether any byte has been sent, and any received, since the last request began.
     sent: bool,
-    heard: bool,
+    received: bool,
 }
 
 /// One step of a script for the HTTP/1 client.
 #[derive(Debug)]
 pub(super) enum Step {
-    Say(Vec<u8>),
+    PeerSends(Vec<u8>),
     Eof,
     Lost,
     Request {
@@ -63,7 +63,7 @@ impl Subject for World {
 
     fn draw(choices: &mut Choices) -> Step {
         match choices.below(16) {
-            0..=5 => Step::Say(http1_text::said(choices, true)),
+            0..=5 => Step::PeerSends(http1_text::fragment(choices, true)),
             6 | 7 => {
                 let upgrade = choices.chance(1, 4);
                 let end = !upgrade && choices.chance(1, 2);
@@ -87,8 +87,8 @@ impl Subject for World {
     fn perform(&mut self, machine: &mut Machine, _: Instant, step: &Step) -> Vec<Event<Self>> {
         let full = http1_flow::is_full(machine.outbox());
         vec![match step {
-            Step::Say(bytes) => {
-                self.heard |= !bytes.is_empty();
+            Step::PeerSends(bytes) => {
+                self.received |= !bytes.is_empty();
                 Event::Bytes((), bytes.clone())
             }
             Step::Eof => Event::Eof(()),
@@ -97,12 +97,12 @@ impl Subject for World {
             Step::Data { .. } | Step::Trailers(_) if full => return Vec::new(),
             Step::Request { head, end, upgrade } => {
                 self.flow.begin();
-                (self.sent, self.heard) = (false, false);
+                (self.sent, self.received) = (false, false);
                 let head = head.clone();
                 Event::Input(Input::Request { head, end: *end, upgrade: *upgrade })
             }
             Step::Data { bytes, end } => {
-                self.flow.give(bytes.len());
+                self.flow.submit(bytes.len());
                 Event::Input(Input::Data { bytes: bytes.clone(), end: *end })
             }
             Step::Trailers(fields) => Event::Input(Input::Trailers(fields.clone())),
@@ -124,15 +124,15 @@ impl Subject for World {
     fn observe(&mut self, action: Action, seen: &mut Seen) {
         match action {
             Action::Response { .. } => {
-                assert!(self.flow.is_asked(), "a response without a request");
+                assert!(self.flow.in_exchange(), "a response without a request");
                 seen.event("in", &action);
             }
-            Action::Data { bytes, end } => self.flow.come(&bytes, end, seen),
+            Action::Data { bytes, end } => self.flow.receive(&bytes, end, seen),
             Action::Taken(count) => self.flow.take(count, seen),
             Action::Idle | Action::Failed { .. } => {
                 if let Action::Failed { started: false, .. } = action {
                     assert!(
-                        !self.sent || self.reused && !self.heard,
+                        !self.sent || self.reused && !self.received,
                         "a sent request was reported as not started"
                     );
                 }

@@ -7,43 +7,43 @@ use pico_core::{Limits, Outbox};
 #[derive(Default)]
 pub(super) struct Flow {
     /// Whether an exchange is in progress.
-    asked: bool,
+    active: bool,
     /// The body bytes that the parent has granted credit for in this exchange, and the bytes
     /// received.
     granted: usize,
-    came: usize,
+    received: usize,
     /// The body bytes that the parent has submitted, and the bytes reported as written.
-    given: usize,
+    submitted: usize,
     taken: usize,
 }
 
 impl Flow {
     pub(super) fn begin(&mut self) {
-        (self.asked, self.granted, self.came) = (true, 0, 0);
+        (self.active, self.granted, self.received) = (true, 0, 0);
     }
 
     pub(super) fn end(&mut self) {
-        assert!(self.asked, "an exchange ended that had not begun");
-        self.asked = false;
+        assert!(self.active, "an exchange ended that had not begun");
+        self.active = false;
     }
 
-    pub(super) fn is_asked(&self) -> bool {
-        self.asked
+    pub(super) fn in_exchange(&self) -> bool {
+        self.active
     }
 
     pub(super) fn grant(&mut self, count: usize) {
         self.granted += count;
     }
 
-    pub(super) fn give(&mut self, count: usize) {
-        self.given += count;
+    pub(super) fn submit(&mut self, count: usize) {
+        self.submitted += count;
     }
 
     /// Records a chunk of the peer's body, and asserts that it is within the granted credit.
-    pub(super) fn come(&mut self, bytes: &[u8], end: bool, seen: &mut Seen) {
+    pub(super) fn receive(&mut self, bytes: &[u8], end: bool, seen: &mut Seen) {
         assert!(end || !bytes.is_empty(), "an empty chunk of data");
-        self.came += bytes.len();
-        assert!(self.came <= self.granted, "data exceeds the granted credit");
+        self.received += bytes.len();
+        assert!(self.received <= self.granted, "data exceeds the granted credit");
         seen.bytes("in", "body", bytes);
         if end {
             seen.event("in", &"end");
@@ -53,7 +53,7 @@ impl Flow {
     /// Records that `count` of the submitted bytes were written.
     pub(super) fn take(&mut self, count: usize, seen: &mut Seen) {
         self.taken += count;
-        assert!(self.taken <= self.given, "more bytes reported as written than were submitted");
+        assert!(self.taken <= self.submitted, "more bytes reported as written than were submitted");
         seen.count("taken", "bytes", count);
     }
 }
@@ -66,7 +66,7 @@ pub(super) fn is_full(outbox: &Outbox) -> bool {
 /// Checks that the outbox exceeds its limit by at most one input.
 pub(super) fn check(outbox: &Outbox) -> Result<(), String> {
     let waiting = outbox.len();
-    let fits = waiting <= OUTBOX + WORD_MAX;
+    let fits = waiting <= OUTBOX + INPUT_MAX;
     if fits { Ok(()) } else { Err(format!("outbox too large: {waiting} bytes")) }
 }
 
@@ -86,4 +86,4 @@ const OUTBOX: usize = 4096;
 
 /// The most bytes that one input from the parent adds to the outbox: a head or a body chunk,
 /// including framing.
-const WORD_MAX: usize = 4096;
+const INPUT_MAX: usize = 4096;

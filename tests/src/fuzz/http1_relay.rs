@@ -15,7 +15,7 @@ const NOW: Instant = Instant::from_nanos(1);
 
 /// The result of parsing a request with the HTTP/1 server.
 #[derive(PartialEq, Eq, Debug)]
-struct Understood {
+struct Parsed {
     head: RequestHead,
     end: bool,
     upgrade: bool,
@@ -34,7 +34,7 @@ pub(super) fn relay(data: &[u8]) {
             let mut choices = Choices::new(rest);
             let mut text = Vec::new();
             while !choices.is_empty() && text.len() < 4096 {
-                text.extend(http1_text::said(&mut choices, false));
+                text.extend(http1_text::fragment(&mut choices, false));
             }
             relay_text(&text);
         }
@@ -44,16 +44,16 @@ pub(super) fn relay(data: &[u8]) {
 
 fn relay_text(data: &[u8]) {
     let limits = Limits::default();
-    let Some(first) = understand(data, None, limits.clone()) else { return };
+    let Some(first) = parse(data, None, limits.clone()) else { return };
     let half = data.len() / 2;
-    assert_eq!(Some(&first), understand(data, Some(half), limits).as_ref(), "split at byte {half}");
+    assert_eq!(Some(&first), parse(data, Some(half), limits).as_ref(), "split at byte {half}");
     assert!(valid_target(first.head.target()), "invalid target in {:?}", first.head);
     for (name, value) in first.head.fields.iter() {
         assert!(valid_name(name), "invalid header name in {:?}", first.head);
         assert!(valid_value(value), "invalid header value in {:?}", first.head);
     }
     let bytes = forward(&first);
-    let second = understand(&bytes, None, wide());
+    let second = parse(&bytes, None, next_hop_limits());
     let shown = || format!("{first:?}\nwas sent as {}\n", bytes.escape_ascii());
     let Some(second) = second else { panic!("{} and could not be parsed", shown()) };
     assert_eq!(first.head.method, second.head.method, "{}", shown());
@@ -71,7 +71,7 @@ fn relay_text(data: &[u8]) {
 
 /// Returns larger limits for the next hop, because a proxy adds headers to a message that may
 /// already be at the limit.
-pub(super) fn wide() -> Limits {
+pub(super) fn next_hop_limits() -> Limits {
     let limits = Limits::default();
     Limits { head_fields: 2 * limits.head_fields, head_bytes: 2 * limits.head_bytes, ..limits }
 }
@@ -89,10 +89,10 @@ pub(super) fn pairs(fields: &Fields) -> Vec<Field> {
 }
 
 /// Parses the first request in `bytes` with the HTTP/1 server, delivered whole or split at `cut`.
-fn understand(bytes: &[u8], cut: Option<usize>, limits: Limits) -> Option<Understood> {
+fn parse(bytes: &[u8], cut: Option<usize>, limits: Limits) -> Option<Parsed> {
     let mut machine = server::Machine::new(NOW, Arc::new(limits));
     let (left, right) = bytes.split_at(cut.unwrap_or(bytes.len()));
-    let mut found: Option<Understood> = None;
+    let mut found: Option<Parsed> = None;
     for piece in [left, right] {
         if !piece.is_empty() {
             machine.handle(NOW, server::Input::Received(BytesMut::from(piece)));
@@ -100,7 +100,7 @@ fn understand(bytes: &[u8], cut: Option<usize>, limits: Limits) -> Option<Unders
         while let Some(action) = machine.poll() {
             match (action, &mut found) {
                 (server::Action::Request(request), None) => {
-                    found = Some(Understood {
+                    found = Some(Parsed {
                         end: request.end,
                         upgrade: request.upgrade,
                         head: request.head,
@@ -134,7 +134,7 @@ fn head_length(head: &RequestHead) -> Option<usize> {
 }
 
 /// Returns the bytes that a proxy forwards for a request.
-fn forward(request: &Understood) -> Vec<u8> {
+fn forward(request: &Parsed) -> Vec<u8> {
     let mut machine = client::Machine::new(NOW, Arc::new(Limits::default()));
     let mut head = request.head.clone();
     assert_ne!(head.method, Method::CONNECT, "the server must reject CONNECT requests");

@@ -19,7 +19,7 @@ pub(super) struct World(Flow);
 /// One step of a script for the HTTP/1 server.
 #[derive(Debug)]
 pub(super) enum Step {
-    Say(Vec<u8>),
+    PeerSends(Vec<u8>),
     Eof,
     Lost,
     Respond { head: ResponseHead, end: bool },
@@ -43,7 +43,7 @@ impl Subject for World {
 
     fn draw(choices: &mut Choices) -> Step {
         match choices.below(16) {
-            0..=5 => Step::Say(http1_text::said(choices, false)),
+            0..=5 => Step::PeerSends(http1_text::fragment(choices, false)),
             6 | 7 => {
                 Step::Respond { head: http1_text::response(choices), end: choices.chance(1, 2) }
             }
@@ -64,7 +64,7 @@ impl Subject for World {
     fn perform(&mut self, machine: &mut Machine, _: Instant, step: &Step) -> Vec<Event<Self>> {
         let full = http1_flow::is_full(machine.outbox());
         vec![match step {
-            Step::Say(bytes) => Event::Bytes((), bytes.clone()),
+            Step::PeerSends(bytes) => Event::Bytes((), bytes.clone()),
             Step::Eof => Event::Eof(()),
             Step::Lost => Event::Input(Input::Lost),
             Step::Respond { .. } | Step::Data { .. } | Step::Trailers(_) if full => {
@@ -75,7 +75,7 @@ impl Subject for World {
                 Event::Input(Input::Respond { head: head.clone(), end })
             }
             Step::Data { bytes, end } => {
-                self.0.give(bytes.len());
+                self.0.submit(bytes.len());
                 Event::Input(Input::Data { bytes: bytes.clone(), end: *end })
             }
             Step::Trailers(fields) => Event::Input(Input::Trailers(fields.clone())),
@@ -93,11 +93,11 @@ impl Subject for World {
     fn observe(&mut self, action: Action, seen: &mut Seen) {
         match action {
             Action::Request(request) => {
-                assert!(!self.0.is_asked(), "a request before the previous exchange ended");
+                assert!(!self.0.in_exchange(), "a request before the previous exchange ended");
                 self.0.begin();
                 seen.event("in", &request);
             }
-            Action::Data { bytes, end } => self.0.come(&bytes, end, seen),
+            Action::Data { bytes, end } => self.0.receive(&bytes, end, seen),
             Action::Taken(count) => self.0.take(count, seen),
             Action::Finished => {
                 self.0.end();

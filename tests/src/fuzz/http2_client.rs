@@ -25,7 +25,7 @@ pub(super) struct World {
     opened: u32,
     calls: BTreeMap<u32, Call>,
     /// The bytes of the next incomplete frame from the server, and from the client.
-    said: BytesMut,
+    incoming: BytesMut,
     written: BytesMut,
     /// The number of outbox bytes that count as written because the driver has committed them.
     sealed: usize,
@@ -42,16 +42,16 @@ pub(super) struct World {
 #[derive(Default)]
 struct Call {
     /// Whether interim or final response headers have arrived.
-    heard: bool,
+    has_response: bool,
     /// The body bytes that the parent has granted credit for, and the bytes received.
     granted: usize,
-    came: usize,
+    received: usize,
 }
 
 /// One step of a script for the HTTP/2 client. A leading `usize` selects the call.
 #[derive(Debug)]
 pub(super) enum Step {
-    Say(Vec<Frame>),
+    PeerSends(Vec<Frame>),
     Noise(Vec<u8>),
     Eof,
     Lost,
@@ -75,9 +75,9 @@ impl World {
 
     /// Sends bytes from the server, and records the streams that they refuse with `RST_STREAM` or
     /// `GOAWAY`.
-    fn say(&mut self, bytes: Vec<u8>) -> Vec<Event<Self>> {
-        self.said.extend_from_slice(&bytes);
-        while let Some(Frame { kind, on, payload, .. }) = Frame::take(&mut self.said) {
+    fn peer_sends(&mut self, bytes: Vec<u8>) -> Vec<Event<Self>> {
+        self.incoming.extend_from_slice(&bytes);
+        while let Some(Frame { kind, on, payload, .. }) = Frame::take(&mut self.incoming) {
             let number = payload.first_chunk().map(|first| u32::from_be_bytes(*first));
             match (kind, on, number) {
                 (RST_STREAM, On::Exactly(stream), Some(REFUSED_STREAM)) => {
@@ -94,7 +94,7 @@ impl World {
     }
 
     /// Records that `bytes`, from the front of the outbox, may reach the server.
-    fn leave(&mut self, bytes: &[u8]) {
+    fn record_written(&mut self, bytes: &[u8]) {
         self.written.extend_from_slice(bytes.get(self.sealed..).unwrap_or_default());
         if !self.framed && self.written.starts_with(PREFACE) {
             (self.framed, self.written) = (true, self.written.split_off(PREFACE.len()));
@@ -106,14 +106,14 @@ impl World {
                 && frame.flags & END_HEADERS != 0
             {
                 self.sent.insert(stream);
-                self.hold_not_started();
+                self.check_not_started();
             }
         }
     }
 
     /// Panics if a request reported as not started may have been processed, so that a retry would
     /// run it twice.
-    fn hold_not_started(&self) {
+    fn check_not_started(&self) {
         for stream in self.not_started.intersection(&self.sent) {
             assert!(
                 self.refused.contains(stream),
@@ -146,7 +146,7 @@ impl World {
             }
             Step::Lost => Input::Lost,
             Step::Drain => Input::Drain,
-            Step::Say(_)
+            Step::PeerSends(_)
             | Step::Noise(_)
             | Step::Eof
             | Step::Stall(_)
@@ -182,7 +182,7 @@ impl Subject for World {
         let which = choices.below(256);
         match choices.below(24) {
             0..=3 => Step::Request(http1_text::request(choices), choices.chance(1, 2)),
-            4..=12 => Step::Say(http2_frames::draw(choices, true)),
+            4..=12 => Step::PeerSends(http2_frames::draw(choices, true)),
             13..=15 => Step::Data(which, http1_text::body(choices), choices.chance(1, 2)),
             16 => Step::Trailers(which, http1_text::fields(choices)),
             17 | 18 => Step::Credit(which, choices.size(5000)),
@@ -205,17 +205,18 @@ impl Subject for World {
             return vec![Event::Input(input)];
         }
         match step {
-            Step::Say(frames) => {
-                let said = frames.iter().flat_map(|frame| frame.bytes(&mut self.opened.clone()));
-                self.say(said.collect())
+            Step::PeerSends(frames) => {
+                let incoming =
+                    frames.iter().flat_map(|frame| frame.bytes(&mut self.opened.clone()));
+                self.peer_sends(incoming.collect())
             }
-            Step::Noise(bytes) => self.say(bytes.clone()),
+            Step::Noise(bytes) => self.peer_sends(bytes.clone()),
             Step::Eof => vec![Event::Eof(())],
             Step::Stall(on) => vec![Event::Stall((), *on)],
             Step::Take(count) => vec![Event::Take((), *count)],
             Step::Seal => {
                 let waiting: Vec<u8> = machine.outbox().pieces().flatten().copied().collect();
-                self.leave(&waiting);
+                self.record_written(&waiting);
                 self.sealed = waiting.len();
                 machine.outbox().commit(self.sealed);
                 Vec::new()
@@ -234,14 +235,15 @@ impl Subject for World {
         let lane = |stream: u32| format!("stream {stream}");
         match action {
             Action::Response { stream, .. } | Action::Trailers(stream, _) => {
-                self.calls.get_mut(&stream).expect("a response for an unknown call").heard = true;
+                self.calls.get_mut(&stream).expect("a response for an unknown call").has_response =
+                    true;
                 seen.event(&lane(stream), &action);
             }
             Action::Data { stream, bytes, end } => {
                 let call = self.calls.get_mut(&stream).expect("the call exists");
                 assert!(end || !bytes.is_empty(), "an empty chunk of data");
-                call.came += bytes.len();
-                assert!(call.came <= call.granted, "data exceeds the granted credit");
+                call.received += bytes.len();
+                assert!(call.received <= call.granted, "data exceeds the granted credit");
                 seen.bytes(&lane(stream), "body", &bytes);
                 if end {
                     seen.event(&lane(stream), &"end");
@@ -256,11 +258,11 @@ impl Subject for World {
                 let call = self.calls.remove(&stream).expect("an unknown call ended");
                 if let Action::Failed { started: false, .. } = action {
                     assert!(
-                        !call.heard,
+                        !call.has_response,
                         "stream {stream} was answered, but reported as not started"
                     );
                     self.not_started.insert(stream);
-                    self.hold_not_started();
+                    self.check_not_started();
                 }
                 seen.event(&lane(stream), &action);
             }
@@ -270,7 +272,7 @@ impl Subject for World {
 
     fn wrote(&mut self, (): (), bytes: &[u8], seen: &mut Seen) {
         seen.bytes("wire", "out", bytes);
-        self.leave(bytes);
+        self.record_written(bytes);
         self.sealed = self.sealed.saturating_sub(bytes.len());
     }
 

@@ -78,14 +78,16 @@ fn frame(choices: &mut Choices, server: bool) -> Frame {
     };
     match choices.below(32) {
         0..=9 if !server => {
-            Frame { kind: 1, flags: 4 | end, on: On::New, payload: head(choices, &ASKED) }
+            Frame { kind: 1, flags: 4 | end, on: On::New, payload: head(choices, &REQUEST_STARTS) }
         }
-        0..=9 => Frame { kind: 1, flags: 4 | end, on: old, payload: head(choices, &ANSWERED) },
+        0..=9 => {
+            Frame { kind: 1, flags: 4 | end, on: old, payload: head(choices, &RESPONSE_STARTS) }
+        }
         10..=15 => Frame { kind: 0, flags: end, on: old, payload: vec![b'a'; choices.size(3000)] },
         16 => Frame { kind: 0, flags: 8 | end, on: old, payload: vec![choices.byte(); 50] },
         17 => Frame { kind: 1, flags: 5, on: old, payload: head(choices, &[&[0x83]]) },
-        18 => Frame { kind: 1, flags: end, on: On::New, payload: head(choices, &ASKED) },
-        19 => Frame { kind: 9, flags: 4, on: old, payload: head(choices, &ASKED) },
+        18 => Frame { kind: 1, flags: end, on: On::New, payload: head(choices, &REQUEST_STARTS) },
+        19 => Frame { kind: 9, flags: 4, on: old, payload: head(choices, &REQUEST_STARTS) },
         20 | 21 => whole(8, 0, old, &size(choices)),
         22 => whole(8, 0, On::Connection, &size(choices)),
         23 => whole(3, 0, old, &choices.pick(&[8_u32, 0, 7, 0x8000_0007]).to_be_bytes()),
@@ -131,7 +133,7 @@ fn head(choices: &mut Choices, starts: &[&[u8]]) -> Vec<u8> {
 
 /// Encoded request pseudo-headers: GET and POST for `http://a/`, a GET without an authority, and an
 /// extended CONNECT for a `WebSocket`.
-const ASKED: [&[u8]; 5] = [
+const REQUEST_STARTS: [&[u8]; 5] = [
     b"\x82\x86\x84\x41\x01a",
     b"\x83\x86\x84\x41\x01a",
     b"\x83\x86\x84\x41\x01a",
@@ -140,7 +142,7 @@ const ASKED: [&[u8]; 5] = [
 ];
 
 /// Encoded `:status` pseudo-headers for 200, 204, 404 and 103.
-const ANSWERED: [&[u8]; 5] = [b"\x88", b"\x88", b"\x89", b"\x8d", b"\x08\x03103"];
+const RESPONSE_STARTS: [&[u8]; 5] = [b"\x88", b"\x88", b"\x89", b"\x8d", b"\x08\x03103"];
 
 const FIELDS: [(&str, &str); 16] = [
     ("x-some", "value"),

@@ -28,13 +28,13 @@ pub(super) struct World {
 #[derive(Default)]
 struct Call {
     granted: usize,
-    came: usize,
+    received: usize,
 }
 
 /// One step of a script for the HTTP/2 server. A leading `usize` selects the call.
 #[derive(Debug)]
 pub(super) enum Step {
-    Say(Vec<Frame>),
+    PeerSends(Vec<Frame>),
     Noise(Vec<u8>),
     Eof,
     Lost,
@@ -76,7 +76,7 @@ impl World {
             }
             Step::Lost => Input::Lost,
             Step::Drain => Input::Drain,
-            Step::Say(_) | Step::Noise(_) | Step::Eof | Step::Stall(_) | Step::Take(_) => {
+            Step::PeerSends(_) | Step::Noise(_) | Step::Eof | Step::Stall(_) | Step::Take(_) => {
                 return None;
             }
         })
@@ -107,7 +107,7 @@ impl Subject for World {
     fn draw(choices: &mut Choices) -> Step {
         let which = choices.below(256);
         match choices.below(24) {
-            0..=9 => Step::Say(http2_frames::draw(choices, false)),
+            0..=9 => Step::PeerSends(http2_frames::draw(choices, false)),
             10..=12 => Step::Respond(which, http1_text::response(choices), choices.chance(1, 2)),
             13..=15 => Step::Data(which, http1_text::body(choices), choices.chance(1, 2)),
             16 => Step::Trailers(which, http1_text::fields(choices)),
@@ -129,9 +129,9 @@ impl Subject for World {
         let mut events: Vec<_> = canceled.map(|id| Event::Input(Input::Abort(id))).collect();
         events.extend(self.input(step).map(Event::Input));
         match step {
-            Step::Say(frames) => {
-                let said = frames.iter().flat_map(|frame| frame.bytes(&mut self.opened));
-                events.push(Event::Bytes((), said.collect()));
+            Step::PeerSends(frames) => {
+                let incoming = frames.iter().flat_map(|frame| frame.bytes(&mut self.opened));
+                events.push(Event::Bytes((), incoming.collect()));
             }
             Step::Noise(bytes) => events.push(Event::Bytes((), bytes.clone())),
             Step::Eof => events.push(Event::Eof(())),
@@ -159,8 +159,8 @@ impl Subject for World {
             Action::Data { stream, bytes, end } => {
                 let call = self.calls.get_mut(&stream).expect("the call exists");
                 assert!(end || !bytes.is_empty(), "an empty chunk of data");
-                call.came += bytes.len();
-                assert!(call.came <= call.granted, "data exceeds the granted credit");
+                call.received += bytes.len();
+                assert!(call.received <= call.granted, "data exceeds the granted credit");
                 seen.bytes(&lane(stream), "body", &bytes);
                 if end {
                     seen.event(&lane(stream), &"end");

@@ -134,7 +134,7 @@ pub fn rpc(data: &[u8]) {
 
 /// Fuzzes RPC header blocks: request headers must be unchanged after crossing a second tunnel.
 pub fn rpc_blocks(data: &[u8]) {
-    rpc::carry(data);
+    rpc::forward_heads(data);
 }
 
 /// Compares two connected RPC state machines, without the WebSocket layer, with the reference
@@ -160,7 +160,7 @@ pub fn tls(data: &[u8]) {
 
 /// Fuzzes a TLS client or server with arbitrary bytes from its peer.
 pub fn tls_peer(data: &[u8]) {
-    tls_peer::hear(data);
+    tls_peer::receive(data);
 }
 
 /// Fuzzes both ends of a connection that is encrypted with cluster keys, with arbitrary chunking

@@ -31,7 +31,7 @@ struct Call {
     outbound: Stage,
     credit: usize,
     /// The number of bytes received but not yet consumed.
-    untaken: usize,
+    unconsumed: usize,
 }
 
 /// What the parent may send next on a call.
@@ -49,7 +49,7 @@ pub(super) enum Step {
     Peer(Vec<u8>),
     MessageEnd,
     Open { head: RequestHead, end: bool },
-    Say { stream: StreamId, what: What },
+    Say { stream: StreamId, operation: Operation },
     Room(usize),
     Drain,
     Lost,
@@ -57,7 +57,7 @@ pub(super) enum Step {
 
 /// An operation that the parent attempts on a call.
 #[derive(Debug)]
-pub(super) enum What {
+pub(super) enum Operation {
     Response { head: ResponseHead, end: bool },
     Data { len: usize, end: bool },
     Trailers(Fields),
@@ -111,7 +111,7 @@ impl Subject for World {
             6 => Step::Peer(choices.bytes(64).to_vec()),
             7 => Step::MessageEnd,
             8 => Step::Open { head: rpc_wire::request(choices), end: choices.chance(1, 2) },
-            9..=13 => say(choices),
+            9..=13 => draw_operation(choices),
             14 => Step::Room(choices.size(1000)),
             _ if choices.chance(1, 2) => Step::Drain,
             _ => Step::Lost,
@@ -126,11 +126,13 @@ impl Subject for World {
             Step::Open { head, end } => {
                 let stream = machine.next_stream();
                 let outbound = if *end { Stage::Ended } else { Stage::Body };
-                self.calls.insert(stream, Call { outbound, credit: 0, untaken: 0 });
+                self.calls.insert(stream, Call { outbound, credit: 0, unconsumed: 0 });
                 Input::Open { stream, tag: stream.0, head: head.clone(), end: *end }
             }
-            Step::Say { stream, what: What::Tag(tag) } => Input::Tag { stream: *stream, tag: *tag },
-            Step::Say { stream, what } => match self.word(*stream, what) {
+            Step::Say { stream, operation: Operation::Tag(tag) } => {
+                Input::Tag { stream: *stream, tag: *tag }
+            }
+            Step::Say { stream, operation } => match self.word(*stream, operation) {
                 Some(word) => Input::Say { stream: *stream, word },
                 None => return Vec::new(),
             },
@@ -142,7 +144,7 @@ impl Subject for World {
     }
 
     fn observe(&mut self, action: Action<u64>, seen: &mut Seen) {
-        self.pass_step(seen);
+        self.record_previous_step(seen);
         match action {
             Action::Ready(_) => {
                 assert!(!self.ready, "reported ready twice");
@@ -150,11 +152,11 @@ impl Subject for World {
                 seen.event("in", &action);
             }
             Action::Opened { stream, .. } => {
-                let call = Call { outbound: Stage::Head, credit: 0, untaken: 0 };
+                let call = Call { outbound: Stage::Head, credit: 0, unconsumed: 0 };
                 assert!(self.calls.insert(stream, call).is_none(), "{stream:?} was opened twice");
                 seen.event("in", &action);
             }
-            Action::Said { stream, tag, word } => self.hear(stream, tag, word, seen),
+            Action::Said { stream, tag, word } => self.on_event(stream, tag, word, seen),
             Action::RoundTrip(_)
             | Action::PeerDrains
             | Action::Drained
@@ -173,7 +175,7 @@ impl Subject for World {
     }
 
     fn drained(&mut self, machine: &mut Machine, _: Instant, seen: &mut Seen) {
-        self.pass_step(seen);
+        self.record_previous_step(seen);
         self.take(machine);
     }
 
@@ -220,8 +222,8 @@ impl Subject for World {
         if machine.calls() > 2 * STREAMS {
             return Err(format!("too many concurrent calls: {}", machine.calls()));
         }
-        match self.calls.values().find(|call| call.untaken > WINDOW_MAX) {
-            Some(call) => Err(format!("{} unconsumed bytes exceed the window", call.untaken)),
+        match self.calls.values().find(|call| call.unconsumed > WINDOW_MAX) {
+            Some(call) => Err(format!("{} unconsumed bytes exceed the window", call.unconsumed)),
             None => Ok(()),
         }
     }
@@ -230,7 +232,7 @@ impl Subject for World {
 impl World {
     /// Records the bytes sent in the previous step, which are final even if the tunnel closes in
     /// this step.
-    fn pass_step(&mut self, seen: &mut Seen) {
+    fn record_previous_step(&mut self, seen: &mut Seen) {
         if core::mem::take(&mut self.next_step) {
             seen.bytes("wire", "out", &core::mem::take(&mut self.sent));
         }
@@ -244,11 +246,11 @@ impl World {
         }
     }
 
-    /// Converts `what` to a stream event, or returns `None` if the call's state does not allow it.
-    fn word(&mut self, stream: StreamId, what: &What) -> Option<Word> {
+    /// Converts `operation` to a stream event, or returns `None` if the call's state forbids it.
+    fn word(&mut self, stream: StreamId, operation: &Operation) -> Option<Word> {
         let call = self.calls.get_mut(&stream)?;
-        match what {
-            What::Response { head, end } => {
+        match operation {
+            Operation::Response { head, end } => {
                 let interim = head.status.is_informational();
                 let end = *end && !interim;
                 if call.outbound != Stage::Head {
@@ -262,7 +264,7 @@ impl World {
                 };
                 Some(Word::Response { head: head.clone(), end })
             }
-            What::Data { len, end } => {
+            Operation::Data { len, end } => {
                 if !matches!(call.outbound, Stage::Body | Stage::Raw) {
                     return None;
                 }
@@ -276,27 +278,27 @@ impl World {
                 }
                 Some(Word::Data { bytes: BytesMut::from(&vec![b'd'; len][..]), end: *end })
             }
-            What::Trailers(fields) => {
+            Operation::Trailers(fields) => {
                 if call.outbound != Stage::Body {
                     return None;
                 }
                 call.outbound = Stage::Ended;
                 Some(Word::Trailers(fields.clone()))
             }
-            What::Reset => {
+            Operation::Reset => {
                 self.calls.remove(&stream);
                 Some(Word::Reset(Reset { reason: Reason::Canceled, started: true }))
             }
-            What::Credit(count) => {
-                let count = call.untaken.min(*count);
-                call.untaken -= count;
+            Operation::Credit(count) => {
+                let count = call.unconsumed.min(*count);
+                call.unconsumed -= count;
                 Some(Word::Credit(count))
             }
-            What::Tag(_) => None,
+            Operation::Tag(_) => None,
         }
     }
 
-    fn hear(&mut self, stream: StreamId, tag: Option<u64>, word: Word, seen: &mut Seen) {
+    fn on_event(&mut self, stream: StreamId, tag: Option<u64>, word: Word, seen: &mut Seen) {
         let lane = format!("call {}", stream.0);
         let Some(call) = self.calls.get_mut(&stream) else {
             panic!("{word:?} for an unknown call")
@@ -311,7 +313,7 @@ impl World {
             }
             Word::Data { bytes, end } => {
                 assert!(end || !bytes.is_empty(), "an empty chunk of data");
-                call.untaken += bytes.len();
+                call.unconsumed += bytes.len();
                 seen.bytes(&lane, &format!("body of {tag:?}"), &bytes);
                 if end {
                     seen.event(&lane, &(tag, "end"));
@@ -330,23 +332,23 @@ impl World {
     }
 }
 
-fn say(choices: &mut Choices) -> Step {
+fn draw_operation(choices: &mut Choices) -> Step {
     let stream = StreamId(1 + choices.below(8) as u64);
     let end = choices.chance(1, 4);
-    let what = match choices.below(8) {
-        0 | 1 => What::Response { head: rpc_wire::response(choices), end },
-        2..=4 => What::Data { len: choices.size(1000), end },
-        5 => What::Credit(choices.size(1000)),
-        6 => What::Trailers(rpc_wire::head_fields(choices)),
-        _ if end => What::Reset,
-        _ => What::Tag(choices.long()),
+    let operation = match choices.below(8) {
+        0 | 1 => Operation::Response { head: rpc_wire::response(choices), end },
+        2..=4 => Operation::Data { len: choices.size(1000), end },
+        5 => Operation::Credit(choices.size(1000)),
+        6 => Operation::Trailers(rpc_wire::head_fields(choices)),
+        _ if end => Operation::Reset,
+        _ => Operation::Tag(choices.long()),
     };
-    Step::Say { stream, what }
+    Step::Say { stream, operation }
 }
 
 /// Decodes request heads from arbitrary bytes, forwards them across a second tunnel, and asserts
 /// that they arrive unchanged.
-pub(super) fn carry(data: &[u8]) {
+pub(super) fn forward_heads(data: &[u8]) {
     let [mut first, mut next] = [open(Role::Acceptor), open(Role::Acceptor)];
     let mut caller = open(Role::Dialer);
     first.handle(NOW, Input::Received(BytesMut::from(data)));
@@ -365,10 +367,10 @@ pub(super) fn carry(data: &[u8]) {
         next.handle(NOW, Input::Received(bytes));
         next.handle(NOW, Input::MessageEnd);
     }
-    let mut came = Vec::new();
+    let mut received = Vec::new();
     while let Some(action) = next.poll() {
         match action {
-            Action::Opened { head, end, .. } => came.push((head, end)),
+            Action::Opened { head, end, .. } => received.push((head, end)),
             Action::Closed(reason) => panic!("{reason}: {sent:?}"),
             Action::Ready(_)
             | Action::Said { .. }
@@ -382,7 +384,7 @@ pub(super) fn carry(data: &[u8]) {
             | Action::Shortcut(..) => {}
         }
     }
-    assert_eq!(came, sent);
+    assert_eq!(received, sent);
 }
 
 /// Creates an RPC state machine that has completed the hello exchange.

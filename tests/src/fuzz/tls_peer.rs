@@ -11,17 +11,17 @@ use pico_shell::wire::{Event, Session as _, Tls};
 
 /// The observed result of a TLS session: the data that it delivered, and whether and why it ended.
 #[derive(PartialEq, Eq, Debug, Default)]
-struct Told {
+struct Outcome {
     open: bool,
     bytes: Vec<u8>,
     ended: bool,
-    over: Option<Distrust>,
+    error: Option<Distrust>,
     answer: usize,
 }
 
 /// Checks that the result does not depend on chunking. The first bytes of `data` select how far the
 /// handshake proceeds, and the rest is sent by the peer.
-pub(super) fn hear(data: &[u8]) {
+pub(super) fn receive(data: &[u8]) {
     let mut choices = Choices::new(data);
     let (dialled, steps) = (choices.chance(1, 2), choices.below(6));
     let finishes = choices.chance(1, 4);
@@ -39,11 +39,11 @@ pub(super) fn hear(data: &[u8]) {
             end.finish();
         }
         drain(&mut end);
-        let mut told = Told::default();
+        let mut outcome = Outcome::default();
         for part in rest.chunks(cut.min(rest.len().max(1))) {
-            told.hear(&mut end, part);
+            outcome.receive(&mut end, part);
         }
-        told
+        outcome
     });
     assert_eq!(one, other, "the result depends on chunking");
 }
@@ -62,9 +62,9 @@ fn drain(tls: &mut Tls) -> BytesMut {
     BytesMut::from(&all[..])
 }
 
-impl Told {
-    fn hear(&mut self, end: &mut Tls, part: &[u8]) {
-        if self.over.is_some() {
+impl Outcome {
+    fn receive(&mut self, end: &mut Tls, part: &[u8]) {
+        if self.error.is_some() {
             return;
         }
         end.received(BytesMut::from(part));
@@ -78,7 +78,7 @@ impl Told {
                 }
                 Ok(None) => break,
                 Err(why) => {
-                    self.over = Some(why);
+                    self.error = Some(why);
                     assert_eq!(end.poll(), Err(why), "the error must be permanent");
                     let mut more = Outbox::new();
                     more.put(b"more");

@@ -15,13 +15,13 @@ pub(super) struct End {
     session: Box<dyn Session>,
     /// The plaintext that is waiting to be encrypted, followed by all plaintext submitted so far.
     outbox: Outbox,
-    said: Vec<u8>,
+    submitted: Vec<u8>,
     finished: bool,
     /// The plaintext received so far.
     got: Vec<u8>,
     open: bool,
     ended: bool,
-    over: Option<Distrust>,
+    error: Option<Distrust>,
 }
 
 /// Runs a script decoded from `data` on a connection that uses cluster keys, which may not match.
@@ -30,20 +30,20 @@ pub(super) fn play(data: &[u8]) {
     let rings: [&[u8]; 4] = [&[1], &[1, 2], &[2, 1], &[2]];
     let (mine, others) = (*choices.pick(&rings), *choices.pick(&rings));
     let name = if choices.chance(1, 8) { "other" } else { "pico" };
-    let agree = others.contains(&mine[0]) && name == "pico";
+    let keys_match = others.contains(&mine[0]) && name == "pico";
     let mut ends = [
         End::new(wires(mine, "pico", 1).dialled(host::Wire::Cluster)),
         End::new(wires(others, name, 2).accepted(Port::Gossip)),
     ];
-    let altered = talk(&mut choices, &mut ends);
+    let altered = run_script(&mut choices, &mut ends);
     let [dialler, acceptor] = &ends;
-    hold(&ends, altered, agree);
-    if !agree {
-        let why = acceptor.over.expect("the acceptor detects the mismatch");
+    check_ends(&ends, altered, keys_match);
+    if !keys_match {
+        let why = acceptor.error.expect("the acceptor detects the mismatch");
         assert!(why == Distrust::Key || altered[0], "{why:?}");
     } else if altered == [false; 2] {
-        assert!(dialler.open && dialler.over.is_none() && acceptor.over.is_none());
-        let spoken = !dialler.said.is_empty() || dialler.finished;
+        assert!(dialler.open && dialler.error.is_none() && acceptor.error.is_none());
+        let spoken = !dialler.submitted.is_empty() || dialler.finished;
         assert_eq!(
             acceptor.open, spoken,
             "the acceptor opens only after the dialer has authenticated"
@@ -57,11 +57,11 @@ pub(super) fn play_tls(data: &[u8]) {
     let mut choices = Choices::new(data);
     surround(choices.byte().into(), Wall::from_unix(1));
     let mut ends = tls_ends().map(End::of);
-    let altered = talk(&mut choices, &mut ends);
-    hold(&ends, altered, true);
+    let altered = run_script(&mut choices, &mut ends);
+    check_ends(&ends, altered, true);
     for (at, end) in ends.iter().enumerate() {
         if altered == [false; 2] {
-            assert!(end.open && end.over.is_none(), "{:?}", end.over);
+            assert!(end.open && end.error.is_none(), "{:?}", end.error);
             assert_eq!(end.ended, ends[1 - at].finished);
         }
     }
@@ -77,15 +77,15 @@ pub(super) fn tls_ends() -> [Tls; 2] {
 
 /// Runs the script in `choices` on both ends, then delivers all remaining bytes. Returns, for each
 /// end, whether its bytes were corrupted in transit.
-fn talk(choices: &mut Choices<'_>, ends: &mut [End; 2]) -> [bool; 2] {
+fn run_script(choices: &mut Choices<'_>, ends: &mut [End; 2]) -> [bool; 2] {
     let mut altered = [false; 2];
     while !choices.is_empty() {
         let at = choices.below(2);
         let [one, two] = &mut *ends;
         let (from, to) = if at == 0 { (one, two) } else { (two, one) };
         match choices.below(16) {
-            0..=2 => from.say(choices.bytes(300)),
-            3 => from.say(&vec![choices.byte(); choices.below(100_000)]),
+            0..=2 => from.submit(choices.bytes(300)),
+            3 => from.submit(&vec![choices.byte(); choices.below(100_000)]),
             4..=11 => from.send(to, choices.size(40_000), None),
             12 if !altered[at] && !from.session.outbox().is_empty() => {
                 altered[at] = true;
@@ -105,16 +105,24 @@ fn talk(choices: &mut Choices<'_>, ends: &mut [End; 2]) -> [bool; 2] {
 
 /// Asserts the integrity, authentication and delivery properties that hold for every encrypted
 /// connection.
-fn hold(ends: &[End; 2], altered: [bool; 2], agree: bool) {
+fn check_ends(ends: &[End; 2], altered: [bool; 2], keys_match: bool) {
     let [dialler, acceptor] = ends;
     for ((from, to), altered) in [(dialler, acceptor), (acceptor, dialler)].into_iter().zip(altered)
     {
-        assert!(from.said.starts_with(&to.got), "the received bytes differ from the sent bytes");
-        assert!(agree || !to.open, "a peer without the key was accepted");
-        let whole = to.got.len() == from.said.len();
-        let sound = agree && !altered && from.over.is_none() && to.over.is_none();
+        assert!(
+            from.submitted.starts_with(&to.got),
+            "the received bytes differ from the sent bytes"
+        );
+        assert!(keys_match || !to.open, "a peer without the key was accepted");
+        let whole = to.got.len() == from.submitted.len();
+        let sound = keys_match && !altered && from.error.is_none() && to.error.is_none();
         let both = from.open && to.open;
-        assert!(!sound || !both || whole, "received {} of {} bytes", to.got.len(), from.said.len());
+        assert!(
+            !sound || !both || whole,
+            "received {} of {} bytes",
+            to.got.len(),
+            from.submitted.len()
+        );
         assert!(!to.ended || (from.finished && whole), "premature end of stream");
     }
 }
@@ -134,18 +142,18 @@ impl End {
         Self {
             session: Box::new(session),
             outbox: Outbox::new(),
-            said: Vec::new(),
+            submitted: Vec::new(),
             finished: false,
             got: Vec::new(),
             open: false,
             ended: false,
-            over: None,
+            error: None,
         }
     }
 
-    fn say(&mut self, bytes: &[u8]) {
+    fn submit(&mut self, bytes: &[u8]) {
         if !self.finished {
-            self.said.extend_from_slice(bytes);
+            self.submitted.extend_from_slice(bytes);
             self.outbox.push(BytesMut::from(bytes));
         }
     }
@@ -170,12 +178,12 @@ impl End {
             if let Some(change) = change {
                 bytes[0] ^= change;
             }
-            to.hear(bytes);
+            to.receive(bytes);
         }
     }
 
-    fn hear(&mut self, bytes: BytesMut) {
-        if self.over.is_some() {
+    fn receive(&mut self, bytes: BytesMut) {
+        if self.error.is_some() {
             return;
         }
         self.session.received(bytes);
@@ -199,7 +207,7 @@ impl End {
                 }
                 Ok(None) => return,
                 Err(why) => {
-                    self.over = Some(why);
+                    self.error = Some(why);
                     assert_eq!(self.session.poll(), Err(why), "the error must be permanent");
                     return;
                 }

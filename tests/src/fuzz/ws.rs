@@ -17,7 +17,7 @@ pub(super) struct World<const SERVER: bool> {
     /// The bytes that the peer has received of an incomplete frame.
     got: Vec<u8>,
     /// Whether the peer has received a close frame.
-    told: bool,
+    got_close: bool,
 }
 
 /// One step of a script for the WebSocket state machine.
@@ -40,7 +40,7 @@ pub(super) enum Len {
     Two,
     Eight,
     /// Encodes this value instead of the real length.
-    Lie(u64),
+    Wrong(u64),
 }
 
 /// Returns limits that are small enough for short scripts to reach.
@@ -62,7 +62,7 @@ impl<const SERVER: bool> Subject for World<SERVER> {
         let seed = Seed::from_u64(u64::from(choices.byte()));
         let role = if SERVER { Role::Server } else { Role::Client };
         let machine = Machine::new(role, &seed, Arc::new(limits()), Outbox::new());
-        (Self { text: Vec::new(), got: Vec::new(), told: false }, machine)
+        (Self { text: Vec::new(), got: Vec::new(), got_close: false }, machine)
     }
 
     fn draw(choices: &mut Choices) -> Step {
@@ -85,9 +85,9 @@ impl<const SERVER: bool> Subject for World<SERVER> {
         let full = machine.outbox().len() > OUTBOX;
         vec![match step {
             Step::Frame { first, len, masked, key, payload } => {
-                return ping_by_ping(&encode(*first, *len, masked.then_some(*key), payload));
+                return split_at_pings(&encode(*first, *len, masked.then_some(*key), payload));
             }
-            Step::Raw(bytes) => return ping_by_ping(bytes),
+            Step::Raw(bytes) => return split_at_pings(bytes),
             Step::Eof => Event::Eof(()),
             Step::Message { .. } | Step::Ping(_) if full => return Vec::new(),
             Step::Message { kind, len } => {
@@ -132,8 +132,8 @@ impl<const SERVER: bool> Subject for World<SERVER> {
                 [0x81, 0x82, 0x88, 0x89, 0x8a].contains(&first),
                 "unexpected frame type {first:x}"
             );
-            assert!(!self.told, "a frame after the close frame");
-            self.told = first == 0x88;
+            assert!(!self.got_close, "a frame after the close frame");
+            self.got_close = first == 0x88;
             self.got = rest;
         }
     }
@@ -149,7 +149,7 @@ impl<const SERVER: bool> Subject for World<SERVER> {
         let limits = limits();
         let longest = limits.linger_timeout.max(limits.write_timeout);
         match machine.deadline() {
-            Some(at) if at.since(Instant::ZERO) > longest + WORLD_ENDS => {
+            Some(at) if at.since(Instant::ZERO) > longest + SCRIPT_MAX => {
                 Err(format!("the deadline {at:?} is too far in the future"))
             }
             Some(_) | None => Ok(()),
@@ -158,7 +158,7 @@ impl<const SERVER: bool> Subject for World<SERVER> {
 }
 
 /// A duration longer than any script.
-const WORLD_ENDS: Duration = Duration::from_hours(24);
+const SCRIPT_MAX: Duration = Duration::from_hours(24);
 
 impl<const SERVER: bool> World<SERVER> {
     /// Returns the length of the first frame that the peer has received, if it is complete.
@@ -178,7 +178,7 @@ impl<const SERVER: bool> World<SERVER> {
 ///
 /// If more pings arrive at once than pongs can be queued, only some are answered (RFC 6455, section
 /// 5.5.3), and which ones would depend on chunking.
-fn ping_by_ping<const SERVER: bool>(bytes: &[u8]) -> Vec<Event<World<SERVER>>> {
+fn split_at_pings<const SERVER: bool>(bytes: &[u8]) -> Vec<Event<World<SERVER>>> {
     let pieces = bytes.split_inclusive(|byte| *byte == 0x89);
     pieces.map(|piece| Event::Bytes((), piece.to_vec())).collect()
 }
@@ -204,7 +204,7 @@ fn frame(choices: &mut Choices, masked: bool) -> Step {
         len: match wrong {
             254 => Len::Two,
             253 => Len::Eight,
-            252 => Len::Lie(choices.long()),
+            252 => Len::Wrong(choices.long()),
             _ => Len::Shortest,
         },
         masked: masked != (wrong == 251),
@@ -223,8 +223,8 @@ fn encode(first: u8, len: Len, key: Option<[u8; 4]>, payload: &[u8]) -> Vec<u8> 
             bytes.push(mask | 0x7e);
             bytes.extend_from_slice(&short.to_be_bytes());
         }
-        (Len::Shortest | Len::Two | Len::Eight | Len::Lie(_), _, _) => {
-            let len = if let Len::Lie(len) = len { len } else { long };
+        (Len::Shortest | Len::Two | Len::Eight | Len::Wrong(_), _, _) => {
+            let len = if let Len::Wrong(len) = len { len } else { long };
             bytes.push(mask | 0x7f);
             bytes.extend_from_slice(&len.to_be_bytes());
         }

@@ -1,7 +1,7 @@
 //! Law checker harness for the agent. Simulates its server, its services and DNS.
 
-use super::greet::agreed;
-use super::hosted::{WINDOW_MAX, pick_with_shortcuts, turns, waits};
+use super::greet::upgrade_response;
+use super::hosted::{WINDOW_MAX, check_outboxes, pick_with_shortcuts, run_peers};
 use super::tunnel::{Act, Peer, draw_act};
 use super::wires::wires_of_host;
 use super::{Event, Seen, Subject};
@@ -29,7 +29,7 @@ pub struct Agent {
     conns: Vec<Conn>,
     /// Connection attempts that are still pending.
     dials: VecDeque<(ConnId, SocketAddr)>,
-    asks: VecDeque<(AskId, u16)>,
+    lookups: VecDeque<(AskId, u16)>,
 }
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ struct Conn {
     id: ConnId,
     server: bool,
     /// Whether the connection is still open in the driver.
-    held: bool,
+    open: bool,
     /// The handshake request that the agent has written so far. After the handshake, `node` is the
     /// server's end of the tunnel.
     head: Vec<u8>,
@@ -77,28 +77,28 @@ pub enum Step {
 
 impl Agent {
     fn conn(&mut self, which: usize, kind: impl Fn(&Conn) -> bool) -> Option<&mut Conn> {
-        let held = self.conns.iter_mut().filter(|conn| conn.held && kind(conn));
-        let mut held: Vec<&mut Conn> = held.collect();
-        let at = which.checked_rem(held.len())?;
-        Some(held.swap_remove(at))
+        let open = self.conns.iter_mut().filter(|conn| conn.open && kind(conn));
+        let mut open: Vec<&mut Conn> = open.collect();
+        let at = which.checked_rem(open.len())?;
+        Some(open.swap_remove(at))
     }
 
-    fn nodes(&mut self, now: Instant, chosen: Option<(usize, &Act)>) -> Vec<Event<Self>> {
+    fn run_nodes(&mut self, now: Instant, chosen: Option<(usize, &Act)>) -> Vec<Event<Self>> {
         let nodes = self.conns.iter_mut().filter_map(|c| Some((c.id, c.node.as_mut()?)));
-        let turns = turns(nodes, now, chosen).into_iter();
+        let turns = run_peers(nodes, now, chosen).into_iter();
         turns.map(|(id, bytes)| Event::Bytes(id, bytes)).collect()
     }
 
     /// Accepts a tunnel handshake as a node would, and sends the first frames directly after the
     /// response.
-    fn admit(&mut self, now: Instant, which: usize) -> Option<Event<Self>> {
+    fn accept_tunnel(&mut self, now: Instant, which: usize) -> Option<Event<Self>> {
         let (limits, named) = (Arc::clone(&self.limits), self.shortcuts);
         let conn = self.conn(which, |conn| conn.server && conn.node.is_none())?;
         if !conn.head.ends_with(b"\r\n\r\n") {
             return None;
         }
         let boot = if named { 2 + u64::from(which > 5) } else { 0 };
-        let mut text = agreed(&conn.head, Boot(boot));
+        let mut text = upgrade_response(&conn.head, Boot(boot));
         let mut node = Peer::new(now, Role::Acceptor, &limits);
         text.extend(node.turn(now, None));
         conn.node = Some(node);
@@ -109,7 +109,7 @@ impl Agent {
         let (conn, peer) = self.dials.pop_front()?;
         Some(Event::Input(if reached {
             let server = peer.port() == SERVER;
-            self.conns.push(Conn { id: conn, server, held: true, head: Vec::new(), node: None });
+            self.conns.push(Conn { id: conn, server, open: true, head: Vec::new(), node: None });
             Input::Connected { conn, peer }
         } else {
             Input::Unreachable { conn, fault: Fault::Refused }
@@ -117,7 +117,7 @@ impl Agent {
     }
 
     fn resolved(&mut self, found: bool) -> Option<Event<Self>> {
-        let (ask, port) = self.asks.pop_front()?;
+        let (ask, port) = self.lookups.pop_front()?;
         let address = SocketAddr::from(([10, 0, 0, 3], port));
         let result = if found { Ok(vec![address]) } else { Err(Fault::NoSuchHost) };
         Some(Event::Input(Input::Resolved { ask, result }))
@@ -158,8 +158,8 @@ impl Subject for Agent {
         settings.fresh_tokens = true;
         let machine = Machine::new(now, settings, Seed::from_u64(5), Arc::clone(&limits));
         let mut machine = machine.expect("the settings are valid");
-        let (conns, dials, asks) = (Vec::new(), VecDeque::new(), VecDeque::new());
-        let mut world = Self { limits, shortcuts, conns, dials, asks };
+        let (conns, dials, lookups) = (Vec::new(), VecDeque::new(), VecDeque::new());
+        let mut world = Self { limits, shortcuts, conns, dials, lookups };
         // The agent starts at its first poll, so poll now to give it the same start time in every
         // run.
         while let Some(action) = machine.poll() {
@@ -176,9 +176,9 @@ impl Subject for Agent {
             4..=5 => Step::Resolved(!choices.chance(1, 8)),
             6..=8 => Step::Admit(which),
             9..=17 => Step::Node(which, draw_act(choices)),
-            18..=20 => Step::Answer(which, http1_text::said(choices, true)),
+            18..=20 => Step::Answer(which, http1_text::fragment(choices, true)),
             21..=24 => Step::Answer(which, choices.pick(&ANSWERS).to_vec()),
-            25 => Step::Bytes(which, http1_text::said(choices, true)),
+            25 => Step::Bytes(which, http1_text::fragment(choices, true)),
             26 => Step::Eof(which),
             27 => Step::Lost(which),
             28 => Step::Stall(which, choices.chance(1, 2)),
@@ -192,19 +192,19 @@ impl Subject for Agent {
 
     fn perform(&mut self, _machine: &mut Machine, now: Instant, step: &Step) -> Vec<Event<Self>> {
         let chosen = if let Step::Node(at, act) = step { Some((*at, act)) } else { None };
-        let mut events = self.nodes(now, chosen);
+        let mut events = self.run_nodes(now, chosen);
         if let (true, Step::Bytes(at, _) | Step::Stall(at, _) | Step::Take(at, _)) =
             (self.shortcuts, step)
         {
             events.extend(
-                self.nodes(now, Some((*at, &Act::Shortcut(Boot(4 + *at as u64 % 2), *at < 6)))),
+                self.run_nodes(now, Some((*at, &Act::Shortcut(Boot(4 + *at as u64 % 2), *at < 6)))),
             );
         }
         let event = match step {
             Step::Node(..) => None,
             Step::Resolved(found) => self.resolved(*found),
             Step::Dialed(reached) => self.dialed(*reached),
-            Step::Admit(at) => self.admit(now, *at),
+            Step::Admit(at) => self.accept_tunnel(now, *at),
             Step::Bytes(at, bytes) => {
                 self.conn(*at, |_| true).map(|c| Event::Bytes(c.id, bytes.clone()))
             }
@@ -213,7 +213,7 @@ impl Subject for Agent {
             }
             Step::Eof(at) => self.conn(*at, |_| true).map(|c| Event::Eof(c.id)),
             Step::Lost(at) => self.conn(*at, |_| true).map(|conn| {
-                conn.held = false;
+                conn.open = false;
                 Event::Input(Input::Lost { conn: conn.id, fault: Fault::Reset })
             }),
             Step::Stall(at, on) => self.conn(*at, |c| !c.server).map(|c| Event::Stall(c.id, *on)),
@@ -237,10 +237,10 @@ impl Subject for Agent {
         seen.exact(&action);
         match action {
             Action::Dial { conn, to, .. } => self.dials.push_back((conn, to)),
-            Action::Resolve { ask, port, .. } => self.asks.push_back((ask, port)),
+            Action::Resolve { ask, port, .. } => self.lookups.push_back((ask, port)),
             Action::Close(id) => {
                 self.dials.retain(|(conn, _)| *conn != id);
-                self.conns.iter_mut().filter(|conn| conn.id == id).for_each(|c| c.held = false);
+                self.conns.iter_mut().filter(|conn| conn.id == id).for_each(|c| c.open = false);
             }
             Action::Letter { .. } | Action::Unlisten(_) | Action::Datagram { .. } => {
                 panic!("unexpected {action:?} from an agent")
@@ -257,7 +257,7 @@ impl Subject for Agent {
         seen.exact_bytes(&wire, bytes);
         let Some(conn) = self.conns.iter_mut().find(|conn| conn.id == wire) else { return };
         match &mut conn.node {
-            Some(node) => node.heard.extend_from_slice(bytes),
+            Some(node) => node.inbox.extend_from_slice(bytes),
             None => conn.head.extend_from_slice(bytes),
         }
     }
@@ -270,16 +270,16 @@ impl Subject for Agent {
     wires_of_host!();
 
     fn wires(&self) -> Vec<ConnId> {
-        self.conns.iter().filter(|conn| conn.held).map(|conn| conn.id).collect()
+        self.conns.iter().filter(|conn| conn.open).map(|conn| conn.id).collect()
     }
 
     fn check(&self, machine: &Machine) -> Result<(), String> {
         let limits = &self.limits;
-        waits(machine, self.conns.iter().map(|conn| conn.id), limits)?;
+        check_outboxes(machine, self.conns.iter().map(|conn| conn.id), limits)?;
         let dialled = self.dials.iter().filter(|(_, peer)| peer.port() == SERVER).count();
-        let shaking = |conn: &&Conn| conn.server && conn.held && conn.node.is_none();
-        let trying = dialled + self.conns.iter().filter(shaking).count();
-        if limits.slow_dial > PLAY && trying > limits.dials + usize::from(self.shortcuts) {
+        let handshaking = |conn: &&Conn| conn.server && conn.open && conn.node.is_none();
+        let trying = dialled + self.conns.iter().filter(handshaking).count();
+        if limits.slow_dial > ATTEMPT_MAX && trying > limits.dials + usize::from(self.shortcuts) {
             return Err(format!(
                 "{trying} concurrent registration attempts, limit {}",
                 limits.dials
@@ -295,7 +295,7 @@ impl Subject for Agent {
 }
 
 /// A duration longer than any registration attempt can take.
-const PLAY: Duration = Duration::from_mins(1);
+const ATTEMPT_MAX: Duration = Duration::from_mins(1);
 
 /// The server's port, which distinguishes tunnels from connections to services.
 const SERVER: u16 = 8002;

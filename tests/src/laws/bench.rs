@@ -29,7 +29,7 @@ pub struct Load {
     reports: Receiver<Report>,
     total: Tally,
     /// The number of requests whose headers have been written.
-    asked: u64,
+    requests_sent: u64,
     done: bool,
 }
 
@@ -37,9 +37,9 @@ pub struct Load {
 struct Conn {
     id: ConnId,
     /// Whether the connection is still open in the driver.
-    held: bool,
+    open: bool,
     /// The bytes received so far of an incomplete request head.
-    heard: Vec<u8>,
+    partial_head: Vec<u8>,
 }
 
 /// One step of a script for the load generator. A leading `usize` selects the connection.
@@ -63,9 +63,9 @@ pub enum Step {
 
 impl Load {
     fn conn(&mut self, at: usize) -> Option<&mut Conn> {
-        let count = self.conns.iter().filter(|conn| conn.held).count();
+        let count = self.conns.iter().filter(|conn| conn.open).count();
         let at = at.checked_rem(count)?;
-        self.conns.iter_mut().filter(|conn| conn.held).nth(at)
+        self.conns.iter_mut().filter(|conn| conn.open).nth(at)
     }
 }
 
@@ -94,7 +94,7 @@ impl Subject for Load {
             conns: Vec::new(),
             reports,
             total: Tally::default(),
-            asked: 0,
+            requests_sent: 0,
             done: false,
         };
         (world, Machine::new(share, sender))
@@ -107,7 +107,7 @@ impl Subject for Load {
             0..=2 => Step::Told(Word::Start),
             3 if choices.chance(1, 4) => Step::Told(Word::Stop),
             4..=8 => Step::Dialed(!choices.chance(1, 8)),
-            9..=12 => Step::Answer(which, http1_text::said(choices, true)),
+            9..=12 => Step::Answer(which, http1_text::fragment(choices, true)),
             13..=17 => Step::Answer(which, choices.pick(&ANSWERS).to_vec()),
             18 => Step::Eof(which),
             19 => Step::Lost(which),
@@ -122,7 +122,7 @@ impl Subject for Load {
             Step::Told(word) => Some(Event::Input(Input::Letter(*word))),
             Step::Dialed(reached) => self.dials.pop_front().map(|conn| {
                 Event::Input(if *reached {
-                    self.conns.push(Conn { id: conn, held: true, heard: Vec::new() });
+                    self.conns.push(Conn { id: conn, open: true, partial_head: Vec::new() });
                     let peer = "10.0.0.1:80".parse().expect("a valid address");
                     Input::Connected { conn, peer }
                 } else {
@@ -132,7 +132,7 @@ impl Subject for Load {
             Step::Answer(at, bytes) => self.conn(*at).map(|c| Event::Bytes(c.id, bytes.clone())),
             Step::Eof(at) => self.conn(*at).map(|c| Event::Eof(c.id)),
             Step::Lost(at) => self.conn(*at).map(|conn| {
-                conn.held = false;
+                conn.open = false;
                 Event::Input(Input::Lost { conn: conn.id, fault: Fault::Reset })
             }),
             Step::Stall(at, on) => self.conn(*at).map(|c| Event::Stall(c.id, *on)),
@@ -147,7 +147,7 @@ impl Subject for Load {
             Action::Dial { conn, .. } => self.dials.push_back(conn),
             Action::Close(id) => {
                 self.dials.retain(|conn| *conn != id);
-                self.conns.iter_mut().filter(|conn| conn.id == id).for_each(|c| c.held = false);
+                self.conns.iter_mut().filter(|conn| conn.id == id).for_each(|c| c.open = false);
             }
             Action::Done => {
                 self.done = true;
@@ -169,10 +169,10 @@ impl Subject for Load {
         let Some(conn) = self.conns.iter_mut().find(|conn| conn.id == wire) else { return };
         // Request bodies consist of zero bytes, so an empty line can only be the end of a head.
         for byte in bytes.iter().filter(|byte| **byte != 0) {
-            conn.heard.push(*byte);
-            if conn.heard.ends_with(b"\r\n\r\n") {
-                conn.heard.clear();
-                self.asked += 1;
+            conn.partial_head.push(*byte);
+            if conn.partial_head.ends_with(b"\r\n\r\n") {
+                conn.partial_head.clear();
+                self.requests_sent += 1;
             }
         }
     }
@@ -184,13 +184,13 @@ impl Subject for Load {
     wires_of_host!();
 
     fn wires(&self) -> Vec<ConnId> {
-        self.conns.iter().filter(|conn| conn.held).map(|conn| conn.id).collect()
+        self.conns.iter().filter(|conn| conn.open).map(|conn| conn.id).collect()
     }
 
     /// Checks that the number of connections is within the configured limit, and that the final
     /// statistics count every request whose headers were written.
     fn check(&self, _machine: &Machine) -> Result<(), String> {
-        let open = self.dials.len() + self.conns.iter().filter(|conn| conn.held).count();
+        let open = self.dials.len() + self.conns.iter().filter(|conn| conn.open).count();
         if open > self.connections && !self.done {
             return Err(format!("{open} connections, limit {}", self.connections));
         }
@@ -198,9 +198,9 @@ impl Subject for Load {
         let refused = |(status, count): (&u16, &u64)| if *status < 400 { 0 } else { *count };
         let refused: u64 = self.total.statuses.iter().map(refused).sum();
         let unreachable = self.total.errors.get("unreachable").copied().unwrap_or(0);
-        let told = self.total.answers() + self.total.failures() - unreachable - refused;
-        if self.done && told < self.asked {
-            return Err(format!("reported {told} of {} requests sent", self.asked));
+        let reported = self.total.answers() + self.total.failures() - unreachable - refused;
+        if self.done && reported < self.requests_sent {
+            return Err(format!("reported {reported} of {} requests sent", self.requests_sent));
         }
         Ok(())
     }

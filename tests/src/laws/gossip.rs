@@ -30,7 +30,7 @@ pub struct Gossip {
     /// The pings that the machine has sent: sequence number, target and address.
     pings: VecDeque<(u64, Boot, SocketAddr)>,
     /// The last state that the machine reported for each member.
-    told: BTreeMap<Boot, State>,
+    reported: BTreeMap<Boot, State>,
     /// The endpoints of each member, accumulated from the changes that the machine reported.
     routes: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
 }
@@ -173,7 +173,8 @@ fn draw_member(choices: &mut Choices, boot: Boot) -> Member {
         _ => "me",
     };
     let id = if choices.chance(1, 16) { choices.pick(&["me", "two", "three"]) } else { usual };
-    let generation = *choices.pick(&[GENERATION, 1, GENERATION + 1, GENERATION_MAX, ABSURD]);
+    let generation =
+        *choices.pick(&[GENERATION, 1, GENERATION + 1, GENERATION_MAX, BAD_GENERATION]);
     let notes =
         (0..choices.below(3)).map(|key| (u8::try_from(key).expect("a small number"), "x".into()));
     Member {
@@ -235,8 +236,8 @@ impl Gossip {
         messages.map(|message| message.expect("every sent message parses")).collect()
     }
 
-    fn told(&mut self, member: &Member, before: Option<State>) {
-        let old = self.told.insert(member.boot, member.state);
+    fn record_member(&mut self, member: &Member, before: Option<State>) {
+        let old = self.reported.insert(member.boot, member.state);
         let same = before == old || before.is_some_and(|state| !state.is_live());
         assert!(before.is_none() || same, "{member:?}: previous state {before:?}, not {old:?}");
         let again = !member.state.is_live() && old.is_some_and(|old| !old.is_live());
@@ -349,7 +350,7 @@ impl Subject for Gossip {
                     drop(Self::read(&bytes, CONSULT_MAX));
                 }
             }
-            Action::Member { member, before } => self.told(&member, before),
+            Action::Member { member, before } => self.record_member(&member, before),
             Action::Serves { boot, changes } => {
                 let routes = self.routes.entry(boot).or_default();
                 for Op { endpoint, weight } in changes {
@@ -419,28 +420,31 @@ impl Subject for Gossip {
         if let Some((what, count)) = machine.held().beyond(&MOST) {
             return Err(format!("too many {what}: {count}"));
         }
-        if machine.me().generation == ABSURD {
+        if machine.me().generation == BAD_GENERATION {
             return Err("the node adopted an implausible generation".into());
         }
         for member in machine.members() {
-            if member.generation == ABSURD {
+            if member.generation == BAD_GENERATION {
                 return Err(format!("accepted an implausible generation: {member:?}"));
             }
-            let told = self.told.get(&member.boot).copied();
-            let gone = !member.state.is_live() && told.is_some_and(|told| !told.is_live());
-            if told != Some(member.state) && !gone {
+            let reported = self.reported.get(&member.boot).copied();
+            let gone =
+                !member.state.is_live() && reported.is_some_and(|reported| !reported.is_live());
+            if reported != Some(member.state) && !gone {
                 return Err(format!(
                     "{member:?} was reported as {:?}",
-                    self.told.get(&member.boot)
+                    self.reported.get(&member.boot)
                 ));
             }
         }
         let none = BTreeMap::new();
-        for boot in self.told.keys() {
-            let told = self.routes.get(boot).unwrap_or(&none);
+        for boot in self.reported.keys() {
+            let reported = self.routes.get(boot).unwrap_or(&none);
             let held = machine.directory(*boot).into_iter().flat_map(Replica::iter);
-            if !held.eq(told.iter().map(|(endpoint, weight)| (endpoint, *weight))) {
-                return Err(format!("the endpoints of {boot:?} differ from the reported {told:?}"));
+            if !held.eq(reported.iter().map(|(endpoint, weight)| (endpoint, *weight))) {
+                return Err(format!(
+                    "the endpoints of {boot:?} differ from the reported {reported:?}"
+                ));
             }
         }
         Ok(())
@@ -451,7 +455,7 @@ pub(super) const CLUSTER: &str = "pico";
 pub(super) const ME: Boot = Boot(5);
 pub(super) const GENERATION: u64 = 10;
 /// A generation too large for any plausible clock, which nodes must reject.
-const ABSURD: u64 = (1 << 60) - 1;
+const BAD_GENERATION: u64 = (1 << 60) - 1;
 const NAMES: [&str; 6] = ["a", "ab", "abc", "b", "web-1", "~.s.00000001.ffffffff.ci"];
 
 /// Upper bounds on the gossip state for the few generated instance IDs, with headroom for IDs that

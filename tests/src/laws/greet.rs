@@ -8,7 +8,7 @@ use pico_core::ws;
 
 /// Builds the response with which `node` accepts the tunnel handshake in `head`. Only the node with
 /// instance ID 2 accepts a shortcut.
-pub(super) fn agreed(head: &[u8], node: Boot) -> Vec<u8> {
+pub(super) fn upgrade_response(head: &[u8], node: Boot) -> Vec<u8> {
     let text = String::from_utf8_lossy(head);
     let mut fields = Fields::new();
     for line in text.lines() {

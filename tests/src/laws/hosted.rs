@@ -12,7 +12,7 @@ use pico_core::{Instant, Limits, Outbox};
 
 /// Runs the simulated peer of every tunnel, makes the `chosen` peer perform an operation, and
 /// returns the bytes that each peer sends.
-pub(super) fn turns<'a>(
+pub(super) fn run_peers<'a>(
     peers: impl Iterator<Item = (ConnId, &'a mut Peer)>,
     now: Instant,
     chosen: Option<(usize, &Act)>,
@@ -33,12 +33,12 @@ pub(super) fn pick_with_shortcuts(choices: &mut Choices, values: [usize; 2]) -> 
     (values[usize::from(byte % 2)], (176..236).contains(&byte))
 }
 
-/// The maximum flow-control window in harnesses that call [`waits`]. It is small because a stalled
-/// connection can have a full window queued.
+/// The maximum flow-control window in harnesses that call [`check_outboxes`]. It is small because a
+/// stalled connection can have a full window queued.
 pub(super) const WINDOW_MAX: usize = 256 * 1024;
 
 /// Checks that the write queue of every connection is within its limit.
-pub(super) fn waits(
+pub(super) fn check_outboxes(
     machine: &impl Host,
     conns: impl Iterator<Item = ConnId>,
     limits: &Limits,

@@ -37,7 +37,7 @@ use bytes::BytesMut;
 use core::fmt::{self, Debug};
 use core::time::Duration;
 use pico_core::{Dice, Instant, Machine, Outbox, Seed};
-use play::Play;
+use play::Run;
 
 /// The test harness for one state machine. It simulates the machine's caller and peers.
 ///
@@ -201,11 +201,11 @@ impl fmt::Display for Violation {
 
 /// The perturbations that are applied to one run of a script.
 #[derive(Clone, Default)]
-struct Manner {
+struct Mode {
     /// The RNG that splits reads and writes into chunks. With `None`, they are not split.
-    cuts: Option<Dice>,
+    chunk_rng: Option<Dice>,
     /// The RNG that adds extra ticks and steps the clock back. With `None`, the clock is exact.
-    ticks: Option<Dice>,
+    tick_rng: Option<Dice>,
 }
 
 /// Decodes a script from `bytes`, runs it, and returns the first violation of a law.
@@ -224,15 +224,18 @@ pub fn check<S: Subject>(bytes: &[u8]) -> Result<(), Box<Violation>> {
             Move::Step(S::draw(&mut choices))
         });
     }
-    let play = |manner: Manner| Play::<S>::run(setup.clone(), &script, manner);
-    let mut whole = play(Manner::default())?;
-    let cuts = whole.could_cut.then(|| seed.fork("cuts").roll());
-    let mut again = play(Manner { cuts: cuts.clone(), ticks: None })?;
-    let cut = if cuts.is_some() { Some(play(Manner { cuts, ticks: None })?) } else { None };
-    let ticked = play(Manner { cuts: None, ticks: Some(seed.fork("ticks").roll()) })?;
-    let story = || script.iter().map(|m| format!("{m:?}")).collect();
-    let broken = |law, detail| Err(Box::new(Violation { law, detail, script: story() }));
-    if let Some(at) = differing(&cut.as_ref().unwrap_or(&whole).sums, &again.sums) {
+    let play = |mode: Mode| Run::<S>::play(setup.clone(), &script, mode);
+    let mut whole = play(Mode::default())?;
+    let chunk_rng = whole.could_split.then(|| seed.fork("cuts").roll());
+    let mut again = play(Mode { chunk_rng: chunk_rng.clone(), tick_rng: None })?;
+    let cut =
+        if chunk_rng.is_some() { Some(play(Mode { chunk_rng, tick_rng: None })?) } else { None };
+    let ticked = play(Mode { chunk_rng: None, tick_rng: Some(seed.fork("ticks").roll()) })?;
+    let describe = || script.iter().map(|m| format!("{m:?}")).collect();
+    let broken = |law, detail| Err(Box::new(Violation { law, detail, script: describe() }));
+    if let Some(at) =
+        first_difference(&cut.as_ref().unwrap_or(&whole).trace_hashes, &again.trace_hashes)
+    {
         let detail = format!("two identical runs diverged at script entry {at}");
         return broken(Law::Determinism, detail);
     }
@@ -245,7 +248,7 @@ pub fn check<S: Subject>(bytes: &[u8]) -> Result<(), Box<Violation>> {
         return broken(Law::Chunking, detail);
     }
     if S::DEADLINES_HOLD
-        && let Some(at) = differing(&whole.deadlines, &ticked.deadlines)
+        && let Some(at) = first_difference(&whole.deadlines, &ticked.deadlines)
     {
         let [due, more] = [&whole, &ticked].map(|p| p.deadlines.get(at));
         let detail = format!("deadline after entry {at} is {due:?}, but {more:?} with extra ticks");
@@ -263,9 +266,9 @@ pub fn hold<S: Subject>(bytes: &[u8]) {
 }
 
 /// The trace hash of a run after each entry of the script.
-type Sums = Vec<Hash>;
+type TraceHashes = Vec<Hash>;
 
-fn differing<T: PartialEq>(left: &[T], right: &[T]) -> Option<usize> {
+fn first_difference<T: PartialEq>(left: &[T], right: &[T]) -> Option<usize> {
     let common = left.iter().zip(right).position(|(l, r)| l != r);
     common.or_else(|| (left.len() != right.len()).then(|| left.len().min(right.len())))
 }

@@ -35,7 +35,7 @@ pub struct Node {
     /// Open connections for outgoing sync requests.
     consults: Vec<(ConnId, SocketAddr)>,
     /// Pending DNS lookups.
-    asks: VecDeque<AskId>,
+    lookups: VecDeque<AskId>,
     /// The pings that the node has sent: sequence number, target and address.
     pings: VecDeque<(u64, Boot, SocketAddr)>,
     /// The tunnels that the simulated workers hold.
@@ -78,7 +78,7 @@ impl Node {
         Some(Event::Input(Input::Unreachable { conn, fault: Fault::Refused }))
     }
 
-    fn came(&mut self, name: &'static str) -> Event<Self> {
+    fn add_tunnel(&mut self, name: &'static str) -> Event<Self> {
         let worker = WorkerId(u16::from(self.tunnels.len() % 2 == 1));
         let place = Place::Tunnel { worker, conn: self.ids.issue() };
         let endpoint: EndpointId = name.parse().expect("a valid name");
@@ -87,7 +87,7 @@ impl Node {
         Self::letter(Letter::Changed(Change::Put(endpoint, upstream)))
     }
 
-    fn went(&mut self, which: usize) -> Option<Event<Self>> {
+    fn remove_tunnel(&mut self, which: usize) -> Option<Event<Self>> {
         let at = which.checked_rem(self.tunnels.len())?;
         let (endpoint, place) = self.tunnels.remove(at);
         Some(Self::letter(Letter::Changed(Change::Remove(endpoint, place))))
@@ -109,7 +109,7 @@ impl Node {
         })))
     }
 
-    fn asks(&mut self, bytes: &[u8]) -> Event<Self> {
+    fn sync_request(&mut self, bytes: &[u8]) -> Event<Self> {
         self.asked += 1;
         let conn = self.ids.issue();
         self.open.insert(conn);
@@ -117,7 +117,7 @@ impl Node {
         Self::letter(Letter::Asked { worker, conn, bytes })
     }
 
-    fn letter_from(&mut self, to: Address, letter: Letter) {
+    fn on_message(&mut self, to: Address, letter: Letter) {
         match letter {
             Letter::Consulted { to: conn, bytes } => {
                 assert!(self.open.remove(&conn), "an unknown or duplicate sync response");
@@ -248,7 +248,7 @@ impl Subject for Node {
         let world = Self {
             dialing: Vec::new(),
             consults: Vec::new(),
-            asks: VecDeque::new(),
+            lookups: VecDeque::new(),
             pings: VecDeque::new(),
             tunnels: Vec::new(),
             ids: ConnIds::new(Side::Accepted),
@@ -302,13 +302,13 @@ impl Subject for Node {
                 Event::Input(Input::Lost { conn, fault: Fault::Reset })
             }),
             Step::Stall(which, on) => self.consult(*which).map(|(conn, _)| Event::Stall(conn, *on)),
-            Step::Resolved(count) => self.asks.pop_front().map(|ask| {
+            Step::Resolved(count) => self.lookups.pop_front().map(|ask| {
                 let all = count.map(|count| (1..=count).map(addr).collect());
                 Event::Input(Input::Resolved { ask, result: all.ok_or(Fault::NoSuchHost) })
             }),
-            Step::Asked(bytes) => Some(self.asks(bytes)),
-            Step::Came(name) => Some(self.came(name)),
-            Step::Went(which) => self.went(*which),
+            Step::Asked(bytes) => Some(self.sync_request(bytes)),
+            Step::Came(name) => Some(self.add_tunnel(name)),
+            Step::Went(which) => self.remove_tunnel(*which),
             Step::LinkLost(boot) => Some(Self::letter(Letter::LinkLost(*boot))),
             Step::Seek(name) => Some(self.seek(name)),
             Step::Drain => Some(Self::letter(Letter::Drain)),
@@ -339,7 +339,7 @@ impl Subject for Node {
         }
         match action {
             Action::Dial { conn, to, .. } => self.dialing.push((conn, to)),
-            Action::Resolve { ask, .. } => self.asks.push_back(ask),
+            Action::Resolve { ask, .. } => self.lookups.push_back(ask),
             Action::Close(conn) => {
                 self.dialing.retain(|(held, _)| *held != conn);
                 self.consults.retain(|(held, _)| *held != conn);
@@ -355,7 +355,7 @@ impl Subject for Node {
                     self.pings.pop_front();
                 }
             }
-            Action::Letter { to, letter } => self.letter_from(to, letter),
+            Action::Letter { to, letter } => self.on_message(to, letter),
             Action::Done => self.over = true,
             Action::Write(_) | Action::Read(_) | Action::Finish(_) | Action::Note(_) => {}
             Action::Unlisten(_) => panic!("unexpected {action:?} from a node"),
@@ -388,11 +388,11 @@ impl Subject for Node {
         if self
             .routes
             .as_ref()
-            .map_or(!machine.routes().is_empty(), |told| **told != *machine.routes())
+            .map_or(!machine.routes().is_empty(), |sent| **sent != *machine.routes())
         {
             return Err("the workers' routes differ from the node's".into());
         }
-        let mut meant: BTreeMap<(EndpointId, Option<Boot>), u32> = BTreeMap::new();
+        let mut expected: BTreeMap<(EndpointId, Option<Boot>), u32> = BTreeMap::new();
         for boot in live {
             for (endpoint, weight) in gossip.directory(boot).into_iter().flat_map(Replica::iter) {
                 if let Some(revocation) = Revocation::read(endpoint) {
@@ -401,14 +401,14 @@ impl Subject for Node {
                     }
                     continue;
                 }
-                meant.insert((endpoint.clone(), Some(boot)), u32::from(weight));
+                expected.insert((endpoint.clone(), Some(boot)), u32::from(weight));
             }
         }
         for (endpoint, count) in self.local() {
-            meant.insert((endpoint, None), count);
+            expected.insert((endpoint, None), count);
         }
         let mut held: BTreeMap<(EndpointId, Option<Boot>), u32> = BTreeMap::new();
-        let named = meant.keys().map(|(endpoint, _)| endpoint);
+        let named = expected.keys().map(|(endpoint, _)| endpoint);
         for (endpoint, upstreams) in known(machine.routes(), named) {
             for Upstream { place, weight } in upstreams {
                 let boot = match place {
@@ -418,8 +418,8 @@ impl Subject for Node {
                 *held.entry((endpoint.clone(), boot)).or_default() += *weight;
             }
         }
-        if held != meant {
-            return Err(format!("routes are {held:?}, and should be {meant:?}"));
+        if held != expected {
+            return Err(format!("routes are {held:?}, and should be {expected:?}"));
         }
         // The node's own gossip log may lag behind its tunnels, so check only that each weight is a
         // valid quantized value.

@@ -28,7 +28,7 @@ pub enum Said {
     Refused,
 }
 
-pub(super) fn draw_said(choices: &mut Choices) -> Said {
+pub(super) fn draw_reply(choices: &mut Choices) -> Said {
     match choices.below(8) {
         0..=2 => Said::Worker,
         3..=4 => Said::Node(2),
@@ -39,10 +39,10 @@ pub(super) fn draw_said(choices: &mut Choices) -> Said {
 }
 
 /// Builds the message that carries a reply to `inquiry`.
-pub(super) fn said(inquiry: &Inquiry, said: Said, other: WorkerId, node: Boot) -> Letter {
+pub(super) fn reply(inquiry: &Inquiry, said: Said, other: WorkerId, node: Boot) -> Letter {
     let part = match said {
-        Said::Worker => Part::Worker(other, of_worker(&inquiry.query, other, node)),
-        Said::Node(workers) => Part::Node(of_node(&inquiry.query, node), workers),
+        Said::Worker => Part::Worker(other, worker_part(&inquiry.query, other, node)),
+        Said::Node(workers) => Part::Node(node_part(&inquiry.query, node), workers),
         Said::Beside => Part::Node(NodePart::Endpoint(None), 2),
         Said::Other => Part::Other(404, "{}\n".into()),
         Said::Refused => Part::Refused(Reason::UnknownNode),
@@ -51,7 +51,7 @@ pub(super) fn said(inquiry: &Inquiry, said: Said, other: WorkerId, node: Boot) -
 }
 
 /// Builds a status query that the other worker sends on behalf of its own operator.
-pub(super) fn asks(which: usize, serial: u64, by: WorkerId) -> Letter {
+pub(super) fn inquiry(which: usize, serial: u64, by: WorkerId) -> Letter {
     let after = Some("a:0:1".to_owned());
     let queries = [
         Query::Metrics,
@@ -64,7 +64,7 @@ pub(super) fn asks(which: usize, serial: u64, by: WorkerId) -> Letter {
     Letter::Inquire(Box::new(Inquiry { by, ask: AskId(serial), query, node: None }))
 }
 
-fn of_worker(query: &Query, other: WorkerId, node: Boot) -> WorkerPart {
+fn worker_part(query: &Query, other: WorkerId, node: Boot) -> WorkerPart {
     match query {
         Query::Metrics => WorkerPart::Tally(Box::default()),
         Query::Nodes(_) => WorkerPart::Links(vec![(node, LinkState::Up)]),
@@ -90,7 +90,7 @@ fn of_worker(query: &Query, other: WorkerId, node: Boot) -> WorkerPart {
     }
 }
 
-fn of_node(query: &Query, node: Boot) -> NodePart {
+fn node_part(query: &Query, node: Boot) -> NodePart {
     let numbers = || {
         let (endpoints, endpoints_here) = (1, 1);
         let numbers =
@@ -135,22 +135,23 @@ fn of_node(query: &Query, node: Boot) -> NodePart {
 }
 
 /// Checks that the worker's metrics match its actual request, call and connection counts.
-pub(super) fn agree(machine: &Machine) -> Result<(), String> {
+pub(super) fn check_metrics(machine: &Machine) -> Result<(), String> {
     let tally = machine.tally();
     let requests = &tally.requests;
     let counts = machine.counts();
-    let told = (requests.accepted, requests.answered, requests.failed.total(), requests.in_flight);
-    if told != (counts.begun, counts.answered, counts.failed, counts.under_way) {
-        return Err(format!("request metrics are {told:?}, expected {counts:?}"));
+    let reported =
+        (requests.accepted, requests.answered, requests.failed.total(), requests.in_flight);
+    if reported != (counts.begun, counts.answered, counts.failed, counts.under_way) {
+        return Err(format!("request metrics are {reported:?}, expected {counts:?}"));
     }
     let over = requests.answered + requests.failed.total();
     if requests.statuses.total() != over || requests.first.count() > over {
         return Err(format!("{} statuses counted for {over} requests", requests.statuses.total()));
     }
     let (relayed, counts) = (tally.relayed, machine.relayed());
-    let told = (relayed.accepted, relayed.answered, relayed.failed, relayed.in_flight);
-    if told != (counts.begun, counts.answered, counts.failed, counts.under_way) {
-        return Err(format!("forwarded request metrics are {told:?}, expected {counts:?}"));
+    let reported = (relayed.accepted, relayed.answered, relayed.failed, relayed.in_flight);
+    if reported != (counts.begun, counts.answered, counts.failed, counts.under_way) {
+        return Err(format!("forwarded request metrics are {reported:?}, expected {counts:?}"));
     }
     let open: u64 = tally.ports.each().iter().map(|(_, port)| port.open).sum();
     if open != machine.connections() as u64 {
@@ -168,7 +169,7 @@ pub(super) fn agree(machine: &Machine) -> Result<(), String> {
 
 /// Sample status and metrics requests. The first eight come from operators, and the last two are
 /// forwarded by other nodes.
-pub(super) const QUESTIONS: [&[u8]; 10] = [
+pub(super) const STATUS_REQUESTS: [&[u8]; 10] = [
     b"GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n",
     b"GET /metrics HTTP/1.1\r\nHost: node\r\nAccept: application/openmetrics-text\r\n\r\n",
     b"GET /status/nodes HTTP/1.1\r\nHost: node\r\n\r\n",

@@ -1,6 +1,6 @@
 //! Runs one script against a state machine, with one set of perturbations.
 
-use super::{Event, Law, Manner, Move, Seen, Subject, Sums, Violation};
+use super::{Event, Law, Mode, Move, Seen, Subject, TraceHashes, Violation};
 use crate::choices::Choices;
 use crate::draw::Draw as _;
 use crate::hash::Hash;
@@ -19,12 +19,12 @@ const WAKES_MAX: usize = 10_000;
 const EAGER: usize = 16;
 
 /// The state and results of one run of a script.
-pub(super) struct Play<S: Subject> {
+pub(super) struct Run<S: Subject> {
     world: S,
     machine: S::Machine,
     now: Instant,
-    manner: Manner,
-    coming: BTreeMap<S::Wire, Coming>,
+    mode: Mode,
+    inbound: BTreeMap<S::Wire, Inbound>,
     stalled: BTreeSet<S::Wire>,
     closed: bool,
     /// Whether the current wake-up gets extra ticks, in a run that adds them. Most wake-ups in a
@@ -32,18 +32,18 @@ pub(super) struct Play<S: Subject> {
     eager: bool,
     sum: Hash,
     /// Whether any read or write was long enough to be split into chunks.
-    pub(super) could_cut: bool,
+    pub(super) could_split: bool,
     /// The machine's recorded output.
     pub(super) seen: Seen,
     /// The trace hash after each entry of the script.
-    pub(super) sums: Sums,
+    pub(super) trace_hashes: TraceHashes,
     /// The machine's deadline after each entry of the script.
     pub(super) deadlines: Vec<Option<Instant>>,
 }
 
 /// Data that the peer has sent and the machine has not read yet.
 #[derive(Default)]
-struct Coming {
+struct Inbound {
     bytes: BytesMut,
     fin: Fin,
 }
@@ -54,35 +54,35 @@ enum Fin {
     #[default]
     Unsent,
     Sent,
-    Told,
+    Delivered,
 }
 
-type Played<T> = Result<T, (Law, String)>;
+type RunResult<T> = Result<T, (Law, String)>;
 
-impl<S: Subject> Play<S> {
-    pub(super) fn run(
+impl<S: Subject> Run<S> {
+    pub(super) fn play(
         mut setup: Choices,
         script: &[Move<S::Step>],
-        manner: Manner,
+        mode: Mode,
     ) -> Result<Self, Box<Violation>> {
         let (world, machine) = S::new(&mut setup, START);
         let mut play = Self {
             world,
             machine,
             now: START,
-            manner,
-            coming: BTreeMap::new(),
+            mode,
+            inbound: BTreeMap::new(),
             stalled: BTreeSet::new(),
             closed: false,
             eager: true,
             sum: Hash::new(),
-            could_cut: false,
+            could_split: false,
             seen: Seen::default(),
-            sums: Vec::new(),
+            trace_hashes: Vec::new(),
             deadlines: Vec::new(),
         };
         for (at, next) in script.iter().enumerate() {
-            if let Err((law, detail)) = play.make(next) {
+            if let Err((law, detail)) = play.execute(next) {
                 let script = script.iter().take(at + 1).map(|m| format!("{m:?}")).collect();
                 return Err(Box::new(Violation { law, detail, script }));
             }
@@ -90,38 +90,38 @@ impl<S: Subject> Play<S> {
         Ok(play)
     }
 
-    fn make(&mut self, next: &Move<S::Step>) -> Played<()> {
+    fn execute(&mut self, next: &Move<S::Step>) -> RunResult<()> {
         match next {
             Move::Wait(span) => self.wait(*span)?,
             Move::Step(step) => {
                 self.tick(self.now)?;
-                self.flow()?;
+                self.pump_io()?;
                 for event in self.world.perform(&mut self.machine, self.now, step) {
-                    self.happen(event)?;
-                    self.flow()?;
+                    self.apply_event(event)?;
+                    self.pump_io()?;
                 }
             }
         }
         self.deadlines.push(self.machine.deadline());
         self.sum.shown(&self.machine.deadline());
-        self.sums.push(self.sum);
+        self.trace_hashes.push(self.sum);
         Ok(())
     }
 
-    fn happen(&mut self, event: Event<S>) -> Played<()> {
+    fn apply_event(&mut self, event: Event<S>) -> RunResult<()> {
         match event {
             Event::Input(input) => self.feed(input),
             Event::Bytes(wire, bytes) => {
-                let coming = self.coming.entry(wire).or_default();
-                if coming.fin == Fin::Unsent {
-                    coming.bytes.extend_from_slice(&bytes);
+                let inbound = self.inbound.entry(wire).or_default();
+                if inbound.fin == Fin::Unsent {
+                    inbound.bytes.extend_from_slice(&bytes);
                 }
                 Ok(())
             }
             Event::Eof(wire) => {
-                let coming = self.coming.entry(wire).or_default();
-                if coming.fin == Fin::Unsent {
-                    coming.fin = Fin::Sent;
+                let inbound = self.inbound.entry(wire).or_default();
+                if inbound.fin == Fin::Unsent {
+                    inbound.fin = Fin::Sent;
                 }
                 Ok(())
             }
@@ -139,7 +139,7 @@ impl<S: Subject> Play<S> {
     }
 
     /// Performs reads and writes until no more bytes can move.
-    fn flow(&mut self) -> Played<()> {
+    fn pump_io(&mut self) -> RunResult<()> {
         loop {
             let read = self.read()?;
             for wire in self.world.wires() {
@@ -154,14 +154,14 @@ impl<S: Subject> Play<S> {
     }
 
     /// Delivers one chunk of pending data, or a FIN. Returns whether anything was delivered.
-    fn read(&mut self) -> Played<bool> {
-        let wires: Vec<S::Wire> = self.coming.keys().copied().collect();
+    fn read(&mut self) -> RunResult<bool> {
+        let wires: Vec<S::Wire> = self.inbound.keys().copied().collect();
         for wire in wires {
             let room = S::room(&self.machine, wire);
-            let Some(coming) = self.coming.get_mut(&wire) else { continue };
-            if coming.bytes.is_empty() {
-                if coming.fin == Fin::Sent {
-                    coming.fin = Fin::Told;
+            let Some(inbound) = self.inbound.get_mut(&wire) else { continue };
+            if inbound.bytes.is_empty() {
+                if inbound.fin == Fin::Sent {
+                    inbound.fin = Fin::Delivered;
                     self.feed(S::eof(wire))?;
                     return Ok(true);
                 }
@@ -170,20 +170,20 @@ impl<S: Subject> Play<S> {
             if room == 0 && !self.closed {
                 continue;
             }
-            self.could_cut |= coming.bytes.len() > 1;
-            let count = piece(&mut self.manner.cuts, coming.bytes.len());
-            let bytes = BytesMut::from(&coming.bytes.split_to(count)[..]);
+            self.could_split |= inbound.bytes.len() > 1;
+            let count = piece(&mut self.mode.chunk_rng, inbound.bytes.len());
+            let bytes = BytesMut::from(&inbound.bytes.split_to(count)[..]);
             // Hash the raw bytes, because formatting them is slow.
             self.sum.shown(&wire);
             self.sum.bytes(&bytes);
-            self.tell(S::received(wire, bytes))?;
+            self.deliver(S::received(wire, bytes))?;
             return Ok(true);
         }
         Ok(false)
     }
 
     /// Writes up to `most` bytes from the outbox, and reports them to the machine as sent.
-    fn write(&mut self, wire: S::Wire, most: usize) -> Played<()> {
+    fn write(&mut self, wire: S::Wire, most: usize) -> RunResult<()> {
         let mut left = most;
         loop {
             let Some(outbox) = S::outbox(&self.machine, wire) else { return Ok(()) };
@@ -195,8 +195,8 @@ impl<S: Subject> Play<S> {
             if count == 0 || self.closed {
                 return Ok(());
             }
-            self.could_cut |= count > 1;
-            let count = piece(&mut self.manner.cuts, count);
+            self.could_split |= count > 1;
+            let count = piece(&mut self.mode.chunk_rng, count);
             let mut taken = Vec::with_capacity(count);
             for part in outbox.pieces() {
                 let part = part.get(..count - taken.len()).unwrap_or(part);
@@ -209,7 +209,7 @@ impl<S: Subject> Play<S> {
         }
     }
 
-    fn wait(&mut self, span: Duration) -> Played<()> {
+    fn wait(&mut self, span: Duration) -> RunResult<()> {
         let until = self.now + span;
         for wake in 0..WAKES_MAX {
             self.eager = wake < EAGER || wake.is_multiple_of(EAGER);
@@ -218,7 +218,7 @@ impl<S: Subject> Play<S> {
             self.tick_between(next)?;
             self.now = next;
             self.tick(next)?;
-            self.flow()?;
+            self.pump_io()?;
             if due.is_none() {
                 self.eager = true;
                 return Ok(());
@@ -228,8 +228,8 @@ impl<S: Subject> Play<S> {
     }
 
     /// Adds random ticks before `next`, if this run uses extra ticks.
-    fn tick_between(&mut self, next: Instant) -> Played<()> {
-        let Some(dice) = self.manner.ticks.as_mut().filter(|_| self.eager) else { return Ok(()) };
+    fn tick_between(&mut self, next: Instant) -> RunResult<()> {
+        let Some(dice) = self.mode.tick_rng.as_mut().filter(|_| self.eager) else { return Ok(()) };
         let gap = next.as_nanos() - self.now.as_nanos();
         let mut early: Vec<u64> = (0..dice.below(4)).map(|_| dice.below(gap)).collect();
         early.sort_unstable();
@@ -239,7 +239,7 @@ impl<S: Subject> Play<S> {
         Ok(())
     }
 
-    fn tick(&mut self, now: Instant) -> Played<()> {
+    fn tick(&mut self, now: Instant) -> RunResult<()> {
         self.machine.tick(now);
         if let Some(due) = self.machine.deadline().filter(|due| *due <= now) {
             return Err((
@@ -248,7 +248,7 @@ impl<S: Subject> Play<S> {
             ));
         }
         self.drain()?;
-        if self.manner.ticks.is_some() && self.eager {
+        if self.mode.tick_rng.is_some() && self.eager {
             let earlier = self.earlier(now);
             self.machine.tick(earlier);
             self.machine.tick(now);
@@ -257,12 +257,12 @@ impl<S: Subject> Play<S> {
         Ok(())
     }
 
-    fn feed(&mut self, input: <S::Machine as Machine>::Input) -> Played<()> {
+    fn feed(&mut self, input: <S::Machine as Machine>::Input) -> RunResult<()> {
         S::sum_input(&input, &mut self.sum);
-        self.tell(input)
+        self.deliver(input)
     }
 
-    fn tell(&mut self, input: <S::Machine as Machine>::Input) -> Played<()> {
+    fn deliver(&mut self, input: <S::Machine as Machine>::Input) -> RunResult<()> {
         let now = self.earlier(self.now);
         self.machine.handle(now, input);
         self.drain()
@@ -270,7 +270,7 @@ impl<S: Subject> Play<S> {
 
     /// Returns `now`, or a slightly earlier time if this run steps the clock back.
     fn earlier(&mut self, now: Instant) -> Instant {
-        match &mut self.manner.ticks {
+        match &mut self.mode.tick_rng {
             Some(dice) => {
                 let back = *dice.pick(&[0, 1, 1_000_000_000]);
                 Instant::from_nanos(now.as_nanos() - dice.below(back + 1))
@@ -279,7 +279,7 @@ impl<S: Subject> Play<S> {
         }
     }
 
-    fn drain(&mut self) -> Played<()> {
+    fn drain(&mut self) -> RunResult<()> {
         let mut polls = 0;
         while let Some(action) = self.machine.poll() {
             S::sum_action(&action, &mut self.sum);
@@ -299,7 +299,7 @@ impl<S: Subject> Play<S> {
         }
         // Skip the bounds check in a run with extra ticks. That run either behaves like the plain
         // run, which was checked, or violates another law.
-        if self.manner.ticks.is_some() {
+        if self.mode.tick_rng.is_some() {
             return Ok(());
         }
         self.world.check(&self.machine).map_err(|detail| (Law::Bounds, detail))
@@ -307,7 +307,7 @@ impl<S: Subject> Play<S> {
 }
 
 /// Returns the size of the next chunk of `len` pending bytes.
-fn piece(cuts: &mut Option<Dice>, len: usize) -> usize {
-    let Some(dice) = cuts else { return len };
+fn piece(chunk_rng: &mut Option<Dice>, len: usize) -> usize {
+    let Some(dice) = chunk_rng else { return len };
     dice.piece(len)
 }

@@ -22,8 +22,8 @@ pub struct Sealed {
     gossip: Gossip,
     /// The encryption state of each simulated sender, including senders with a different key or
     /// cluster name.
-    seals: BTreeMap<(Boot, Stranger), Seal>,
-    openers: Openers,
+    seals: BTreeMap<(Boot, Sender), Seal>,
+    recipients: Recipients,
     /// The datagrams delivered so far, kept for replays.
     sent: Vec<Bytes>,
 }
@@ -31,26 +31,26 @@ pub struct Sealed {
 /// One step of a script: a gossip step, and how its datagram is encrypted.
 #[derive(Debug)]
 pub struct Step {
-    said: Said,
-    how: How,
+    inner: Said,
+    sealing: Sealing,
 }
 
 /// How a datagram is encrypted or corrupted before delivery.
 #[derive(Clone, Copy, Debug)]
-enum How {
+enum Sealing {
     For(Boot),
-    By(Stranger),
+    By(Sender),
     /// Flips bits in one byte of the encrypted datagram.
     Altered(usize, u8),
-    CutTo(usize),
+    Truncated(usize),
     Plain,
     /// Replays an earlier datagram instead of sending this one.
-    Again(usize),
+    Replay(usize),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Stranger {
-    No,
+enum Sender {
+    Member,
     OtherKey,
     OtherCluster,
 }
@@ -60,19 +60,19 @@ pub(super) fn ring() -> Ring {
     [Key::new([1; 32]), Key::new([2; 32])].into_iter().collect()
 }
 
-fn seal(boot: Boot, stranger: Stranger) -> Seal {
-    let (keys, cluster) = match stranger {
-        Stranger::No if boot.0.is_multiple_of(2) => ([2; 32], CLUSTER),
-        Stranger::No => ([1; 32], CLUSTER),
-        Stranger::OtherKey => ([3; 32], CLUSTER),
-        Stranger::OtherCluster => ([1; 32], "another"),
+fn seal(boot: Boot, sender: Sender) -> Seal {
+    let (keys, cluster) = match sender {
+        Sender::Member if boot.0.is_multiple_of(2) => ([2; 32], CLUSTER),
+        Sender::Member => ([1; 32], CLUSTER),
+        Sender::OtherKey => ([3; 32], CLUSTER),
+        Sender::OtherCluster => ([1; 32], "another"),
     };
     let ring: Ring = [Key::new(keys)].into_iter().collect();
     Seal::new(&ring, cluster, boot, &Seed::from_u64(boot.0)).expect("the ring has a key")
 }
 
 impl Sealed {
-    fn wrap(&mut self, plain: &BytesMut, how: How) -> Bytes {
+    fn wrap(&mut self, plain: &BytesMut, sealing: Sealing) -> Bytes {
         let (boot, inside) = match wire::open(plain) {
             Ok((Envelope { cluster, from }, _)) => {
                 let mut inside = BytesMut::new();
@@ -82,24 +82,24 @@ impl Sealed {
             }
             Err(_) => (Boot(2), plain.clone()),
         };
-        let mut by = |stranger, to| {
-            let seal = self.seals.entry((boot, stranger)).or_insert_with(|| seal(boot, stranger));
+        let mut by = |sender, to| {
+            let seal = self.seals.entry((boot, sender)).or_insert_with(|| seal(boot, sender));
             seal.seal(to, &inside)
         };
-        let bytes = match how {
-            How::For(to) => by(Stranger::No, to),
-            How::By(stranger) => by(stranger, ME),
-            How::Altered(at, change) => {
-                let mut bytes = by(Stranger::No, ME).to_vec();
+        let bytes = match sealing {
+            Sealing::For(to) => by(Sender::Member, to),
+            Sealing::By(sender) => by(sender, ME),
+            Sealing::Altered(at, change) => {
+                let mut bytes = by(Sender::Member, ME).to_vec();
                 let at = at % bytes.len();
                 bytes[at] ^= change.max(1);
                 bytes.into()
             }
-            How::CutTo(length) => by(Stranger::No, ME).slice(..length.min(inside.len())),
-            How::Plain => plain.clone().freeze(),
-            How::Again(which) => match which.checked_rem(self.sent.len()) {
+            Sealing::Truncated(length) => by(Sender::Member, ME).slice(..length.min(inside.len())),
+            Sealing::Plain => plain.clone().freeze(),
+            Sealing::Replay(which) => match which.checked_rem(self.sent.len()) {
                 Some(at) => return self.sent[at].clone(),
-                None => by(Stranger::No, ME),
+                None => by(Sender::Member, ME),
             },
         };
         self.sent.push(bytes.clone());
@@ -108,13 +108,13 @@ impl Sealed {
 }
 
 /// Decrypts the node's datagrams by trying each simulated peer as the recipient.
-struct Openers {
+struct Recipients {
     seals: Vec<Seal>,
     /// The recipient of the last datagram to each address, which is tried first.
     last: BTreeMap<SocketAddr, usize>,
 }
 
-impl Openers {
+impl Recipients {
     fn new() -> Self {
         let seal = |boot| Seal::new(&ring(), CLUSTER, Boot(boot), &Seed::from_u64(9));
         let seals = BOOTS.map(|boot| seal(boot).expect("the ring has keys")).into();
@@ -162,31 +162,36 @@ impl Subject for Sealed {
     fn new(choices: &mut Choices, now: Instant) -> (Self, Machine) {
         let (gossip, machine) = Gossip::with_keys(choices, now, ring());
         (
-            Self { gossip, seals: BTreeMap::new(), openers: Openers::new(), sent: Vec::new() },
+            Self {
+                gossip,
+                seals: BTreeMap::new(),
+                recipients: Recipients::new(),
+                sent: Vec::new(),
+            },
             machine,
         )
     }
 
     fn draw(choices: &mut Choices) -> Step {
-        let how = match choices.below(24) {
-            0..=11 => How::For(ME),
-            12..=14 => How::For(Boot(0)),
-            15 => How::For(Boot(3)),
-            16 => How::By(Stranger::OtherKey),
-            17 => How::By(Stranger::OtherCluster),
-            18 => How::Altered(choices.below(256), choices.byte()),
-            19 => How::CutTo(choices.below(64)),
-            20 => How::Plain,
-            _ => How::Again(choices.below(16)),
+        let sealing = match choices.below(24) {
+            0..=11 => Sealing::For(ME),
+            12..=14 => Sealing::For(Boot(0)),
+            15 => Sealing::For(Boot(3)),
+            16 => Sealing::By(Sender::OtherKey),
+            17 => Sealing::By(Sender::OtherCluster),
+            18 => Sealing::Altered(choices.below(256), choices.byte()),
+            19 => Sealing::Truncated(choices.below(64)),
+            20 => Sealing::Plain,
+            _ => Sealing::Replay(choices.below(16)),
         };
-        Step { said: Gossip::draw(choices), how }
+        Step { inner: Gossip::draw(choices), sealing }
     }
 
     fn perform(&mut self, machine: &mut Machine, now: Instant, step: &Step) -> Vec<Event<Self>> {
-        let events = self.gossip.perform(machine, now, &step.said);
+        let events = self.gossip.perform(machine, now, &step.inner);
         let inputs = events.into_iter().map(|event| match event {
             Event::Input(Input::Datagram { from, bytes }) => {
-                let bytes = BytesMut::from(&self.wrap(&bytes, step.how)[..]);
+                let bytes = BytesMut::from(&self.wrap(&bytes, step.sealing)[..]);
                 Event::Input(Input::Datagram { from, bytes })
             }
             Event::Input(input) => Event::Input(input),
@@ -203,7 +208,7 @@ impl Subject for Sealed {
             return self.gossip.observe(action, seen);
         };
         seen.packet("sealed", &to, &bytes);
-        if let Some(bytes) = self.openers.open(to, &bytes) {
+        if let Some(bytes) = self.recipients.open(to, &bytes) {
             self.gossip.observe(Action::Datagram { to, bytes }, seen);
         }
     }

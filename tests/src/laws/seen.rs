@@ -75,7 +75,7 @@ impl Seen {
         let lanes = self.lanes.keys().chain(other.lanes.keys());
         lanes.into_iter().find_map(|lane| {
             let [mine, yours] = [self, other].map(|s| s.lanes.get(lane).map_or(&[][..], |l| l));
-            let at = super::differing(mine, yours)?;
+            let at = super::first_difference(mine, yours)?;
             let show = |list: &[Entry]| list.get(at).map_or("nothing".to_owned(), Entry::show);
             let before = at.checked_sub(1).map_or("the start".to_owned(), |at| mine[at].show());
             let (mine, yours) = (show(mine), show(yours));

@@ -18,7 +18,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Tunnel {
     limits: Arc<Limits>,
-    mine: Ledger,
+    local: CallTable,
     peer: Peer,
 }
 
@@ -66,7 +66,7 @@ pub enum Act {
 
 /// The state of the calls on one end of a tunnel, as tracked by its caller.
 #[derive(Default, Debug)]
-pub(super) struct Ledger {
+pub(super) struct CallTable {
     calls: BTreeMap<StreamId, Call>,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct Call {
     pub(super) out: Out,
     pub(super) credit: usize,
     /// The number of bytes received but not yet consumed.
-    pub(super) owed: usize,
+    pub(super) unconsumed: usize,
     pub(super) sent: u64,
 }
 
@@ -90,13 +90,13 @@ pub(super) enum Out {
 #[derive(Debug)]
 pub(super) struct Peer {
     tunnel: Machine<u32>,
-    ledger: Ledger,
-    pub(super) heard: Vec<u8>,
+    table: CallTable,
+    pub(super) inbox: Vec<u8>,
     /// The peer's actions since they were last collected.
     pub(super) actions: Vec<Action<u32>>,
 }
 
-impl Ledger {
+impl CallTable {
     /// Converts `act` to an input for the tunnel, or returns `None` if it is not allowed now.
     fn input(&mut self, tunnel: &Machine<u32>, act: &Act) -> Option<rpc::Input<u32>> {
         let which = match *act {
@@ -122,7 +122,7 @@ impl Ledger {
     fn open(&mut self, tunnel: &Machine<u32>, end: bool) -> rpc::Input<u32> {
         let stream = tunnel.next_stream();
         let out = if end { Out::Ended } else { Out::Body };
-        self.calls.insert(stream, Call { out, credit: 0, owed: 0, sent: 0 });
+        self.calls.insert(stream, Call { out, credit: 0, unconsumed: 0, sent: 0 });
         let mut fields = fields();
         fields.push(b"x-pico-endpoint", b"a");
         let head = RequestHead::new(Method::POST, b"/call", fields);
@@ -130,17 +130,17 @@ impl Ledger {
         rpc::Input::Open { stream, tag, head, end }
     }
 
-    fn learn(&mut self, action: &rpc::Action<u32>) {
+    fn track(&mut self, action: &rpc::Action<u32>) {
         match action {
             rpc::Action::Opened { stream, .. } => {
-                let call = Call { out: Out::Head, credit: 0, owed: 0, sent: 0 };
+                let call = Call { out: Out::Head, credit: 0, unconsumed: 0, sent: 0 };
                 self.calls.insert(*stream, call);
             }
             rpc::Action::Said { stream, word, .. } => {
                 let Some(call) = self.calls.get_mut(stream) else { return };
                 match word {
                     Word::Credit(count) => call.credit += count,
-                    Word::Data { bytes, .. } => call.owed += bytes.len(),
+                    Word::Data { bytes, .. } => call.unconsumed += bytes.len(),
                     Word::Reset(_) => drop(self.calls.remove(stream)),
                     Word::Request { .. } | Word::Response { .. } | Word::Trailers(_) => {}
                 }
@@ -187,8 +187,8 @@ impl Call {
             }
             Act::Reset(_) => Some(Word::Reset(Reset { reason: Reason::Canceled, started: true })),
             Act::Take(_, most) => {
-                let count = most.min(self.owed);
-                self.owed -= count;
+                let count = most.min(self.unconsumed);
+                self.unconsumed -= count;
                 (count > 0).then_some(Word::Credit(count))
             }
             Act::Open(_)
@@ -206,19 +206,19 @@ impl Peer {
     pub(super) fn new(now: Instant, role: Role, limits: &Arc<Limits>) -> Self {
         let (me, seed) = (Identity::default(), Seed::from_u64(7));
         let tunnel = Machine::new(now, role, &me, &seed, Arc::clone(limits), Outbox::new());
-        Self { tunnel, ledger: Ledger::default(), heard: Vec::new(), actions: Vec::new() }
+        Self { tunnel, table: CallTable::default(), inbox: Vec::new(), actions: Vec::new() }
     }
 
     /// Delivers pending bytes to the peer, performs `act`, and returns the bytes that the peer
     /// sends.
     pub(super) fn turn(&mut self, now: Instant, act: Option<&Act>) -> Vec<u8> {
         self.tunnel.tick(now);
-        let heard = std::mem::take(&mut self.heard);
-        if !heard.is_empty() {
-            self.tunnel.handle(now, Input::Received(BytesMut::from(&heard[..])));
+        let inbox = std::mem::take(&mut self.inbox);
+        if !inbox.is_empty() {
+            self.tunnel.handle(now, Input::Received(BytesMut::from(&inbox[..])));
         }
         self.drain();
-        let input = act.and_then(|act| self.ledger.input(&self.tunnel, act));
+        let input = act.and_then(|act| self.table.input(&self.tunnel, act));
         if let Some(input) = input {
             self.tunnel.handle(now, Input::Rpc(input));
         }
@@ -236,7 +236,7 @@ impl Peer {
     fn drain(&mut self) {
         while let Some(action) = self.tunnel.poll() {
             if let Action::Rpc(action) = &action {
-                self.ledger.learn(action);
+                self.table.track(action);
             }
             self.actions.push(action);
         }
@@ -266,8 +266,8 @@ impl Subject for Tunnel {
             Machine::new(now, role, &me, &seed, Arc::clone(&limits), Outbox::new())
         });
         let peer =
-            Peer { tunnel, ledger: Ledger::default(), heard: Vec::new(), actions: Vec::new() };
-        (Self { limits, mine: Ledger::default(), peer }, machine)
+            Peer { tunnel, table: CallTable::default(), inbox: Vec::new(), actions: Vec::new() };
+        (Self { limits, local: CallTable::default(), peer }, machine)
     }
 
     fn draw(choices: &mut Choices) -> Step {
@@ -294,7 +294,7 @@ impl Subject for Tunnel {
         match step {
             Step::Theirs(_) => {}
             Step::Mine(act) => {
-                let input = self.mine.input(machine, act);
+                let input = self.local.input(machine, act);
                 events.splice(0..0, input.map(|input| Event::Input(Input::Rpc(input))));
             }
             Step::Noise(bytes) => events.push(Event::Bytes((), bytes.clone())),
@@ -307,19 +307,19 @@ impl Subject for Tunnel {
     }
 
     fn observe(&mut self, action: Action<u32>, seen: &mut Seen) {
-        show("mine", &action, seen);
+        record("mine", &action, seen);
         if let Action::Rpc(action) = &action {
-            self.mine.learn(action);
+            self.local.track(action);
         }
     }
 
     fn wrote(&mut self, _wire: (), bytes: &[u8], _seen: &mut Seen) {
-        self.peer.heard.extend_from_slice(bytes);
+        self.peer.inbox.extend_from_slice(bytes);
     }
 
     fn drained(&mut self, _machine: &mut Self::Machine, _now: Instant, seen: &mut Seen) {
         for action in self.peer.actions.drain(..) {
-            show("peer", &action, seen);
+            record("peer", &action, seen);
         }
     }
 
@@ -416,7 +416,7 @@ pub(crate) fn sum_word(stream: StreamId, word: &Word, sum: &mut Hash) {
 }
 
 /// Records an action. Each call has one lane for its stream events and one for its credit.
-fn show(who: &str, action: &Action<u32>, seen: &mut Seen) {
+fn record(who: &str, action: &Action<u32>, seen: &mut Seen) {
     if let Action::Rpc(rpc::Action::Said { stream, word, tag }) = action {
         let lane = format!("{who} {stream:?}");
         match word {

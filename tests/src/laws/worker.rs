@@ -2,9 +2,9 @@
 //! worker, and the worker connects to that node. It also receives messages from a second worker and
 //! from its own node.
 
-use super::greet::{agreed, handshake};
-use super::hosted::{WINDOW_MAX, pick_with_shortcuts, turns, waits};
-use super::operator::{self, QUESTIONS, agree};
+use super::greet::{handshake, upgrade_response};
+use super::hosted::{WINDOW_MAX, check_outboxes, pick_with_shortcuts, run_peers};
+use super::operator::{self, STATUS_REQUESTS, check_metrics};
 use super::tunnel::{self, Act, Call, Out};
 use super::wires::wires_of_host;
 use super::{Event, Seen, Subject};
@@ -44,7 +44,7 @@ pub struct Worker {
     ids: ConnIds,
     conns: Vec<Conn>,
     /// The connection ID of a tunnel that the other worker holds.
-    elsewhere: ConnId,
+    other_tunnel: ConnId,
     /// The number of calls and queries that the other worker has made.
     serial: u64,
     /// The calls between the two workers. A call from the other worker includes its target tunnel.
@@ -52,12 +52,12 @@ pub struct Worker {
     routes: Routes,
     sought: Vec<PendingCall>,
     /// Tokens that are waiting for verification.
-    shown: Vec<(Port, Token)>,
+    unverified: Vec<(Port, Token)>,
     /// The status queries that the worker has sent on behalf of operators.
-    asked: Vec<Inquiry>,
+    inquiries: Vec<Inquiry>,
     /// Whether a client has sent a FIN. The worker sees the half-close only after reading the
     /// preceding bytes, so from then on the delivery of a body depends on chunking.
-    halved: bool,
+    half_closed: bool,
     /// Whether the other node has a link on which it can make calls. Its credit depends on
     /// chunking, and so do the completion times of its calls, which affect load balancing.
     linked: bool,
@@ -72,7 +72,7 @@ struct Conn {
     /// For an outgoing connection, the instance ID of the node that accepted it.
     dialed: Option<Boot>,
     /// Whether the connection is still open in the driver.
-    held: bool,
+    open: bool,
     /// The bytes that the worker wrote before the upgrade. After the upgrade, `agent` is the remote
     /// end of the tunnel.
     head: Vec<u8>,
@@ -90,16 +90,16 @@ impl Worker {
     }
 
     fn conn(&mut self, which: usize) -> Option<&mut Conn> {
-        let held = self.conns.iter_mut().filter(|conn| conn.held);
-        let mut held: Vec<&mut Conn> = held.collect();
-        let at = which.checked_rem(held.len())?;
-        Some(held.swap_remove(at))
+        let open = self.conns.iter_mut().filter(|conn| conn.open);
+        let mut open: Vec<&mut Conn> = open.collect();
+        let at = which.checked_rem(open.len())?;
+        Some(open.swap_remove(at))
     }
 
     /// Runs every simulated agent, and makes the `chosen` agent perform an operation.
-    fn agents(&mut self, now: Instant, chosen: Option<(usize, &Act)>) -> Vec<Event<Self>> {
+    fn run_agents(&mut self, now: Instant, chosen: Option<(usize, &Act)>) -> Vec<Event<Self>> {
         let agents = self.conns.iter_mut().filter_map(|c| Some((c.id, c.agent.as_mut()?)));
-        let mut turns = turns(agents, now, chosen);
+        let mut turns = run_peers(agents, now, chosen);
         for (id, bytes) in &mut turns {
             let conn = self.conns.iter_mut().find(|conn| conn.id == *id);
             let reply = conn.map(|conn| std::mem::take(&mut conn.reply)).unwrap_or_default();
@@ -110,11 +110,11 @@ impl Worker {
 
     /// Sends a status request to the port that serves it, or opens a connection to that port if
     /// there is none.
-    fn question(&mut self, which: usize, what: usize) -> Event<Self> {
-        let bytes = QUESTIONS[what];
+    fn status_request(&mut self, which: usize, what: usize) -> Event<Self> {
+        let bytes = STATUS_REQUESTS[what];
         let port = if what < 8 { Port::Admin } else { Port::Gossip };
-        let held = self.conns.iter().filter(|conn| conn.held && conn.port == port);
-        let ids: Vec<ConnId> = held.map(|conn| conn.id).collect();
+        let open = self.conns.iter().filter(|conn| conn.open && conn.port == port);
+        let ids: Vec<ConnId> = open.map(|conn| conn.id).collect();
         match which.checked_rem(ids.len()) {
             Some(at) => Event::Bytes(ids[at], bytes.to_vec()),
             None => self.accept(port),
@@ -135,7 +135,7 @@ impl Worker {
         Event::Input(Input::Letter(letter))
     }
 
-    fn say(&mut self, which: usize, act: &Act) -> Option<Event<Self>> {
+    fn send_event(&mut self, which: usize, act: &Act) -> Option<Event<Self>> {
         let at = which.checked_rem(self.calls.len())?;
         let (id, (to, call)) = self.calls.iter_mut().nth(at)?;
         let word = call.word(act, id.serial)?;
@@ -152,20 +152,20 @@ impl Worker {
     fn call(&mut self, which: usize, end: bool) -> Option<Event<Self>> {
         let to = self.conn(which).filter(|conn| conn.port == Port::Upstream)?.id;
         self.serial += 1;
-        let call = CallId { worker: OTHER, conn: self.elsewhere, serial: self.serial };
+        let call = CallId { worker: OTHER, conn: self.other_tunnel, serial: self.serial };
         let out = if end { Out::Ended } else { Out::Body };
-        self.calls.insert(call, (Some(to), Call { out, credit: 0, owed: 0, sent: 0 }));
+        self.calls.insert(call, (Some(to), Call { out, credit: 0, unconsumed: 0, sent: 0 }));
         let head = RequestHead::new(Method::POST, b"/call", Fields::new());
         Some(Self::letter(Letter::Ask { to, call, word: Word::Request { head, end } }))
     }
 
-    fn letter_from(&mut self, letter: Letter, seen: &mut Seen) {
+    fn on_message(&mut self, letter: Letter, seen: &mut Seen) {
         if let Letter::Ask { call, word, .. } | Letter::Answer { call, word } = &letter {
-            self.heard(*call, word);
+            self.track_event(*call, word);
         }
         if let Letter::Ask { call, word: Word::Data { bytes, end }, .. }
         | Letter::Answer { call, word: Word::Data { bytes, end } } = &letter
-            && !self.halved
+            && !self.half_closed
             && !self.linked
         {
             seen.bytes(&format!("call {call:?}"), "data", bytes);
@@ -174,9 +174,9 @@ impl Worker {
         seen.exact(&letter);
         match letter {
             Letter::Seek(sought) => self.sought.push(*sought),
-            Letter::Inquire(inquiry) => self.asked.push(*inquiry),
+            Letter::Inquire(inquiry) => self.inquiries.push(*inquiry),
             Letter::Changed(change) => self.routes.apply(&change),
-            Letter::Verify { port, token, .. } => self.shown.push((port, token)),
+            Letter::Verify { port, token, .. } => self.unverified.push((port, token)),
             Letter::Ask { .. }
             | Letter::Relay { .. }
             | Letter::Answer { .. }
@@ -214,15 +214,15 @@ impl Worker {
     }
 
     /// Updates the call's state for a stream event that the worker sends to the other worker.
-    fn heard(&mut self, id: CallId, word: &Word) {
+    fn track_event(&mut self, id: CallId, word: &Word) {
         if matches!(word, Word::Request { .. }) {
-            let call = Call { out: Out::Head, credit: 0, owed: 64 * 1024, sent: 0 };
+            let call = Call { out: Out::Head, credit: 0, unconsumed: 64 * 1024, sent: 0 };
             self.calls.insert(id, (None, call));
         }
         let Some((_, call)) = self.calls.get_mut(&id) else { return };
         match word {
             Word::Credit(count) => call.credit = call.credit.saturating_add(*count),
-            Word::Data { bytes, .. } => call.owed += bytes.len(),
+            Word::Data { bytes, .. } => call.unconsumed += bytes.len(),
             Word::Reset(_) => drop(self.calls.remove(&id)),
             Word::Request { .. } | Word::Response { .. } | Word::Trailers(_) => {}
         }
@@ -262,21 +262,21 @@ impl Subject for Worker {
         let settings =
             Arc::new(Settings { write, shortcut_requests: shortcuts.into(), ..settings });
         let machine = Machine::new(now, ME, Arc::clone(&settings), &Seed::from_u64(3));
-        let elsewhere = ConnIds::new(Side::Accepted).issue();
+        let other_tunnel = ConnIds::new(Side::Accepted).issue();
         let world = Self {
             settings,
             ids: ConnIds::new(Side::Accepted),
             conns: Vec::new(),
-            elsewhere,
+            other_tunnel,
             linked: false,
             dialing: Vec::new(),
             serial: 0,
             calls: BTreeMap::new(),
             routes: Routes::new(),
             sought: Vec::new(),
-            shown: Vec::new(),
-            asked: Vec::new(),
-            halved: false,
+            unverified: Vec::new(),
+            inquiries: Vec::new(),
+            half_closed: false,
         };
         (world, machine)
     }
@@ -287,7 +287,7 @@ impl Subject for Worker {
 
     fn perform(&mut self, _machine: &mut Machine, now: Instant, step: &Step) -> Vec<Event<Self>> {
         let chosen = if let Step::Agent(at, act) = step { Some((*at, act)) } else { None };
-        let mut events = self.agents(now, chosen);
+        let mut events = self.run_agents(now, chosen);
         let event = match step {
             Step::Agent(..) => None,
             Step::Accept(port) => Some(self.accept(*port)),
@@ -303,19 +303,19 @@ impl Subject for Worker {
             }
             Step::Bytes(at, bytes) => self.conn(*at).map(|c| Event::Bytes(c.id, bytes.clone())),
             Step::Eof(at) => {
-                self.halved = true;
+                self.half_closed = true;
                 self.conn(*at).map(|c| Event::Eof(c.id))
             }
             Step::Lost(at) => self.conn(*at).map(|conn| {
-                conn.held = false;
+                conn.open = false;
                 Event::Input(Input::Lost { conn: conn.id, fault: Fault::Reset })
             }),
             Step::Stall(at, on) => {
-                let client = self.conn(*at).filter(|conn| conn.is_clients());
+                let client = self.conn(*at).filter(|conn| conn.is_client());
                 client.map(|conn| Event::Stall(conn.id, *on))
             }
             Step::Take(at, count) => {
-                let client = self.conn(*at).filter(|conn| conn.is_clients());
+                let client = self.conn(*at).filter(|conn| conn.is_client());
                 client.map(|conn| Event::Take(conn.id, *count))
             }
             Step::Routes(other, node) => {
@@ -326,7 +326,7 @@ impl Subject for Worker {
                     routes.apply(&put);
                 }
                 if *other {
-                    let place = Place::Tunnel { worker: OTHER, conn: self.elsewhere };
+                    let place = Place::Tunnel { worker: OTHER, conn: self.other_tunnel };
                     routes.apply(&Change::Put("a".parse().expect("a valid name"), serving(place)));
                 }
                 Some(Self::letter(Letter::Routes(Arc::new(routes))))
@@ -334,22 +334,22 @@ impl Subject for Worker {
             Step::Sought => {
                 self.sought.pop().map(|sought| Self::letter(Letter::Sought(Box::new(sought))))
             }
-            Step::Verified(valid) => (!self.shown.is_empty()).then(|| {
-                let (port, token) = self.shown.remove(0);
+            Step::Verified(valid) => (!self.unverified.is_empty()).then(|| {
+                let (port, token) = self.unverified.remove(0);
                 let found =
                     if *valid { Ok(Arc::new(grant())) } else { Err(Reason::Unauthenticated) };
                 Self::letter(Letter::Verified { port, token, found })
             }),
             Step::Call(at, end) => self.call(*at, *end),
-            Step::Say(at, act) => self.say(*at, act),
-            Step::Question(at, what) => Some(self.question(*at, *what)),
+            Step::Say(at, act) => self.send_event(*at, act),
+            Step::Question(at, what) => Some(self.status_request(*at, *what)),
             Step::Inquire(which) => {
                 self.serial += 1;
-                Some(Self::letter(operator::asks(*which, self.serial, OTHER)))
+                Some(Self::letter(operator::inquiry(*which, self.serial, OTHER)))
             }
             Step::Report(at, said) => at
-                .checked_rem(self.asked.len())
-                .map(|at| Self::letter(operator::said(&self.asked[at], *said, OTHER, NODE))),
+                .checked_rem(self.inquiries.len())
+                .map(|at| Self::letter(operator::reply(&self.inquiries[at], *said, OTHER, NODE))),
             Step::Node(said) => Some(Self::letter(match said {
                 Said::Ready(ready) => Letter::Ready(*ready),
                 Said::Shed(count) => Letter::Shed(*count),
@@ -374,11 +374,11 @@ impl Subject for Worker {
         match action {
             Action::Letter { to, letter } => {
                 assert_ne!(to, Address::Worker(ME), "a worker sent a message to itself");
-                self.letter_from(letter, seen);
+                self.on_message(letter, seen);
             }
             Action::Close(id) => {
                 seen.exact(&action);
-                self.conns.iter_mut().filter(|conn| conn.id == id).for_each(|c| c.held = false);
+                self.conns.iter_mut().filter(|conn| conn.id == id).for_each(|c| c.open = false);
                 self.dialing.retain(|conn| *conn != id);
             }
             Action::Dial { conn, to, .. } => {
@@ -402,7 +402,7 @@ impl Subject for Worker {
         seen.exact_bytes(&wire, bytes);
         let Some(conn) = self.conns.iter_mut().find(|conn| conn.id == wire) else { return };
         if let Some(agent) = &mut conn.agent {
-            agent.heard.extend_from_slice(bytes);
+            agent.inbox.extend_from_slice(bytes);
         } else if conn.port != Port::Admin {
             conn.head.extend_from_slice(bytes);
         }
@@ -419,9 +419,10 @@ impl Subject for Worker {
             };
             if let Some(end) = end.filter(agrees) {
                 self.linked |= conn.port == Port::Gossip && conn.dialed.is_none();
-                conn.reply = conn.dialed.map(|node| agreed(&conn.head, node)).unwrap_or_default();
+                conn.reply =
+                    conn.dialed.map(|node| upgrade_response(&conn.head, node)).unwrap_or_default();
                 let mut agent = tunnel::Peer::new(now, role, &self.settings.limits);
-                agent.heard = std::mem::take(&mut conn.head).split_off(end + 4);
+                agent.inbox = std::mem::take(&mut conn.head).split_off(end + 4);
                 conn.agent = Some(agent);
             }
             conn.agent.iter_mut().for_each(|agent| agent.actions.clear());
@@ -431,12 +432,12 @@ impl Subject for Worker {
     wires_of_host!();
 
     fn wires(&self) -> Vec<ConnId> {
-        self.conns.iter().filter(|conn| conn.held).map(|conn| conn.id).collect()
+        self.conns.iter().filter(|conn| conn.open).map(|conn| conn.id).collect()
     }
 
     fn check(&self, machine: &Machine) -> Result<(), String> {
         let limits = &self.settings.limits;
-        waits(machine, self.conns.iter().map(|conn| conn.id), limits)?;
+        check_outboxes(machine, self.conns.iter().map(|conn| conn.id), limits)?;
         let (calls, clients) = (machine.calls(), self.conns.len() as u64);
         let relayed = machine.relayed();
         if calls > clients + relayed.under_way {
@@ -447,18 +448,18 @@ impl Subject for Worker {
                 return Err(format!("the request counts do not add up: {counts:?}"));
             }
         }
-        agree(machine)
+        check_metrics(machine)
     }
 }
 
 impl Conn {
     const fn new(id: ConnId, port: Port, dialed: Option<Boot>) -> Self {
         let head = Vec::new();
-        Self { id, port, dialed, held: true, head, agent: None, reply: Vec::new() }
+        Self { id, port, dialed, open: true, head, agent: None, reply: Vec::new() }
     }
 
     /// Returns whether this is a client's or operator's connection that has not become a tunnel.
-    fn is_clients(&self) -> bool {
+    fn is_client(&self) -> bool {
         matches!(self.port, Port::Proxy | Port::Redirect | Port::Admin) && self.agent.is_none()
     }
 }

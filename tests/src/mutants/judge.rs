@@ -61,15 +61,15 @@ impl Judges {
         let mut wrong = Vec::new();
         for tests in tests {
             let tried = self.try_tests(tests)?;
-            let none = matches!(tried, Tried::Ended(Ended::Well(0)));
+            let none = matches!(tried, Tried::Ended(Ended::Passed(0)));
             wrong.extend(none.then(|| format!("{} matches no test", tests.0)));
-            wrong.extend(tried.objection(&tests.0));
+            wrong.extend(tried.baseline_error(&tests.0));
         }
         // All seed ranges start at 0, so the longest range of each kind covers the others.
         for calm in [true, false] {
             let most = seeds.iter().filter(|s| s.calm == calm).max_by_key(|s| s.count);
             if let Some(most) = most {
-                wrong.extend(self.try_seeds(*most)?.objection(swept(*most)));
+                wrong.extend(self.try_seeds(*most)?.baseline_error(seeds_label(*most)));
             }
         }
         Ok(wrong)
@@ -96,7 +96,7 @@ impl Judges {
                 }
                 Ok(Verdict::Survived)
             }
-            Killers::Seeds(seeds) => Ok(self.try_seeds(*seeds)?.verdict(swept(*seeds))),
+            Killers::Seeds(seeds) => Ok(self.try_seeds(*seeds)?.verdict(seeds_label(*seeds))),
         }
     }
 
@@ -156,17 +156,17 @@ impl Tried {
     fn verdict(self, name: &str) -> Verdict {
         match self {
             Self::Broken(why) => Verdict::Invalid(why),
-            Self::Ended(Ended::Well(_)) => Verdict::Survived,
+            Self::Ended(Ended::Passed(_)) => Verdict::Survived,
             Self::Ended(Ended::Failed(by)) => Verdict::Killed(format!("{name}: {by}")),
             Self::Ended(Ended::Hung) => Verdict::Hung(name.into()),
         }
     }
 
     /// Describes the problem if this baseline run did not pass.
-    fn objection(self, name: &str) -> Option<String> {
+    fn baseline_error(self, name: &str) -> Option<String> {
         match self {
             Self::Broken(why) => Some(format!("{name} does not compile: {why}")),
-            Self::Ended(Ended::Well(_)) => None,
+            Self::Ended(Ended::Passed(_)) => None,
             Self::Ended(Ended::Failed(by)) => Some(format!("{name} fails without mutants: {by}")),
             Self::Ended(Ended::Hung) => {
                 Some(format!("{name} times out without mutants; raise --limit"))
@@ -175,7 +175,7 @@ impl Tried {
     }
 }
 
-fn swept(seeds: Seeds) -> &'static str {
+fn seeds_label(seeds: Seeds) -> &'static str {
     if seeds.calm { "calm seeds" } else { "seeds" }
 }
 

@@ -29,7 +29,7 @@ pub(super) enum Built {
 #[derive(Debug)]
 pub(super) enum Ended {
     /// The run succeeded, with this many passed tests.
-    Well(usize),
+    Passed(usize),
     /// The run failed. Holds a summary of the failed tests, or the first line of output.
     Failed(String),
     /// The run exceeded its time limit.
@@ -59,7 +59,7 @@ pub(super) fn run_tests(
     tests: &Tests,
     limits: Limits,
 ) -> io::Result<Ended> {
-    let mut command = bounded(built);
+    let mut command = with_memory_limit(built);
     command
         .arg(tests.parts().1)
         .current_dir(tree.sources().join("tests/tests"))
@@ -71,7 +71,7 @@ pub(super) fn run_tests(
 
 /// Runs the simulator binary `built` on `seeds`.
 pub(super) fn run_seeds(built: PathBuf, seeds: Seeds, limits: Limits) -> io::Result<Ended> {
-    let mut command = bounded(built);
+    let mut command = with_memory_limit(built);
     command.args(swarm(seeds));
     run(command, limits.run)
 }
@@ -114,7 +114,7 @@ fn executable(line: &str, name: &str) -> Option<PathBuf> {
 
 /// Returns a command that runs `program` with 8 GiB of address space, because a mutant may allocate
 /// without bound.
-fn bounded(program: PathBuf) -> Command {
+fn with_memory_limit(program: PathBuf) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", "ulimit -v 8388608; exec \"$0\" \"$@\""]).arg(program);
     command
@@ -124,19 +124,20 @@ fn bounded(program: PathBuf) -> Command {
 fn run(mut command: Command, limit: Duration) -> io::Result<Ended> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn()?;
-    let (said, errors) = (listen(child.stdout.take()), listen(child.stderr.take()));
+    let (stdout, errors) =
+        (read_in_background(child.stdout.take()), read_in_background(child.stderr.take()));
     // Standard output closes when the process exits, so this waits for the exit with a timeout.
-    let Ok(said) = said.recv_timeout(limit) else {
+    let Ok(stdout) = stdout.recv_timeout(limit) else {
         end(&mut child)?;
         return Ok(Ended::Hung);
     };
     let status = child.wait()?;
     let errors = errors.recv().unwrap_or_default();
     if status.success() {
-        return Ok(Ended::Well(passed(&said).len()));
+        return Ok(Ended::Passed(passed(&stdout).len()));
     }
-    let failed = failed(&said);
-    let words = || said.lines().chain(errors.lines()).find(|line| !line.trim().is_empty());
+    let failed = failed(&stdout);
+    let words = || stdout.lines().chain(errors.lines()).find(|line| !line.trim().is_empty());
     Ok(Ended::Failed(match &failed[..] {
         [] => format!("{status}: {}", words().unwrap_or_default()),
         [one] => one.clone(),
@@ -150,30 +151,30 @@ fn end(child: &mut Child) -> io::Result<()> {
 }
 
 /// Reads `from` to its end on a background thread.
-fn listen(from: Option<impl Read + Send + 'static>) -> mpsc::Receiver<String> {
-    let (tell, told) = mpsc::channel();
+fn read_in_background(from: Option<impl Read + Send + 'static>) -> mpsc::Receiver<String> {
+    let (sender, told) = mpsc::channel();
     thread::spawn(move || {
         let mut bytes = Vec::new();
         if let Some(mut from) = from {
             from.read_to_end(&mut bytes).ok();
         }
-        tell.send(String::from_utf8_lossy(&bytes).into_owned()).ok();
+        sender.send(String::from_utf8_lossy(&bytes).into_owned()).ok();
     });
     told
 }
 
-fn passed(said: &str) -> Vec<String> {
-    ended(said, " ... ok")
+fn passed(stdout: &str) -> Vec<String> {
+    ended(stdout, " ... ok")
 }
 
-fn failed(said: &str) -> Vec<String> {
-    ended(said, " ... FAILED")
+fn failed(stdout: &str) -> Vec<String> {
+    ended(stdout, " ... FAILED")
 }
 
 /// Returns the names of the tests whose result lines end with `how`.
-fn ended(said: &str, how: &str) -> Vec<String> {
+fn ended(stdout: &str, how: &str) -> Vec<String> {
     let name = |line: &str| Some(line.strip_prefix("test ")?.strip_suffix(how)?.to_owned());
-    said.lines().filter_map(name).collect()
+    stdout.lines().filter_map(name).collect()
 }
 
 /// Cargo settings that disable optimization. Every mutant needs a rebuild, so build time matters
@@ -189,9 +190,9 @@ mod tests {
 
     #[test]
     fn the_names_of_the_tests_that_failed_are_told() {
-        let said = "running 3 tests\ntest a ... ok\ntest b::c ... FAILED\ntest d ... FAILED\n";
-        assert_eq!(failed(said), ["b::c", "d"]);
-        assert_eq!(passed(said), ["a"]);
+        let stdout = "running 3 tests\ntest a ... ok\ntest b::c ... FAILED\ntest d ... FAILED\n";
+        assert_eq!(failed(stdout), ["b::c", "d"]);
+        assert_eq!(passed(stdout), ["a"]);
     }
 
     #[test]
@@ -211,7 +212,7 @@ mod tests {
             run(command, limit).unwrap()
         };
         let long = Duration::from_mins(1);
-        assert!(matches!(shell("echo 'test a ... ok'", long), Ended::Well(1)));
+        assert!(matches!(shell("echo 'test a ... ok'", long), Ended::Passed(1)));
         let Ended::Failed(by) = shell("echo 'test a ... FAILED'; exit 1", long) else { panic!() };
         assert_eq!(by, "a");
         assert!(matches!(shell("exec cat /dev/zero", Duration::ZERO), Ended::Hung));

@@ -31,7 +31,7 @@ impl Tree {
         let listing = tree.work.join("files");
         let had = fs::read(&listing).map(|text| paths(&text)).unwrap_or_default();
         for gone in had.difference(&wanted) {
-            fs::remove_file(tree.sources().join(gone)).or_else(none_is_fine)?;
+            fs::remove_file(tree.sources().join(gone)).or_else(ignore_not_found)?;
         }
         for file in &wanted {
             tree.refresh(file)?;
@@ -92,6 +92,6 @@ fn paths(text: &[u8]) -> BTreeSet<PathBuf> {
     names.map(|name| PathBuf::from(OsStr::from_bytes(name))).collect()
 }
 
-fn none_is_fine(error: io::Error) -> io::Result<()> {
+fn ignore_not_found(error: io::Error) -> io::Result<()> {
     if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
 }

@@ -77,7 +77,7 @@ impl Step {
                 let reply = if choices.chance(1, 8) { Reply::Cut } else { *choices.pick(&replies) };
                 Self::Answer(which, reply, other, draw_messages(choices))
             }
-            21 => Self::Said(which, http1_text::said(choices, true)),
+            21 => Self::Said(which, http1_text::fragment(choices, true)),
             22 => Self::Eof(which),
             23 => Self::Lost(which),
             24 => Self::Stall(which, choices.chance(1, 2)),

@@ -4,7 +4,7 @@ use super::{NODE, STRANGER};
 use crate::choices::Choices;
 use crate::fuzz::http1_text;
 use crate::laws::greet::REQUESTS;
-use crate::laws::operator::{self, QUESTIONS, draw_said};
+use crate::laws::operator::{self, STATUS_REQUESTS, draw_reply};
 use crate::laws::tunnel::{Act, draw_act};
 use pico_core::host::Port;
 use pico_core::id::Boot;
@@ -86,7 +86,7 @@ impl Step {
             3 => Self::Accept(Port::Admin),
             4..=6 => Self::Shake(which),
             7..=9 => Self::Bytes(which, choices.pick(&REQUESTS).to_vec()),
-            10..=12 => Self::Bytes(which, http1_text::said(choices, false)),
+            10..=12 => Self::Bytes(which, http1_text::fragment(choices, false)),
             13..=18 => Self::Agent(which, draw_act(choices)),
             19 => Self::Eof(which),
             20 => Self::Lost(which),
@@ -104,9 +104,9 @@ impl Step {
                 6 if choices.chance(1, 2) => Self::Node(Said::Left),
                 6 => Self::Node(Said::Part),
                 5 => Self::Node(Said::Shed(1)),
-                2 => Self::Report(which, draw_said(choices)),
+                2 => Self::Report(which, draw_reply(choices)),
                 3 => Self::Inquire(choices.below(8)),
-                4 => Self::Question(which, choices.below(QUESTIONS.len())),
+                4 => Self::Question(which, choices.below(STATUS_REQUESTS.len())),
                 1 if which == 7 => Self::Node(Said::VerifyAgain),
                 1 if which == 6 => Self::Node(Said::Disconnect),
                 1 if which == 5 => Self::Node(Said::Revoked),

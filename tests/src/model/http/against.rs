@@ -37,14 +37,14 @@ pub fn read(data: &[u8]) {
 /// request is answered once it is complete. `seed` selects the chunking, and 0 delivers `text`
 /// whole.
 pub fn hold_server(text: &[u8], seed: u64, limits: &Limits) {
-    let must = requests(text, limits);
+    let expected = requests(text, limits);
     let mut machine = server::Machine::new(NOW, Arc::new(limits.clone()));
-    let mut did = Did::default();
+    let mut actual = Actual::default();
     for piece in pieces(text, seed) {
         machine.handle(NOW, server::Input::Received(BytesMut::from(piece)));
-        serve(&mut machine, &mut did);
+        serve(&mut machine, &mut actual);
     }
-    did.compare(&must, text);
+    actual.compare(&expected, text);
 }
 
 /// Compares the client state machine with the reference parser. The client sends a `method` request
@@ -57,7 +57,7 @@ pub fn hold_client(
     seed: u64,
     limits: &Limits,
 ) {
-    let must = responses(text, method, upgrade, fin, limits);
+    let expected = responses(text, method, upgrade, fin, limits);
     let mut machine = client::Machine::new(NOW, Arc::new(limits.clone()));
     let mut fields = Fields::new();
     fields.push(b"Host", b"a");
@@ -69,26 +69,38 @@ pub fn hold_client(
     machine.handle(NOW, client::Input::Request { head, end: !upgrade, upgrade });
     machine.handle(NOW, client::Input::Sent(machine.outbox().len()));
     machine.handle(NOW, client::Input::Credit(usize::MAX));
-    let mut did = Did::default();
+    let mut actual = Actual::default();
     for piece in pieces(text, seed) {
         machine.handle(NOW, client::Input::Received(BytesMut::from(piece)));
-        ask(&mut machine, &mut did);
+        poll_client(&mut machine, &mut actual);
     }
     if fin {
         machine.handle(NOW, client::Input::Eof);
-        ask(&mut machine, &mut did);
+        poll_client(&mut machine, &mut actual);
     }
     // The client does not expose the version or keep-alive decision, except by becoming idle when
     // the connection is reusable.
-    let last = must.messages.last().filter(|last| must.end == End::Over && last.first[0] != b"101");
-    assert_eq!(did.idle, last.is_some_and(|last| last.lasts), "{}\n{must:#?}", text.escape_ascii());
-    did.messages.iter_mut().zip(&must.messages).for_each(|(did, must)| did.old = must.old);
-    did.compare(&must, text);
+    let last = expected
+        .messages
+        .last()
+        .filter(|last| expected.end == End::Over && last.first[0] != b"101");
+    assert_eq!(
+        actual.idle,
+        last.is_some_and(|last| last.lasts),
+        "{}\n{expected:#?}",
+        text.escape_ascii()
+    );
+    actual
+        .messages
+        .iter_mut()
+        .zip(&expected.messages)
+        .for_each(|(actual, expected)| actual.old = expected.old);
+    actual.compare(&expected, text);
 }
 
 /// The result of parsing an input with a state machine.
 #[derive(Default, Debug)]
-struct Did {
+struct Actual {
     messages: Vec<Message>,
     refused: Option<Reason>,
     closed: bool,
@@ -97,20 +109,20 @@ struct Did {
     offered: Option<usize>,
 }
 
-impl Did {
-    fn compare(mut self, must: &Reading, text: &[u8]) {
-        let shown = || format!("\n{}\n{must:#?}", text.escape_ascii());
-        for (did, must) in self.messages.iter_mut().zip(&must.messages) {
-            did.lasts = must.lasts;
+impl Actual {
+    fn compare(mut self, expected: &Reading, text: &[u8]) {
+        let shown = || format!("\n{}\n{expected:#?}", text.escape_ascii());
+        for (actual, expected) in self.messages.iter_mut().zip(&expected.messages) {
+            actual.lasts = expected.lasts;
         }
-        assert_eq!(self.messages, must.messages, "{}", shown());
-        match (&must.end, self.refused) {
+        assert_eq!(self.messages, expected.messages, "{}", shown());
+        match (&expected.end, self.refused) {
             (End::Waits(_) | End::Over, None) => {}
             (End::Waits(flaws) | End::Refused(flaws), Some(reason)) if flaws.contains(&reason) => {}
             (End::Refused(_), None) => panic!("invalid input was accepted: {}", shown()),
             (_, Some(reason)) => panic!("wrongly rejected with {reason}: {}", shown()),
         }
-        let waits = matches!(must.end, End::Waits(_)) && self.refused.is_none();
+        let waits = matches!(expected.end, End::Waits(_)) && self.refused.is_none();
         assert!(!waits || !self.closed, "closed while more input was expected: {}", shown());
     }
 
@@ -129,35 +141,35 @@ impl Did {
 }
 
 /// Drives the server as a parent that answers every request once it is complete.
-fn serve(machine: &mut server::Machine, did: &mut Did) {
+fn serve(machine: &mut server::Machine, actual: &mut Actual) {
     loop {
         let mut answer = false;
         while let Some(action) = machine.poll() {
             match action {
                 server::Action::Request(request) => {
-                    did.messages.push(message(&request));
-                    did.offered = if request.upgrade { length(&request) } else { None };
-                    answer |= request.end || request.upgrade && did.offered.is_none();
+                    actual.messages.push(message(&request));
+                    actual.offered = if request.upgrade { length(&request) } else { None };
+                    answer |= request.end || request.upgrade && actual.offered.is_none();
                     machine.handle(NOW, server::Input::Credit(usize::MAX));
                 }
                 server::Action::Data { bytes, end } => {
-                    let left = did.offered.map(|length| length - bytes.len());
-                    did.offered = left.filter(|left| *left > 0);
+                    let left = actual.offered.map(|length| length - bytes.len());
+                    actual.offered = left.filter(|left| *left > 0);
                     let end = end || left == Some(0);
-                    did.data(&bytes, end);
+                    actual.data(&bytes, end);
                     answer |= end;
                 }
                 server::Action::Trailers(fields) => {
-                    did.trailers(&fields);
+                    actual.trailers(&fields);
                     answer = true;
                 }
-                server::Action::Malformed(reason) => did.refused = Some(reason),
+                server::Action::Malformed(reason) => actual.refused = Some(reason),
                 server::Action::Canceled(reason) => panic!("canceled for {reason}"),
-                server::Action::Closed(_) => did.closed = true,
+                server::Action::Closed(_) => actual.closed = true,
                 server::Action::Taken(_) | server::Action::Finished | server::Action::Finish => {}
             }
         }
-        if answer && did.refused.is_none() {
+        if answer && actual.refused.is_none() {
             let head = ResponseHead::new(StatusCode::NO_CONTENT, b"Fine", Fields::new());
             machine.handle(NOW, server::Input::Respond { head, end: true });
         }
@@ -170,13 +182,13 @@ fn serve(machine: &mut server::Machine, did: &mut Did) {
 }
 
 /// Polls the client state machine and records its actions.
-fn ask(machine: &mut client::Machine, did: &mut Did) {
+fn poll_client(machine: &mut client::Machine, actual: &mut Actual) {
     while let Some(action) = machine.poll() {
         match action {
             client::Action::Response { head, end } => {
                 let interim = head.status.is_informational() && head.status.as_u16() != 101;
                 let first = [head.status.as_str().as_bytes(), head.phrase()].map(<[u8]>::to_vec);
-                did.messages.push(Message {
+                actual.messages.push(Message {
                     first,
                     fields: list(&head.fields),
                     old: false,
@@ -187,14 +199,14 @@ fn ask(machine: &mut client::Machine, did: &mut Did) {
                     lasts: false,
                 });
             }
-            client::Action::Data { bytes, end } => did.data(&bytes, end),
-            client::Action::Trailers(fields) => did.trailers(&fields),
+            client::Action::Data { bytes, end } => actual.data(&bytes, end),
+            client::Action::Trailers(fields) => actual.trailers(&fields),
             client::Action::Failed { reason, started } => {
                 assert!(started, "a sent request was reported as not started");
-                did.refused = Some(reason);
+                actual.refused = Some(reason);
             }
-            client::Action::Idle => did.idle = true,
-            client::Action::Closed(_) => did.closed = true,
+            client::Action::Idle => actual.idle = true,
+            client::Action::Closed(_) => actual.closed = true,
             client::Action::Taken(_) | client::Action::Finish => {}
         }
     }
@@ -243,19 +255,19 @@ fn text(choices: &mut Choices, client: bool) -> Vec<u8> {
     let mut text = Vec::new();
     while !choices.is_empty() && text.len() < 4096 {
         if choices.chance(1, 4) {
-            text.extend(http1_text::said(choices, client));
+            text.extend(http1_text::fragment(choices, client));
         } else {
-            text.extend(right(choices, client));
+            text.extend(well_formed(choices, client));
         }
         if choices.chance(1, 4) {
-            spoil(choices, &mut text);
+            mutate(choices, &mut text);
         }
     }
     text
 }
 
 /// Generates a well-formed message.
-fn right(choices: &mut Choices, client: bool) -> Vec<u8> {
+fn well_formed(choices: &mut Choices, client: bool) -> Vec<u8> {
     let mut text = choices.pick(if client { &STATUS_LINES } else { &REQUEST_LINES }).to_vec();
     for _ in 0..choices.below(4) {
         text.extend(choices.pick(&FIELDS).iter());
@@ -286,7 +298,7 @@ fn right(choices: &mut Choices, client: bool) -> Vec<u8> {
 }
 
 /// Mutates `text` by replacing, removing or inserting a byte, or by truncating it.
-fn spoil(choices: &mut Choices, text: &mut Vec<u8>) {
+fn mutate(choices: &mut Choices, text: &mut Vec<u8>) {
     let at = choices.below(text.len());
     let byte = *choices.pick(b"\r\n \t:,;\"/*[]a0\0\x7f\x80");
     match choices.below(4) {

@@ -23,7 +23,7 @@ pub fn request(asked: &Message, served: &Message) -> Result<(), String> {
     let keeps = |name: &str| {
         let counted = counts && name == "max-forwards" || asked.old && name == "expect";
         let measured = gathered && name == "content-length";
-        !(is_of_hop(name) || is_of_way(name) || name == "host" || counted || measured)
+        !(is_hop_by_hop(name) || is_forwarding(name) || name == "host" || counted || measured)
     };
     same_fields(asked, served, keeps)?;
     trailers_accepted(asked, served)?;
@@ -51,7 +51,9 @@ pub fn response(said: &Message, got: &Message) -> Result<(), String> {
     let dated = !all(&said.fields, "date").is_empty();
     let keeps = |name: &str| {
         let added = name == "via" || name == "content-length" || name == "date" && !dated;
-        !(is_of_hop(name) || added || framing::dashed(name.as_bytes()).starts_with("x-pico-"))
+        !(is_hop_by_hop(name)
+            || added
+            || framing::normalize_name(name.as_bytes()).starts_with("x-pico-"))
     };
     same_fields(said, got, keeps)?;
     if said.first[0] == b"426" && all(&said.fields, "upgrade") != all(&got.fields, "upgrade") {
@@ -91,8 +93,8 @@ fn body(sent: &Message, came: &Message) -> Result<(), String> {
         return Err("a truncated message arrived as complete".into());
     }
     same("the body", &sent.body, &came.body)?;
-    let named = |name: &[u8]| framing::is_named(&sent.fields, name);
-    let may = |(name, _): &&Field| framing::may_trail(name) && !named(name);
+    let named = |name: &[u8]| framing::is_listed_in_connection(&sent.fields, name);
+    let may = |(name, _): &&Field| framing::is_allowed_trailer(name) && !named(name);
     let trailers: Vec<&Field> = sent.trailers.iter().filter(may).collect();
     // Trailers need chunked encoding, which HTTP/1.0 clients do not receive.
     let chunked = !all(&came.fields, "transfer-encoding").is_empty();
@@ -112,12 +114,12 @@ fn same_fields(sent: &Message, came: &Message, keeps: impl Fn(&str) -> bool) -> 
         let name = lower(name);
         keeps(&name) && (protected.contains(&&*name) || !named.contains(&name))
     };
-    let must: Vec<&Field> = sent.fields.iter().filter(stays).collect();
+    let expected: Vec<&Field> = sent.fields.iter().filter(stays).collect();
     let are: Vec<&Field> = came.fields.iter().filter(|(name, _)| keeps(&lower(name))).collect();
-    if must == are {
+    if expected == are {
         Ok(())
     } else {
-        Err(format!("the headers are {}, expected {}", shown(&are), shown(&must)))
+        Err(format!("the headers are {}, expected {}", shown(&are), shown(&expected)))
     }
 }
 
@@ -141,24 +143,24 @@ fn origin_form(method: &[u8], target: &[u8]) -> (Option<Vec<u8>>, Vec<u8>) {
 }
 
 /// Returns whether `name` is a hop-by-hop header.
-fn is_of_hop(name: &str) -> bool {
+fn is_hop_by_hop(name: &str) -> bool {
     let hop = ["connection", "http2-settings", "keep-alive", "proxy-connection", "te", "upgrade"];
-    let name = framing::dashed(name.as_bytes());
+    let name = framing::normalize_name(name.as_bytes());
     hop.contains(&&*name) || name == "transfer-encoding"
 }
 
 /// Returns whether `name` is a forwarding header, which the proxy may set or remove.
-fn is_of_way(name: &str) -> bool {
-    let name = framing::dashed(name.as_bytes());
+fn is_forwarding(name: &str) -> bool {
+    let name = framing::normalize_name(name.as_bytes());
     let told = ["forwarded", "x-real-ip", "x-request-id", "via"];
     told.contains(&&*name) || name.starts_with("x-pico-") || name.starts_with("x-forwarded-")
 }
 
-fn same(what: &str, must: &[u8], is: &[u8]) -> Result<(), String> {
-    if must == is {
+fn same(what: &str, expected: &[u8], is: &[u8]) -> Result<(), String> {
+    if expected == is {
         return Ok(());
     }
-    Err(format!("{what} is {}, expected {}", is.escape_ascii(), must.escape_ascii()))
+    Err(format!("{what} is {}, expected {}", is.escape_ascii(), expected.escape_ascii()))
 }
 
 fn shown(fields: &[&Field]) -> String {
@@ -173,5 +175,5 @@ fn lower(text: &[u8]) -> String {
 
 /// Normalizes a header name as a server would that treats `_` as `-`.
 fn plain(name: &[u8]) -> String {
-    framing::dashed(name)
+    framing::normalize_name(name)
 }

@@ -29,7 +29,8 @@ pub(super) fn request(
 ) -> Framing {
     let framing = body(fields, old, flaws).unwrap_or(Framing::None);
     let doubtful = |(name, _): &Field| {
-        let (name, seen) = (String::from_utf8_lossy(name).to_ascii_lowercase(), dashed(name));
+        let (name, seen) =
+            (String::from_utf8_lossy(name).to_ascii_lowercase(), normalize_name(name));
         name != seen && ["content-length", "transfer-encoding"].contains(&&*seen)
     };
     if fields.iter().any(doubtful) {
@@ -87,7 +88,7 @@ pub(super) fn response(
         b"204" | b"304" => Framing::None,
         _ if method == "HEAD" => Framing::None,
         _ => {
-            one_framing(fields, old);
+            drop_redundant_framing(fields, old);
             body(fields, old, flaws).unwrap_or(Framing::UntilFin)
         }
     }
@@ -95,7 +96,7 @@ pub(super) fn response(
 
 /// Removes redundant framing headers from a response, such as a repeated `Content-Length` or one
 /// that accompanies `Transfer-Encoding`.
-fn one_framing(fields: &mut Vec<Field>, old: bool) {
+fn drop_redundant_framing(fields: &mut Vec<Field>, old: bool) {
     if matches!(all(fields, "transfer-encoding")[..], [one] if one.eq_ignore_ascii_case(b"identity"))
     {
         fields.retain(|field| !field.0.eq_ignore_ascii_case(b"transfer-encoding"));
@@ -104,18 +105,18 @@ fn one_framing(fields: &mut Vec<Field>, old: bool) {
         let chunked = |coding: &[u8]| coding.eq_ignore_ascii_case(b"chunked");
         if matches!(all(fields, "transfer-encoding")[..], [one, two] if chunked(one) && chunked(two))
         {
-            once(fields, b"transfer-encoding", b"chunked");
+            keep_first(fields, b"transfer-encoding", b"chunked");
         }
         return fields.retain(|field| !field.0.eq_ignore_ascii_case(b"content-length"));
     }
     let lengths = elements(fields, "content-length");
     if lengths.len() > 1 && lengths.iter().all(|length| *length == lengths[0]) {
-        once(fields, b"content-length", &lengths[0]);
+        keep_first(fields, b"content-length", &lengths[0]);
     }
 }
 
 /// Keeps only the first header called `name`, and sets its value to `value`.
-fn once(fields: &mut Vec<Field>, name: &[u8], value: &[u8]) {
+fn keep_first(fields: &mut Vec<Field>, name: &[u8], value: &[u8]) {
     let is = |field: &Field| field.0.eq_ignore_ascii_case(name);
     let mut kept = false;
     fields.retain(|field| !is(field) || !std::mem::replace(&mut kept, true));
@@ -123,13 +124,13 @@ fn once(fields: &mut Vec<Field>, name: &[u8], value: &[u8]) {
 }
 
 /// Returns whether the connection is persistent (RFC 9112, section 9.3).
-pub(super) fn lasts(fields: &[Field], old: bool) -> bool {
+pub(super) fn is_persistent(fields: &[Field], old: bool) -> bool {
     !has(fields, "connection", "close") && (!old || has(fields, "connection", "keep-alive"))
 }
 
 /// Returns whether a request's headers offer an acceptable upgrade. The caller must also check the
 /// body.
-pub(super) fn offers(fields: &[Field], old: bool) -> bool {
+pub(super) fn offers_upgrade(fields: &[Field], old: bool) -> bool {
     let h2c = elements(fields, "upgrade").into_iter().any(|protocol| {
         let name = protocol.split(|byte| *byte == b'/').next().unwrap_or_default();
         name.trim_ascii().eq_ignore_ascii_case(b"h2c")
@@ -138,14 +139,14 @@ pub(super) fn offers(fields: &[Field], old: bool) -> bool {
 }
 
 /// Normalizes a header name: lowercase, with `-` for every character that is not a letter or digit.
-pub(super) fn dashed(name: &[u8]) -> String {
+pub(super) fn normalize_name(name: &[u8]) -> String {
     let lower = String::from_utf8_lossy(name).to_ascii_lowercase();
     lower.replace(|char: char| !char.is_ascii_alphanumeric(), "-")
 }
 
 /// Returns whether `spec/http.md` allows a header as a trailer.
-pub(super) fn may_trail(name: &[u8]) -> bool {
-    let dashed = dashed(name);
+pub(super) fn is_allowed_trailer(name: &[u8]) -> bool {
+    let dashed = normalize_name(name);
     let hop = ["connection", "http2-settings", "keep-alive", "proxy-connection", "te"];
     let early = "content-encoding content-length content-range content-type host trailer upgrade \
         via authorization cookie proxy-authenticate proxy-authorization set-cookie \
@@ -271,7 +272,7 @@ pub(super) fn all<'f>(fields: &'f [Field], name: &str) -> Vec<&'f [u8]> {
 }
 
 /// Returns whether the `Connection` header marks the header `name` as hop-by-hop.
-pub(super) fn is_named(fields: &[Field], name: &[u8]) -> bool {
+pub(super) fn is_listed_in_connection(fields: &[Field], name: &[u8]) -> bool {
     let options: [&[u8]; 4] = [b"close", b"keep-alive", b"content-length", b"host"];
     let is = |one: &[u8]| one.eq_ignore_ascii_case(name);
     !options.into_iter().any(is) && elements(fields, "connection").iter().any(|one| is(one))

@@ -216,8 +216,8 @@ fn request(section: &Lines, limits: &Limits) -> Result<(Message, Framing), Flaws
     let most = limits.replay_bytes as u64;
     let short =
         matches!(framing, Framing::None) || matches!(framing, Framing::Length(n) if n <= most);
-    let upgrade = short && framing::offers(&fields, old);
-    let lasts = framing::lasts(&fields, old);
+    let upgrade = short && framing::offers_upgrade(&fields, old);
+    let lasts = framing::is_persistent(&fields, old);
     let first = [method, target].map(<[u8]>::to_vec);
     let (body, trailers) = (Vec::new(), Vec::new());
     let message = Message { first, fields, old, body, trailers, whole: false, upgrade, lasts };
@@ -246,7 +246,7 @@ fn response(
     if !fine || !flaws.is_empty() {
         return Err(());
     }
-    let lasts = framing::lasts(&fields, old) && framing != Framing::UntilFin && !doubtful;
+    let lasts = framing::is_persistent(&fields, old) && framing != Framing::UntilFin && !doubtful;
     // A reason phrase with non-ASCII bytes has no reliable meaning, so it is dropped.
     let phrase = if phrase.is_ascii() { phrase } else { &[] };
     let first = [status, phrase].map(<[u8]>::to_vec);
@@ -318,8 +318,8 @@ fn chunks<'t>(
     if !flaws.is_empty() {
         return Err(End::Refused(flaws));
     }
-    let named = |name: &[u8]| framing::is_named(&message.fields, name);
-    let may = |(name, _): &Field| framing::may_trail(name) && !named(name);
+    let named = |name: &[u8]| framing::is_listed_in_connection(&message.fields, name);
+    let may = |(name, _): &Field| framing::is_allowed_trailer(name) && !named(name);
     message.trailers = fields.into_iter().filter(may).collect();
     Ok(&rest[section.len..])
 }

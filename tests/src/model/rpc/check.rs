@@ -20,12 +20,16 @@ impl Model {
                 assert!(stream.0 > self.sides[side].highest, "calls opened out of order");
                 self.sides[side].highest = stream.0;
                 let items = [Item::Request(head)];
-                self.words(side, stream.0, items.into_iter().chain(end.then_some(Item::End)));
+                self.check_delivery(
+                    side,
+                    stream.0,
+                    items.into_iter().chain(end.then_some(Item::End)),
+                );
             }
             Action::Said { stream, tag, word } => {
                 let call = self.calls.get(&stream.0).expect("a stream event for an unknown call");
                 assert_eq!(tag, call.tags[side], "call {} has the wrong tag", stream.0);
-                self.said(side, now, stream.0, word);
+                self.on_event(side, now, stream.0, word);
             }
             Action::RoundTrip(_) => self.sides[side].round_trips += 1,
             Action::Nodes(_)
@@ -52,7 +56,7 @@ impl Model {
                 assert!(left.is_empty(), "drained with open calls: {left:?}");
             }
             Action::Closed(reason) => {
-                self.ends(side, now, reason);
+                self.check_close(side, now, reason);
                 let left = self.open_calls(side);
                 assert!(left.is_empty(), "closed without resetting the calls {left:?}");
                 self.sides[side].closed = true;
@@ -60,22 +64,22 @@ impl Model {
         }
     }
 
-    fn said(&mut self, side: usize, now: Instant, id: u64, word: Word) {
+    fn on_event(&mut self, side: usize, now: Instant, id: u64, word: Word) {
         let end = |end: bool| end.then_some(Item::End);
         match word {
             Word::Request { .. } => panic!("a request in the middle of call {id}"),
             Word::Response { head, end: last } => {
-                self.words(side, id, [response(head)].into_iter().chain(end(last)));
+                self.check_delivery(side, id, [response(head)].into_iter().chain(end(last)));
             }
             Word::Data { bytes, end: last } => {
                 assert!(last || !bytes.is_empty(), "an empty chunk of data");
                 let line = &mut self.call(id).lines[1 - side];
-                line.came += bytes.len();
+                line.received += bytes.len();
                 let bytes = bytes.into_iter().map(Item::Byte);
-                self.words(side, id, bytes.chain(end(last)));
+                self.check_delivery(side, id, bytes.chain(end(last)));
             }
             Word::Trailers(fields) => {
-                self.words(side, id, [Item::Trailers(fields), Item::End].into_iter());
+                self.check_delivery(side, id, [Item::Trailers(fields), Item::End].into_iter());
             }
             Word::Credit(count) => self.credit(side, id, count),
             Word::Reset(reset) => self.was_reset(side, now, id, reset),
@@ -83,17 +87,17 @@ impl Model {
     }
 
     /// Checks that the items delivered to `side` are the next items that its peer sent.
-    fn words(&mut self, side: usize, id: u64, items: impl Iterator<Item = Item>) {
+    fn check_delivery(&mut self, side: usize, id: u64, items: impl Iterator<Item = Item>) {
         let call = self.call(id);
         assert!(!call.over[side], "call {id} continues after its end");
         assert!(!call.unseen, "call {id} was delivered, but reported as not started");
         for item in items {
             let line = &call.lines[1 - side];
-            let due = line.said.get(line.heard);
-            assert_eq!(due, Some(&item), "side {side}, call {id}, after {} items", line.heard);
-            call.lines[1 - side].heard += 1;
+            let due = line.sent.get(line.delivered);
+            assert_eq!(due, Some(&item), "side {side}, call {id}, after {} items", line.delivered);
+            call.lines[1 - side].delivered += 1;
         }
-        call.look(side);
+        call.update_over(side);
     }
 
     /// Checks and records flow-control credit that `side` receives for a call.
@@ -102,7 +106,7 @@ impl Model {
         let call = self.call(id);
         assert!(!call.over[side], "call {id} continues after its end");
         let line = &mut call.lines[side];
-        assert_ne!(line.said.last(), Some(&Item::End), "credit for an ended direction");
+        assert_ne!(line.sent.last(), Some(&Item::End), "credit for an ended direction");
         assert!(count > 0, "zero credit");
         if line.allowed == 0 {
             assert_eq!(count, limits.window_bytes, "the first credit must be the peer's window");
@@ -129,20 +133,23 @@ impl Model {
             call.over[side] = true;
             return;
         }
-        let said = call.resets[1 - side];
-        if self.sides[side].ending.is_none() && said == Some(reset) {
+        let sent = call.resets[1 - side];
+        if self.sides[side].ending.is_none() && sent == Some(reset) {
             let later = self.calls.range(id + 1..);
             let crowded = later.map(|(_, call)| call).any(|c| c.caller != side && !c.was_told());
             let call = self.call(id);
             assert!(call.was_told(), "call {id} was reset before it was opened");
             assert!(crowded || !call.is_undelivered(), "call {id} ended with its body unread");
-            if call.is_sated(1 - side) {
-                assert!(call.lines[1 - side].heard_end(), "a normal close truncated the message");
+            if call.closed_normally(1 - side) {
+                assert!(
+                    call.lines[1 - side].end_delivered(),
+                    "a normal close truncated the message"
+                );
             }
             call.over[side] = true;
             return;
         }
-        self.ends(side, now, reset.reason);
+        self.check_close(side, now, reset.reason);
         let call = self.call(id);
         call.over[side] = true;
         if !reset.started {
@@ -155,7 +162,7 @@ impl Model {
     }
 
     /// Checks that `side` has a valid cause to report the tunnel as closed with `reason`.
-    fn ends(&mut self, side: usize, now: Instant, reason: Reason) {
+    fn check_close(&mut self, side: usize, now: Instant, reason: Reason) {
         // The peer may have timed out first and sent that reason in its close frame.
         let either = [0, 1].into_iter().any(|side| self.is_late(side, now));
         let late = reason == Reason::HeartbeatTimeout && either;
@@ -173,7 +180,7 @@ impl Model {
     /// have been ticked up to `now`.
     pub fn check_time(&self, now: Instant) {
         for (at, side) in self.sides.iter().enumerate() {
-            let late = now >= side.patience().1;
+            let late = now >= side.timeout_range().1;
             assert!(side.ending.is_some() || !late, "side {at} missed its timeout");
         }
     }
@@ -200,8 +207,8 @@ impl Model {
             }
             if call.resets == [None; 2] {
                 for (side, line) in call.lines.iter().enumerate() {
-                    let (heard, said) = (line.heard, line.said.len());
-                    assert_eq!(heard, said, "call {id}: items from side {side} were lost");
+                    let (delivered, sent) = (line.delivered, line.sent.len());
+                    assert_eq!(delivered, sent, "call {id}: items from side {side} were lost");
                 }
                 assert_eq!(call.over[0], call.over[1], "call {id} ended on one side only");
                 self.check_credit(*id, call);
@@ -216,7 +223,7 @@ impl Model {
         for side in [0, 1] {
             let window = self.sides[1 - side].limits.window_bytes;
             let line = &call.lines[side];
-            if call.over[side] || line.said.is_empty() || line.said.last() == Some(&Item::End) {
+            if call.over[side] || line.sent.is_empty() || line.sent.last() == Some(&Item::End) {
                 continue;
             }
             let open = line.allowed - line.taken;
@@ -232,18 +239,18 @@ impl Model {
 impl Call {
     /// Returns whether `side` has sent its whole message and then reset the call with `Closed`,
     /// which is a normal end.
-    fn is_sated(&self, side: usize) -> bool {
+    fn closed_normally(&self, side: usize) -> bool {
         let sated = Reset { reason: Reason::Closed, started: true };
-        self.resets[side] == Some(sated) && self.lines[side].said.last() == Some(&Item::End)
+        self.resets[side] == Some(sated) && self.lines[side].sent.last() == Some(&Item::End)
     }
 
     /// Returns whether the caller has abandoned the call, while the callee has neither consumed the
     /// whole request nor responded.
     fn is_undelivered(&self) -> bool {
         let callee = 1 - self.caller;
-        let answered = self.lines[callee].said.iter().any(|item| matches!(item, Item::Final(_)));
+        let answered = self.lines[callee].sent.iter().any(|item| matches!(item, Item::Final(_)));
         let waits = !self.over[callee] && !answered && self.untaken(callee) > 0;
-        self.over[self.caller] && self.is_sated(self.caller) && waits
+        self.over[self.caller] && self.closed_normally(self.caller) && waits
     }
 }
 

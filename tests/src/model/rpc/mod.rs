@@ -43,7 +43,7 @@ pub struct Side {
     /// The number of round-trip times that this side has reported.
     pub round_trips: u64,
     /// The time at which bytes last arrived.
-    heard: Instant,
+    last_read: Instant,
     /// Whether this side has been suspended since bytes last arrived.
     slept: bool,
     /// The reason that the tunnel is closing, once there is evidence of it.
@@ -76,15 +76,15 @@ pub struct Call {
 /// One direction of a call: the items that a side has sent, and their flow control.
 #[derive(Default, Debug)]
 pub struct Line {
-    said: Vec<Item>,
+    sent: Vec<Item>,
     /// The number of sent items that were delivered to the receiver.
-    heard: usize,
+    delivered: usize,
     /// The total flow-control credit granted to the sender, in bytes.
     allowed: usize,
     /// The number of body bytes sent.
     spent: usize,
     /// The number of body bytes delivered to the receiver.
-    came: usize,
+    received: usize,
     /// The number of body bytes that the receiver has consumed.
     taken: usize,
 }
@@ -124,7 +124,7 @@ impl Model {
             peer_drains: false,
             drained: false,
             round_trips: 0,
-            heard: now,
+            last_read: now,
             slept: false,
             ending: None,
             closed: false,
@@ -162,9 +162,9 @@ impl Model {
         let due = |reason| Reset { reason, started: false };
         call.due[side] = refusal.map(due);
         call.unseen = refusal.is_some();
-        call.lines[side].said.push(Item::Request(head.clone()));
+        call.lines[side].sent.push(Item::Request(head.clone()));
         if end {
-            call.lines[side].said.push(Item::End);
+            call.lines[side].sent.push(Item::End);
         }
         assert!(self.calls.insert(id, call).is_none(), "call {id} was opened twice");
     }
@@ -179,11 +179,11 @@ impl Model {
     ) {
         let call = self.calls.get_mut(&id).expect("the call exists");
         if let Some(reason) = refusal {
-            return call.cut(side, reason);
+            return call.reset_locally(side, reason);
         }
         let interim = head.status.is_informational() && head.status.as_u16() != 101;
         let item = if interim { Item::Interim } else { Item::Final };
-        call.lines[side].said.push(item(head.clone()));
+        call.lines[side].sent.push(item(head.clone()));
         if end {
             call.end(side);
         }
@@ -194,7 +194,7 @@ impl Model {
         let call = self.calls.get_mut(&id).expect("the call exists");
         let line = &mut call.lines[side];
         line.spent += bytes.len();
-        line.said.extend(bytes.iter().copied().map(Item::Byte));
+        line.sent.extend(bytes.iter().copied().map(Item::Byte));
         if end {
             call.end(side);
         }
@@ -204,9 +204,9 @@ impl Model {
     pub fn trailers(&mut self, side: usize, id: u64, fields: &Fields, refusal: Option<Reason>) {
         let call = self.calls.get_mut(&id).expect("the call exists");
         if let Some(reason) = refusal {
-            return call.cut(side, reason);
+            return call.reset_locally(side, reason);
         }
-        call.lines[side].said.push(Item::Trailers(fields.clone()));
+        call.lines[side].sent.push(Item::Trailers(fields.clone()));
         call.end(side);
     }
 
@@ -232,7 +232,7 @@ impl Model {
     /// Records that bytes arrived at `side`, which restarts its heartbeat timeout.
     pub fn arrived(&mut self, side: usize, now: Instant) {
         let side = &mut self.sides[side];
-        (side.heard, side.slept) = (now, false);
+        (side.last_read, side.slept) = (now, false);
     }
 
     /// Records that `side` was suspended and may have missed its deadline.
@@ -247,7 +247,7 @@ impl Model {
 
     /// Returns whether the handshake or heartbeat timeout of `side` may have expired by `now`.
     pub fn is_late(&self, side: usize, now: Instant) -> bool {
-        now >= self.sides[side].patience().0
+        now >= self.sides[side].timeout_range().0
     }
 
     /// Records that `side` was notified that the connection failed.
@@ -258,9 +258,9 @@ impl Model {
 
 impl Side {
     /// Returns the earliest time at which this side may time out, and the time by which it must.
-    fn patience(&self) -> (Instant, Instant) {
+    fn timeout_range(&self) -> (Instant, Instant) {
         let Limits { heartbeat, handshake_timeout, .. } = *self.limits;
-        let beats = |count: u32| self.heard + heartbeat.saturating_mul(count);
+        let beats = |count: u32| self.last_read + heartbeat.saturating_mul(count);
         match (self.ready, self.slept) {
             (false, _) => [self.since + handshake_timeout; 2].into(),
             (true, false) => (beats(2), beats(2)),
@@ -287,7 +287,7 @@ impl Call {
 
     /// Returns whether the call has been delivered to the callee.
     pub fn was_told(&self) -> bool {
-        self.lines[self.caller].heard > 0
+        self.lines[self.caller].delivered > 0
     }
 
     /// Returns what `side` may send next.
@@ -296,9 +296,9 @@ impl Call {
         let answer = &self.lines[1 - self.caller];
         // The callee sees an upgrade when it sends the response, and the caller when it receives
         // the response.
-        let known = if side == self.caller { answer.heard } else { answer.said.len() };
-        let raw = answer.said[..known].iter().any(Item::switches);
-        match line.said.last() {
+        let known = if side == self.caller { answer.delivered } else { answer.sent.len() };
+        let raw = answer.sent[..known].iter().any(Item::switches);
+        match line.sent.last() {
             Some(Item::End) => Next::Nothing,
             None | Some(Item::Interim(_)) => Next::Head,
             Some(_) if raw => Next::Raw,
@@ -314,7 +314,7 @@ impl Call {
     /// Returns the number of bytes that `side` has received but not consumed.
     pub fn untaken(&self, side: usize) -> usize {
         let line = &self.lines[1 - side];
-        line.came - line.taken
+        line.received - line.taken
     }
 
     /// Returns the number of body bytes that `side` has sent.
@@ -323,27 +323,27 @@ impl Call {
     }
 
     fn end(&mut self, side: usize) {
-        self.lines[side].said.push(Item::End);
-        self.look(side);
+        self.lines[side].sent.push(Item::End);
+        self.update_over(side);
     }
 
     /// Records that the state machine of `side` must reset the call, because its headers exceed the
     /// peer's limit.
-    fn cut(&mut self, side: usize, reason: Reason) {
+    fn reset_locally(&mut self, side: usize, reason: Reason) {
         let reset = Reset { reason, started: true };
         (self.resets[side], self.due[side]) = (Some(reset), Some(reset));
     }
 
     /// Marks the call as ended for `side` if it has both sent and received the end of the stream.
-    fn look(&mut self, side: usize) {
-        let said = self.lines[side].said.last() == Some(&Item::End);
-        self.over[side] |= said && self.lines[1 - side].heard_end();
+    fn update_over(&mut self, side: usize) {
+        let sent = self.lines[side].sent.last() == Some(&Item::End);
+        self.over[side] |= sent && self.lines[1 - side].end_delivered();
     }
 }
 
 impl Line {
-    fn heard_end(&self) -> bool {
-        self.heard > 0 && self.said[self.heard - 1] == Item::End
+    fn end_delivered(&self) -> bool {
+        self.delivered > 0 && self.sent[self.delivered - 1] == Item::End
     }
 }
 

@@ -174,7 +174,7 @@ pub struct Pair<E> {
     pipes: [Pipe; 2],
     now: Instant,
     /// Whether an end may have timed out without reporting it yet.
-    doomed: bool,
+    may_have_timed_out: bool,
 }
 
 impl<E: End> Pair<E> {
@@ -184,16 +184,17 @@ impl<E: End> Pair<E> {
         let [first, second] = limits.map(Arc::new);
         let model = Model::new(now, [&first, &second]);
         let ends = [E::new(now, Role::Dialer, first), E::new(now, Role::Acceptor, second)];
-        let mut pair = Self { model, ends, pipes: [Pipe::new(), Pipe::new()], now, doomed: false };
-        pair.listen(0);
-        pair.listen(1);
+        let mut pair =
+            Self { model, ends, pipes: [Pipe::new(), Pipe::new()], now, may_have_timed_out: false };
+        pair.check_actions(0);
+        pair.check_actions(1);
         pair
     }
 
     /// Passes an input to the machine of `side` and checks the resulting actions.
     fn say(&mut self, side: usize, input: Input<u64>) {
         self.ends[side].say(self.now, input);
-        self.listen(side);
+        self.check_actions(side);
     }
 
     fn word(&mut self, side: usize, id: u64, word: Word) {
@@ -201,7 +202,7 @@ impl<E: End> Pair<E> {
     }
 
     /// Polls the machine of `side` and checks its actions against the model.
-    fn listen(&mut self, side: usize) {
+    fn check_actions(&mut self, side: usize) {
         while let Some(action) = self.ends[side].next() {
             self.model.told(side, self.now, action);
         }
@@ -311,7 +312,7 @@ impl<E: End> Pair<E> {
     pub fn write(&mut self, side: usize, room: usize) -> bool {
         let before = self.pipes[1 - side].len();
         self.ends[side].write(self.now, room, &mut self.pipes[1 - side]);
-        self.listen(side);
+        self.check_actions(side);
         self.pipes[1 - side].len() > before
     }
 
@@ -320,11 +321,11 @@ impl<E: End> Pair<E> {
         let before = self.pipes[side].len();
         if before > 0 {
             let count = self.ends[side].read(self.now, most, &mut self.pipes[side]);
-            if count > 0 && !self.doomed {
+            if count > 0 && !self.may_have_timed_out {
                 self.model.arrived(side, self.now);
             }
         }
-        self.listen(side);
+        self.check_actions(side);
         self.pipes[side].len() < before
     }
 
@@ -342,24 +343,25 @@ impl<E: End> Pair<E> {
             let Some((at, side)) = due.filter(|(at, _)| *at <= until) else { break };
             self.now = at.max(self.now);
             self.ends[side].tick(self.now);
-            self.listen(side);
+            self.check_actions(side);
         }
         self.now = until;
         if let Some(side) = sleeper {
             self.model.slept(side);
             self.ends[side].tick(self.now);
-            self.listen(side);
+            self.check_actions(side);
         }
         if E::PROMPT {
             self.model.check_time(self.now);
         } else {
-            self.doomed |= [0, 1].into_iter().any(|side| self.model.is_late(side, self.now));
+            self.may_have_timed_out |=
+                [0, 1].into_iter().any(|side| self.model.is_late(side, self.now));
         }
     }
 
     /// Returns whether the tunnel is still open on both sides.
-    fn lives(&self) -> bool {
-        !self.doomed && ![0, 1].into_iter().any(|side| self.model.is_ending(side))
+    fn is_open(&self) -> bool {
+        !self.may_have_timed_out && ![0, 1].into_iter().any(|side| self.model.is_ending(side))
     }
 
     /// Delivers all bytes in flight, then checks that nothing was lost.
@@ -382,7 +384,7 @@ impl<E: End> Pair<E> {
 
     /// Fails the connection on one side, lets the other side read some of the bytes in flight, and
     /// then fails it there too.
-    fn part(&mut self, choices: &mut Choices) {
+    fn disconnect(&mut self, choices: &mut Choices) {
         let first = choices.below(2);
         self.lose(first);
         let other = 1 - first;
@@ -406,15 +408,15 @@ pub fn play<E: End>(data: &[u8]) {
     let limits = [limits(&mut choices), limits(&mut choices)];
     let mut pair = Pair::<E>::new(limits);
     for _ in 0..STEPS_MAX {
-        if choices.is_empty() || !pair.lives() {
+        if choices.is_empty() || !pair.is_open() {
             break;
         }
         step(&mut pair, &mut choices);
     }
-    if pair.lives() {
+    if pair.is_open() {
         pair.rest();
     }
-    pair.part(&mut choices);
+    pair.disconnect(&mut choices);
 }
 
 /// Generates and performs one step of the script.
