@@ -26,9 +26,7 @@ impl Read for Pattern {
         let rest = self.block.get(self.at..).unwrap_or_default();
         let left = usize::try_from(self.left).unwrap_or(usize::MAX);
         let count = rest.len().min(into.len()).min(left);
-        for (to, from) in into.iter_mut().zip(rest).take(count) {
-            *to = *from;
-        }
+        into[..count].copy_from_slice(&rest[..count]);
         self.at = (self.at + count) % BLOCK;
         self.left -= u64::try_from(count).expect("the count fits in a u64");
         Ok(count)

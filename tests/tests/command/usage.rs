@@ -342,15 +342,18 @@ fn a_node_that_lacks_descriptors_ends_and_says_so(on: &'static Runtime) {
 }
 
 fn an_agent_of_more_endpoints_than_descriptors_ends_and_names_the_limit(on: &'static Runtime) {
-    let rows = (0..100_000).map(|at| format!("  - {{endpoint: e-{at}, addr: \"3000\"}}\n"));
+    let count = pico_sim::effort::of(5_000, 100_000);
+    let rows = (0..count).map(|at| format!("  - {{endpoint: e-{at}, addr: \"3000\"}}\n"));
     let file = file(on, "many.yaml", &format!("listeners:\n{}", rows.collect::<String>()));
     let (pico, file) = (on.path(), file.display());
     let script = format!("ulimit -n 4096; exec {} agent start --config {file}", pico.display());
     let output = Command::new("sh").args(["-c", &script]).stdin(Stdio::null()).output().unwrap();
     let told = String::from_utf8_lossy(&output.stderr);
-    let why = "pico: 100000 endpoints need one connection each, but the file descriptor limit is \
-               4096; raise ulimit -n, or split the endpoints across several agents\n";
-    assert_eq!((told.as_ref(), output.status.code()), (why, Some(2)));
+    let why = format!(
+        "pico: {count} endpoints need one connection each, but the file descriptor limit is 4096; \
+         raise ulimit -n, or split the endpoints across several agents\n"
+    );
+    assert_eq!((told.into_owned(), output.status.code()), (why, Some(2)));
 }
 
 fn spare_tunnels_leave_half_of_the_descriptors_to_requests(on: &'static Runtime) {
