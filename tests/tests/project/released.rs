@@ -20,13 +20,13 @@ fn nothing_that_was_released_is_gone(on: &'static Runtime) {
     now.extend(["server", "agent"].iter().flat_map(|process| keys(on, process)));
     now.extend(told_by_a_node(on));
     now.extend(Reason::ALL.iter().map(|reason| format!("code {}", reason.told().code)));
+    let released = fs::read_to_string(LIST).expect("there is a list");
+    let gone: Vec<&str> = released.lines().filter(|line| !now.contains(*line)).collect();
+    assert!(released.lines().count() > 200 && gone.is_empty(), "gone: {gone:#?}");
     if std::env::var_os("PICO_RELEASE").is_some() {
         let lines: Vec<&str> = now.iter().map(String::as_str).collect();
         fs::write(LIST, lines.join("\n") + "\n").expect("the list can be written");
     }
-    let released = fs::read_to_string(LIST).expect("there is a list");
-    let gone: Vec<&str> = released.lines().filter(|line| !now.contains(*line)).collect();
-    assert!(released.lines().count() > 200 && gone.is_empty(), "gone: {gone:#?}");
 }
 
 fn output(on: &Runtime, arguments: &[&str]) -> String {
