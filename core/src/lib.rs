@@ -104,7 +104,8 @@
 //!
 //! An [`Instant`] is a point on a monotonic clock whose origin the driver chooses. Each machine
 //! merges its timers into one deadline, and an early or repeated tick is harmless. Wall-clock time
-//! ([`Wall`]) is a separate input, used for timestamps such as the `Date` header.
+//! ([`Wall`]) is a separate input, used for timestamps such as the `Date` header and for the
+//! expiry of tokens and revocations.
 //!
 //! ## Randomness
 //!

@@ -4,8 +4,9 @@ use core::fmt;
 
 /// Wall-clock (Unix) time with a resolution of one second.
 ///
-/// State machines receive it through [`Input::Wall`](crate::host::Input::Wall). They base no
-/// decisions on it, because the system clock can be wrong and can jump in either direction.
+/// State machines receive it through [`Input::Wall`](crate::host::Input::Wall). They use it
+/// only for timestamps and for the expiry of tokens and revocations, never for timeouts, because
+/// the system clock can be wrong and can jump in either direction.
 #[doc(alias = "WallClock", alias = "UnixTime")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Wall(u64);

@@ -152,8 +152,8 @@ mod tests {
         assert_eq!(describe(heard), "receives: Boot(7) says ping, ack");
         let sent = "Datagram { to: 10.1.0.2:8004, gossip: Boot(7) says ping }";
         assert_eq!(describe(sent), "sends to 10.1.0.2:8004: Boot(7) says ping");
-        let stream = "Received { conn: ConnId(3), gossip: Boot(7) says I join }";
-        assert_eq!(describe(stream), "receives on a stream: Boot(7) says I join");
+        let stream = "Received { conn: ConnId(3), gossip: Boot(7) says joining }";
+        assert_eq!(describe(stream), "receives on a stream: Boot(7) says joining");
         let numbers =
             "Letter { to: Node, letter: Numbers { gossip: Some(GossipNumbers { a: 1 }) } }";
         assert_eq!(describe_gossip(numbers), None);

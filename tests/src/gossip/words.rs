@@ -14,25 +14,27 @@ fn message(message: &Message) -> String {
     match message {
         Message::Ping { .. } => "ping".into(),
         Message::Ack { .. } => "ack".into(),
-        Message::Relay { target, .. } => format!("ping {target:?} for me"),
-        Message::Nack { .. } => "whom I pinged for you is silent".into(),
+        Message::Relay { target, .. } => format!("indirect ping of {target:?}"),
+        Message::Nack { .. } => "nack".into(),
         Message::Member(member) => format!(
             "{} ({:?}) is {:?}, generation {}, incarnation {}",
             member.id, member.boot, member.state, member.generation, member.incarnation
         ),
         Message::Standing(standing) => format!("{standing:?}"),
-        Message::Who(boot) => format!("who is {boot:?}?"),
-        Message::Root(hash) => format!("all that I know has hash {hash:x}"),
-        Message::Heads { heads, .. } => format!("how far I know {} logs", heads.len()),
+        Message::Who(boot) => format!("member query for {boot:?}"),
+        Message::Root(hash) => format!("state hash {hash:x}"),
+        Message::Heads { heads, .. } => format!("positions of {} logs", heads.len()),
         Message::Ops { boot, first, ops } => {
             let last = first.saturating_add(ops.len() as u64).saturating_sub(1);
             format!("ops {first} to {last} of {boot:?}")
         }
-        Message::Want { boot, after } => format!("send me the ops of {boot:?} behind {after}"),
-        Message::Behind { boot, head } => format!("ops of {boot:?} are gone, it is at {head}"),
-        Message::PageWant { boot, after: None } => format!("send me the first page of {boot:?}"),
+        Message::Want { boot, after } => format!("request for the ops of {boot:?} after {after}"),
+        Message::Behind { boot, head } => format!("ops of {boot:?} truncated, head {head}"),
+        Message::PageWant { boot, after: None } => {
+            format!("request for the first page of {boot:?}")
+        }
         Message::PageWant { boot, after: Some(key) } => {
-            format!("send me the page of {boot:?} behind {key}")
+            format!("request for the page of {boot:?} after {key}")
         }
         Message::Page { boot, head, last, entries } => {
             let keys = entries.first().zip(entries.last());
@@ -44,6 +46,6 @@ fn message(message: &Message) -> String {
                 if *last { ", the last one" } else { "" }
             )
         }
-        Message::Joining => "I join".into(),
+        Message::Joining => "joining".into(),
     }
 }

@@ -142,7 +142,7 @@ impl Flaws {
         result.map_err(|why| self.add(line, why)).ok()
     }
 
-    /// Returns whether so many errors were found that the search for more should stop.
+    /// Returns whether the error limit is reached, so that checking should stop.
     pub(crate) const fn are_many(&self) -> bool {
         self.0.len() >= FLAWS_MAX
     }
