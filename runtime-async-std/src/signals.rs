@@ -9,7 +9,8 @@ use std::task::{Context, Poll, ready};
 
 /// A listener for SIGTERM, SIGINT and SIGHUP.
 ///
-/// SIGHUP counts only if it is not ignored and is the first signal received. A closing terminal
+/// SIGHUP requests a shutdown only if it is the first signal received and the process does not
+/// ignore it or use it to reload files. A later SIGHUP must not force an exit: a closing terminal
 /// sends it several times, and systemd may send it after SIGTERM.
 #[derive(Debug)]
 pub struct Signals {

@@ -93,8 +93,8 @@ pub(crate) fn attempt<T>(call: impl FnOnce() -> io::Result<T>) -> Option<io::Res
     (!waits).then_some(result)
 }
 
-/// Registers interest in the next readiness event. Polls in a loop, because the reactor may first
-/// report the event that caused this wakeup.
+/// Registers the waker for the socket's next readiness event. Polls in a loop, because the reactor
+/// may first report the previous event, which was already handled.
 pub(crate) fn arm<T>(mut poll: impl FnMut() -> Poll<io::Result<()>>) -> Poll<io::Result<T>> {
     loop {
         match poll() {
@@ -135,5 +135,6 @@ thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The read size above which the next read bypasses the scratch buffer.
+/// If a read returns more than this many bytes, the next read goes directly into the caller's
+/// buffer instead of being copied from the scratch buffer.
 const COPY_MAX: usize = 8 * 1024;

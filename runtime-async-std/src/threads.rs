@@ -25,13 +25,14 @@ fn start() {
     init_with_config(config);
 }
 
-/// Runs `start` with a larger timer slack on Linux, which the threads that it spawns inherit.
+/// Runs `start` with a larger timer slack (the delay that Linux may add to a sleep), which the
+/// threads that it spawns inherit.
 ///
-/// The reactor's fallback thread sleeps, initially for 50 µs, and takes over if no thread has run
-/// the reactor in the meantime. A worker in the middle of a turn usually returns too soon for that
-/// to help, and then has to be woken by the other thread. The slack makes such takeovers rarer. In
-/// exchange, a worker may see its socket events up to that much later while another worker holds
-/// the reactor during a long turn.
+/// async-std has a fallback thread that sleeps, initially for 50 µs, and takes over polling the
+/// reactor if no other thread has polled it in the meantime. This rarely helps: a worker is usually
+/// about to poll again, and must then be woken by the fallback thread instead. A larger slack makes
+/// such takeovers rarer. In exchange, a worker may see its socket events later, by up to the slack,
+/// while another worker holds the reactor during a long event loop turn.
 fn with_timer_slack(start: impl FnOnce()) {
     #[cfg(target_os = "linux")]
     let before = rustix::thread::current_timer_slack().unwrap_or(0);

@@ -54,8 +54,9 @@ impl platform::Timer for Timer {
 
 /// A Linux timerfd, which is polled for readiness like a socket.
 ///
-/// While a tokio timer is set, every `epoll_wait` has a timeout, for which the kernel starts and
-/// cancels a timer. That happens four times for a request on an otherwise idle worker.
+/// It is cheaper than tokio's timer. While a tokio timer is set, every `epoll_wait` has a timeout,
+/// for which the kernel starts and cancels a timer. On an otherwise idle worker, that would happen
+/// four times per request.
 #[cfg(target_os = "linux")]
 mod timerfd {
     use rustix::time::{
@@ -98,7 +99,7 @@ mod timerfd {
         }
     }
 
-    /// Added to every deadline, so that deadlines close together share one turn. It also keeps the
-    /// duration above zero, which would disarm the timerfd.
+    /// A delay added to every deadline, so that deadlines close together are handled in one wakeup.
+    /// It also keeps the duration above zero, because a zero duration would disarm the timerfd.
     const SLACK: Duration = Duration::from_millis(1);
 }

@@ -15,18 +15,20 @@ pub(crate) struct Acceptor<P: Platform> {
     pub(crate) port: Port,
     /// The listener registered with the runtime. `None` while other workers accept instead.
     listener: Option<P::Listener>,
-    /// A file descriptor reserved while `listener` is `None`, because the process may be out of
-    /// descriptors when this worker has to listen again.
+    /// A duplicate of the listening socket's file descriptor, held while `listener` is `None`.
+    /// Listening again needs a descriptor, and the process may have none left by then.
     spare: Option<TcpListener>,
-    /// The same socket, used to accept directly while closing. The runtime's cached readiness could
-    /// miss connections that are still in the backlog.
+    /// A handle to the listening socket that bypasses the runtime, used to accept connections while
+    /// the port is closing. The runtime's cached readiness could miss connections that are still in
+    /// the backlog.
     bound: TcpListener,
     waker: Waker,
     /// Whether the acceptor is closing: it accepts the connections in the backlog and then stops.
     pub(crate) closing: bool,
     /// Whether accepting is paused until a TLS handshake on this port ends.
     pub(crate) paused: bool,
-    /// The latest event loop turn that accepted here, and the number of attempts in that turn.
+    /// The last event loop turn in which `accept` was called on this socket, and the number of
+    /// calls in that turn.
     accepted: (u64, usize),
     /// Whether accepted sockets inherit the listener's options. Detected on the first connection.
     inherited: Option<bool>,
@@ -70,7 +72,7 @@ impl<P: Platform> Acceptor<P> {
         }
     }
 
-    /// Counts an accept attempt and returns whether it is within this turn's budget.
+    /// Counts an accept attempt and returns whether it is within the limit for one event loop turn.
     pub(crate) fn may_accept(&mut self, turn: u64) -> bool {
         if self.accepted.0 != turn {
             self.accepted = (turn, 0);

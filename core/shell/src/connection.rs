@@ -24,10 +24,12 @@ pub(crate) struct Connection<P: Platform> {
     pub(crate) channel: Channel,
     reader: Waker,
     writer: Waker,
-    /// Whether the connection was read or written in the current batch.
+    /// Whether the connection is in the current batch: the group of sockets that the driver reads
+    /// or writes in a row before it passes the results to the state machine.
     pub(crate) in_batch: bool,
-    /// Whether reading is deferred to a later burst. Writes are also held back until then, because
-    /// the unread input may contain the peer's FIN.
+    /// Whether reading is postponed until the driver has written out the large bodies that it has
+    /// read so far. Writes to this connection also wait, because the unread input may contain the
+    /// peer's FIN.
     pub(crate) deferred: bool,
     usage: TurnUsage,
     lowat: NotSentLowat,
@@ -148,8 +150,8 @@ impl<P: Platform> Connection<P> {
         let _ = self;
     }
 
-    /// Sends an immediate ACK (`TCP_QUICKACK`) if this turn read so little that the kernel would
-    /// delay the ACK.
+    /// Sends an immediate ACK (`TCP_QUICKACK`) if so few bytes were read in this event loop turn
+    /// that the kernel would delay the ACK.
     pub(crate) fn quick_ack(&self, turn: u64) {
         #[cfg(any(target_os = "android", target_os = "linux"))]
         if let Socket::Open(stream) = &self.socket
@@ -272,9 +274,9 @@ fn exhausted(error: &io::Error) -> bool {
         || error.raw_os_error().is_some_and(|number| known.contains(&number))
 }
 
-/// Maximum bytes per socket and direction in one event loop turn, which takes 1 to 2 ms. With a
-/// smaller budget a tunnel falls behind the connections that it serves, and bodies cost more CPU
-/// time.
+/// Maximum bytes read from or written to one socket per event loop turn. Transferring this much
+/// takes 1 to 2 ms. With a smaller budget, a tunnel could not keep up with the many connections
+/// that it carries, and large bodies would cost more CPU time.
 const BYTES_PER_TURN: usize = 4 * 1024 * 1024;
 /// Maximum number of outbox segments passed to one vectored write.
 const IO_SLICES_MAX: usize = 64;

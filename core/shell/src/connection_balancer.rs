@@ -1,8 +1,9 @@
 //! Decides which workers of a node accept connections (`spec/limits.md`, "Workers").
 //!
-//! A call that crosses two threads wakes each of them once, which costs as much as the rest of the
-//! call. A new connection also wakes every worker that is listening (thundering herd). Therefore
-//! only as many workers accept as the node's load requires.
+//! If a client and its agent's tunnel are on different workers, each call wakes two threads, which
+//! costs as much as the rest of the call. A new connection also wakes every worker that is
+//! listening (thundering herd). Therefore only as many workers accept connections as the node's
+//! load requires.
 
 use crate::clock::Clock;
 use pico_core::Instant;
@@ -16,10 +17,12 @@ pub(crate) struct ConnectionBalancer {
     workers: Vec<WorkerLoad>,
     /// Maximum number of connections per worker.
     limit: usize,
-    /// The earliest time at which agents may be asked to reconnect to another worker again. Moves
-    /// are limited because each one leaves the old tunnel open until its long-running calls finish.
+    /// The earliest time at which a saturated worker may next ask agents to reconnect, which moves
+    /// their tunnels to other workers. This is rate limited because each move leaves the old tunnel
+    /// open until its long-running calls finish.
     moves_after: Instant,
-    /// Whether any worker has closed a port, so that the others cannot rely on it to accept.
+    /// Whether any worker has started closing its ports. From then on every worker accepts
+    /// connections, because none can rely on another one still listening.
     draining: bool,
 }
 
@@ -29,9 +32,9 @@ struct WorkerLoad {
     /// The worker's recent CPU load in percent of a core, and when that value expires. It has to
     /// expire because an idle worker does not update it.
     load: (u32, Instant),
-    /// Whether the worker has too many more connections than the worker with the fewest. It stops
-    /// accepting until its lead has halved. Without this hysteresis, workers would alternate on
-    /// every connection.
+    /// Whether the worker has stopped accepting because it holds too many connections compared with
+    /// the worker that holds the fewest. It resumes when the difference has fallen to half of the
+    /// allowed maximum. Without this hysteresis, workers would alternate on every connection.
     ahead: bool,
     /// Whether the worker is at its limit of TLS handshakes. It queries the balancer again when a
     /// handshake ends.
@@ -127,12 +130,13 @@ impl BalancerHandle {
         self.lock().accepts(self.me, now)
     }
 
-    /// Selects which recently active connections are asked to reconnect, so that other workers take
-    /// them over.
+    /// Selects the recently active connections that a saturated worker asks to reconnect, so that
+    /// other workers take them over.
     ///
-    /// Selects every fourth connection, at an offset that varies by turn because some connections
-    /// cannot be moved. Agents are selected only if there are no clients. A worker's only active
-    /// connection is never selected, because moving it would gain nothing.
+    /// Every fourth connection is selected. The starting offset varies between calls, because some
+    /// connections cannot be moved and should not be picked every time. Agents are selected only if
+    /// there are no clients. A worker's only active connection is never selected, because moving it
+    /// would gain nothing.
     pub(crate) fn shed<T>(
         &self,
         clients: Vec<T>,
@@ -164,9 +168,11 @@ impl BalancerHandle {
         balancer.accepts(usize::MAX, now);
     }
 
-    /// Samples the CPU load at the start of a turn, at most once per [`PERIOD`]. If this worker
-    /// should shed connections, returns the turn since which a connection counts as recently
-    /// active.
+    /// Samples this worker's CPU load at the start of an event loop turn, at most once per
+    /// [`PERIOD`].
+    ///
+    /// Returns `Some(turn)` if the worker is saturated and should move connections to other
+    /// workers. The candidates are the connections that have been active since that turn.
     pub(crate) fn begin(&mut self, now: Instant, turn: u64) -> Option<u64> {
         if now.since(self.measured.at) < PERIOD {
             return None;
@@ -197,25 +203,29 @@ impl BalancerHandle {
     }
 }
 
-/// The load that each accepting worker is expected to carry once one worker is not enough. All
-/// loads are in percent of a core.
+/// The CPU load, in percent of a core, that each accepting worker should carry. Once one worker is
+/// not enough, the node's total load divided by this value gives the number of workers that accept.
 const TARGET_LOAD: u32 = 50;
-/// The total load at which one accepting worker is no longer enough.
+/// The node's total CPU load, in percent of a core, at which more than one worker starts to accept
+/// connections.
 const BUSY: u32 = 80;
-/// The load at which a worker is saturated and stops accepting.
+/// The CPU load, in percent of a core, at which a worker is saturated and stops accepting
+/// connections.
 const SATURATED: u32 = 90;
-/// The load of a fully used core.
+/// The CPU load of a fully used core, in percent.
 const FULL_LOAD: u32 = 100;
 /// The interval over which a worker's CPU load is measured.
 const PERIOD: Duration = Duration::from_millis(100);
 /// How long a load sample remains valid.
 const SAMPLE_TTL: Duration = Duration::from_millis(300);
-/// The number of consecutive saturated periods after which a worker sheds connections.
+/// The number of consecutive sampling periods that a worker must be saturated before it asks
+/// connections to move to other workers.
 const SHED_AFTER_PERIODS: u32 = 10;
 /// Minimum interval between two rounds of asking agents to move to another worker.
 const MOVE_PAUSE: Duration = Duration::from_mins(10);
-/// How many more connections than another worker a worker may hold and still accept. The lead is
-/// limited because idle connections may become busy later, and not all of them can be shed.
+/// A worker stops accepting once it holds this many connections more than the worker with the
+/// fewest. The imbalance is limited because idle connections may become active later, and not all
+/// of them can be moved to another worker.
 const CONNECTION_LEAD_MAX: usize = 256;
 
 #[cfg(test)]

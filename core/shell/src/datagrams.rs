@@ -21,7 +21,7 @@ pub(crate) struct Datagrams<P: Platform> {
     waker: Waker,
     buffer: Box<[u8]>,
     turn: u64,
-    /// The number of datagrams received in `turn`.
+    /// The number of datagrams received in the event loop turn numbered `turn`.
     count: usize,
 }
 
@@ -30,7 +30,8 @@ impl<P: Platform> Datagrams<P> {
     pub(crate) fn open(bound: UdpSocket, ready: &Arc<Ready>) -> io::Result<Self> {
         let socket = P::datagrams(bound.try_clone()?)?;
         let waker = ready.waker(Token::Datagram);
-        // The extra byte makes oversized datagrams detectable.
+        // Make the buffer one byte larger than the largest valid datagram, so that an oversized one
+        // can be detected.
         let buffer = vec![0; DATAGRAM_MAX + 1].into();
         let is_ipv6 = bound.local_addr()?.is_ipv6();
         Ok(Self { socket, bound, is_ipv6, waker, buffer, turn: 0, count: 0 })

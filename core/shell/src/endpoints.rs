@@ -289,7 +289,8 @@ const HASHED: [&str; 14] = [
 /// Maximum number of users in a file. Each request's credentials are compared with every user's.
 const USERS_MAX: usize = 1000;
 
-/// Text for error messages: an example first line of a rule, and the meaning of an empty list.
+/// Two fragments for error messages about the endpoints file: an example of a rule's first line,
+/// and what an empty list (`[]`) means.
 const FORM: (&str, &str) = ("endpoint: my-endpoint", "has no rules");
 
 #[cfg(test)]

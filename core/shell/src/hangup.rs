@@ -31,8 +31,8 @@ pub(crate) fn take_over(reload: impl Fn() + Send + 'static) -> io::Result<()> {
     Builder::new().name("pico-hangup".into()).spawn(handle_signals).map(|_| ())
 }
 
-/// Returns whether a process, rather than the kernel, sent the signal. Linux reports this
-/// explicitly, even for a sender outside the container, whose PID appears as 0.
+/// Returns whether a process, rather than the kernel, sent the signal. On Linux, a sender PID of 0
+/// still counts as a process, because that is how a sender outside the container appears.
 fn is_sent_by_process(origin: &Origin) -> bool {
     origin.process.is_some_and(|process| cfg!(target_os = "linux") || process.pid != 0)
 }

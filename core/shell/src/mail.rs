@@ -30,7 +30,8 @@ pub(crate) struct Mailbox<L> {
 struct State<L> {
     letters: Vec<L>,
     closed: bool,
-    /// Whether the owning driver must abort immediately.
+    /// Whether the driver that reads this mailbox must stop immediately, without a graceful
+    /// shutdown.
     aborted: bool,
 }
 
@@ -119,8 +120,8 @@ impl<L> Mailbox<L> {
         Self { ready, waker, state }
     }
 
-    /// Swaps the queued messages with the empty vector `spare`. Returns `false` if the owner must
-    /// abort.
+    /// Takes the queued messages by swapping them with the empty vector `spare`. Returns `false` if
+    /// the mailbox's driver must stop immediately.
     pub(crate) fn take_messages(&self, spare: &mut Vec<L>) -> bool {
         let mut state = self.lock();
         mem::swap(&mut state.letters, spare);

@@ -24,7 +24,7 @@ const LOWER_THRESHOLD: u128 = 256 * 1024;
 /// Chooses the `TCP_NOTSENT_LOWAT` value of one socket from its throughput and round-trip time.
 #[derive(Default)]
 pub(crate) struct NotSentLowat {
-    /// Bytes written to the socket since `since`.
+    /// Bytes written to the socket in the current measurement interval, which started at `since`.
     written: u32,
     since: Instant,
     large: bool,

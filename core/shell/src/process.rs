@@ -27,8 +27,8 @@ pub(crate) struct Threads<T> {
     running: Arc<Running>,
 }
 
-/// A guard that every thread holds until it exits. Dropping the last reference wakes the task that
-/// waits for the threads.
+/// A reference-counted guard that every driver thread holds until it exits. Dropping the last
+/// reference wakes the task that waits for all of the threads.
 #[derive(Default)]
 struct Running(Mutex<Option<Waker>>);
 

@@ -100,7 +100,8 @@ impl<T: Clone> Reloaded<T> {
         let mut state = self.state();
         let hash = hash(&(self.files)());
         if hash == state.loaded {
-            // The last valid contents are back. Report the recovery if the failure was reported.
+            // The files again have the contents that the current value was loaded from. If a load
+            // failure was reported in between, report that it is resolved.
             return state
                 .unusable
                 .take()

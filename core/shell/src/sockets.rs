@@ -1,5 +1,5 @@
-//! The I/O half of a driver. In each turn it passes input from sockets, DNS lookups and the mailbox
-//! to the state machine, and performs the actions that the state machine requests.
+//! The I/O half of a driver. In each event loop turn, it passes input from sockets, DNS lookups and
+//! the mailbox to the state machine, and performs the actions that the state machine requests.
 
 mod accepting;
 mod read_write;
@@ -34,9 +34,10 @@ use std::{mem, vec};
 pub(crate) struct Sockets<P: Platform, L> {
     pub(crate) me: Address,
     pub(crate) ready: Arc<Ready>,
-    /// Event sources that still have to be polled in this turn.
+    /// Event sources (such as sockets and DNS lookups) that still have to be polled in this event
+    /// loop turn.
     pub(crate) todo: VecDeque<Token>,
-    /// Event sources to poll in the next turn without waiting for a wakeup.
+    /// Event sources to poll in the next event loop turn without waiting for a wakeup.
     pub(crate) later: Vec<Token>,
     pub(crate) done: bool,
     pub(crate) post: Post<L>,
@@ -58,23 +59,24 @@ pub(crate) struct Sockets<P: Platform, L> {
     /// Set after a UDP receive error. Receiving resumes at this time.
     receive_after: Option<Instant>,
     ids: ConnIds,
-    /// IDs of closed connections. They are released in the next turn, because the state machine may
-    /// still refer to them until then.
+    /// IDs of closed connections. They become reusable only in the next event loop turn, because
+    /// the state machine may still refer to them until then.
     freed: Vec<ConnId>,
     connections: ConnMap<Connection<P>>,
     wires: Wires,
     handshakes: PendingHandshakes,
     /// Ports whose listeners are closed but that still have TLS handshakes in progress.
     closed: Vec<Port>,
-    /// The number of TLS handshake steps performed in this turn.
+    /// The number of TLS handshake steps performed in this event loop turn. Each read that advances
+    /// a handshake is one step.
     handshake_steps: usize,
     /// Connections that may have data to write. May contain duplicates.
     unwritten: VecDeque<ConnId>,
     /// Connections read or written in the current batch, whose results the state machine has not
     /// received yet.
     batch: Vec<ConnId>,
-    /// Connections whose reading was paused in this turn because the state machine had no read
-    /// capacity.
+    /// Connections whose reading was paused in this event loop turn because the state machine could
+    /// not accept more data.
     paused: Vec<ConnId>,
     burst: Burst,
     resolver: Resolver<P>,
@@ -155,8 +157,8 @@ impl<P: Platform, L> Sockets<P, L> {
         self.paused.clear();
         self.burst.bytes = 0;
         self.handshake_steps = 0;
-        // The state machine has been fully polled since these connections closed, so their IDs are
-        // safe to reuse.
+        // Release the IDs of the connections closed in the previous turn. The state machine has
+        // been fully polled since then and no longer refers to them.
         for conn in self.freed.drain(..) {
             self.ids.release(conn);
         }
@@ -184,8 +186,8 @@ impl<P: Platform, L> Sockets<P, L> {
         refused.chain(self.handshakes.deadline()).min()
     }
 
-    /// Queues the postponed event sources for the next turn, and returns whether that turn has
-    /// work.
+    /// Queues the event sources that were postponed to the next event loop turn, and returns
+    /// whether that turn has work.
     pub(crate) fn postpone(&mut self) -> bool {
         self.todo.extend(self.later.drain(..));
         !self.todo.is_empty()
@@ -193,8 +195,9 @@ impl<P: Platform, L> Sockets<P, L> {
 
     /// Delivers the outgoing messages to their mailboxes.
     ///
-    /// Workers get theirs first, so that they count the tunnels affected by a revocation before the
-    /// verifier can have those tunnels closed.
+    /// The workers' mailboxes are filled before the token verifier's. A worker must count the
+    /// tunnels that a revocation affects before the verifier handles the same revocation and causes
+    /// them to close.
     pub(crate) fn deliver(&mut self) {
         if mem::take(&mut self.has_outgoing) {
             for (index, letters) in self.outgoing.iter_mut().enumerate().rev() {
@@ -223,7 +226,7 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Polls the event source at the front of `todo`, and removes it once it has no more input.
+    /// Polls the first event source in the `todo` queue, and removes it once it has no more input.
     fn poll_source(&mut self, token: Token, host: &impl Host<Letter = L>) -> Option<Input<L>> {
         let found = match token {
             Token::Accept(index) => self.accept(index),
@@ -245,7 +248,8 @@ impl<P: Platform, L> Sockets<P, L> {
                 self.unwritten.push_back(conn);
                 Err(Stop::Pending)
             }
-            // The state machine was already ticked at the start of the turn.
+            // The timer needs no input of its own, because the state machine's clock was already
+            // advanced at the start of the turn.
             Token::Alarm => {
                 self.buffer.shrink();
                 Err(Stop::Pending)
@@ -264,8 +268,8 @@ impl<P: Platform, L> Sockets<P, L> {
         None
     }
 
-    /// Drops a broken connection. The state machine is notified only if it dialed the connection or
-    /// has already been notified of it.
+    /// Drops a broken connection. The state machine is notified unless the connection is an inbound
+    /// one that it has not seen yet.
     fn fail_connection(&mut self, conn: ConnId, fault: Fault) {
         self.report_handshake_failure(conn, None);
         let Some(Connection { channel, .. }) = self.connections.get(conn) else { return };

@@ -247,7 +247,8 @@ mod tests {
     fn a_service_that_there_is_not_is_not_found() {
         let at = server("localhost", &[], NOT_TRUNCATED, RCODE::NameError);
         assert_eq!(find(SERVICE, &[at]).expect_err("NXDOMAIN").kind(), ErrorKind::NotFound);
-        // A root target also means that the service does not exist.
+        // An SRV record whose target is the DNS root (`.`) also means that the service does not
+        // exist.
         let at = server("", &[7001], NOT_TRUNCATED, RCODE::NoError);
         assert_eq!(find(SERVICE, &[at]).expect("an empty result"), []);
     }

@@ -37,9 +37,11 @@ fn text(value: &impl Serialize) -> Written {
     Written { kind: "application/json", bytes: text.into() }
 }
 
-/// Defines a serializable struct and its `From` conversion from a core type. `Name from row: Row`
-/// gives the struct's name and the source binding and type. Each field gives its JSON key, its type
-/// and the expression that computes it.
+/// Defines a serializable struct and its `From` conversion from a `pico-core` type.
+///
+/// `Name from row: Row { key: Type = row.field, }` defines the struct `Name`, which is converted
+/// from a `Row` bound to `row`. Each field lists its JSON key, its type and the expression that
+/// computes it.
 macro_rules! object {
     ($(#[$doc:meta])* $name:ident from $row:tt: $of:ty {
         $($field:ident: $kind:ty = $value:expr,)+
@@ -238,7 +240,8 @@ object! {
 }
 
 object! {
-    /// How far a node is known to lag behind the other nodes' directory logs.
+    /// Replication lag: how many of the other nodes' endpoint directory updates this node is known
+    /// to be missing.
     Behind from lag: Lag {
         logs: usize = lag.logs,
         changes: u64 = lag.ops,

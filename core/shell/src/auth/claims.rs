@@ -109,7 +109,8 @@ fn glob_matches(pattern: &str, text: &str) -> bool {
     let Some((middle, back)) = rest.rsplit_once('*') else { return text.ends_with(rest) };
     let Some(mut text) = text.strip_suffix(back) else { return false };
     middle.split('*').all(|piece| {
-        // Use the leftmost match, which leaves the most text for the remaining pieces.
+        // Match each literal between two `*` at its leftmost position, which leaves the most text
+        // for the literals after it.
         let found = text.split_once(piece).map(|(_, after)| after);
         found.is_some_and(|after| {
             text = after;

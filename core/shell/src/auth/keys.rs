@@ -73,8 +73,8 @@ impl KeySet {
         let found = if let Ok(key) = DecodingKey::from_rsa_pem(text) {
             Some((all(key.clone()), key))
         } else if let Ok(key) = DecodingKey::from_ec_pem(text) {
-            // Identify the curve by the length of the key: one prefix byte and an uncompressed
-            // point.
+            // Identify the elliptic curve by the length of the public key, which is one prefix byte
+            // followed by the point's two coordinates.
             let curve = match key.try_get_as_bytes().map_or(0, <[u8]>::len) {
                 65 => Some(Algorithm::ES256),
                 97 => Some(Algorithm::ES384),

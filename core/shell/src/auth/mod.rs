@@ -142,7 +142,8 @@ pub(crate) fn look(ports: &[Arc<AuthPort>], post: &Post<Letter>) -> u64 {
 }
 
 impl Files {
-    /// Builds a policy from the files. Key sources in `known` are reused with their cached keys.
+    /// Builds a port's token policy from its key and rules files. Key sources that are already in
+    /// `known` are reused, so that their cached keys survive a reload.
     fn load(&self, name: &str, known: &Mutex<Vec<Weak<Source>>>) -> Result<Policy, Vec<String>> {
         let (mut policy, mut wrong) = (Policy::default(), Vec::new());
         let text = |file: &PathBuf| {

@@ -16,7 +16,8 @@ use std::time::Duration;
 /// The keys and rules that determine which tokens a port accepts.
 #[derive(Default)]
 pub(crate) struct Policy {
-    /// The cluster's own keys, and the audience required in tokens that they signed.
+    /// The keys that sign the cluster's own tokens, and the audience (`aud`) that such tokens must
+    /// have.
     pub(super) own: Option<(KeySet, String)>,
     pub(super) rules: Vec<Rule>,
     /// The reloadable key sources that the rules use.
@@ -44,10 +45,11 @@ pub(crate) enum Refusal {
     Revoked(Revoked),
     /// A claim does not match a rule. Holds the rule's name and the claim's name.
     Rule(String, String),
-    /// The issuer has no key for the token, and another fetch would not help: the keys are local,
-    /// or were fetched after the token arrived.
+    /// None of the issuer's keys matches the token. Fetching the keys again would not help, because
+    /// they are local or were already fetched after the token arrived.
     NoSuchKey,
-    /// The cached keys include none for the token, but a new fetch may find one.
+    /// None of the issuer's cached keys matches the token, but fetching the keys again may find
+    /// one.
     Keys(Arc<Source>),
     /// The issuer's keys have never been fetched successfully.
     NoKeys(Arc<Source>),
@@ -153,8 +155,8 @@ impl Policy {
                     Some(all) => all.endpoints.extend(grant.endpoints),
                     None => granted = Some(grant),
                 },
-                // Keep a missing-key error over other errors, because a key fetch may make the
-                // token valid.
+                // If an earlier rule failed because a key is missing, keep that error: fetching the
+                // keys may still make the token valid.
                 Err(_) if matches!(refused, Refusal::Keys(_) | Refusal::NoKeys(_)) => {}
                 Err(why) => refused = why,
             }
@@ -261,7 +263,8 @@ pub(super) fn has_audience(claims: &Claims, audience: &str) -> bool {
     }
 }
 
-/// Checks `exp` and `nbf`, and returns a grant with the token's identity and remaining lifetime.
+/// Checks the token's validity period (`exp` and `nbf`). Returns a `Grant` with the token's
+/// identity and remaining lifetime.
 fn check_validity(claims: &Claims, now: u64) -> Result<Grant, Refusal> {
     let name = claims.get("sub").and_then(Value::as_str).unwrap_or_default();
     let name: String = name.chars().take(NAME_MAX).collect();

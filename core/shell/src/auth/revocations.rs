@@ -26,8 +26,9 @@ impl Revocations {
         Self(found)
     }
 
-    /// Applies revocations to a token's grant. Fails if the token or its subject is revoked, and
-    /// otherwise records the revoked endpoints in the grant.
+    /// Checks a verified token against the revocations. Fails if the token or its subject is
+    /// revoked. Otherwise, adds to `grant` the endpoints that were revoked since the token was
+    /// issued.
     pub(super) fn apply(&self, claims: &Claims, grant: Grant) -> Result<Grant, Refusal> {
         if self.0.is_empty() {
             return Ok(grant);

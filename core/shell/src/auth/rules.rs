@@ -55,10 +55,11 @@ enum RawKeys {
     Set(Value),
 }
 
-/// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
+/// Parses `text`, the contents of the rules file `file`, or returns all errors with their line
+/// numbers.
 ///
-/// If `for_endpoints` is set, each rule must list endpoints. Key sources are reused from `sources`,
-/// and new ones are added to it.
+/// If `for_endpoints` is set, each rule must list the endpoints that it allows. Rules that load
+/// keys from the same file or URL share one entry in `sources`, which is added if it is missing.
 pub(super) fn parse(
     file: &Path,
     text: &str,
@@ -78,7 +79,8 @@ pub(super) fn parse(
     Ok(rules)
 }
 
-/// Text for error messages: an example first line of a rule, and the meaning of an empty list.
+/// Two fragments for error messages about the rules file: an example of a rule's first line, and
+/// what an empty list (`[]`) means.
 const FORM: (&str, &str) = ("issuer: https://accounts.example.com", "allows nothing");
 
 impl RawRule {

@@ -69,7 +69,8 @@ impl Keys {
         }
     }
 
-    /// Returns the source if it is a URL, where another fetch may find newer keys.
+    /// Returns the key source if the keys come from a URL, in which case another fetch may find
+    /// newer keys.
     pub(super) fn remote(&self) -> Option<&Arc<Source>> {
         match self {
             Self::Loaded(source) if matches!(source.at, Location::Url(_)) => Some(source),
@@ -109,7 +110,8 @@ impl Source {
         true
     }
 
-    /// Returns whether the fetch of the current keys started at or after the given time.
+    /// Returns whether the current keys come from a fetch that started at or after `presented`, the
+    /// time at which a token arrived.
     pub(super) fn is_newer_than(&self, presented: Instant) -> bool {
         self.state().fetch_starts[1].is_some_and(|fetch_starts| fetch_starts >= presented)
     }

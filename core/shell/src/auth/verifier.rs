@@ -20,13 +20,14 @@ use std::time::Duration;
 pub struct Verifier {
     io: Io<Self>,
     ports: Vec<Arc<AuthPort>>,
-    /// Each port's policy at the last check for changes.
+    /// Each port's token policy as last seen, kept to detect when a reload replaces it.
     known: Vec<Arc<Policy>>,
     workers: u16,
     fetch: Fetch,
     /// The wall-clock time, in Unix seconds.
     wall: u64,
-    /// The wall-clock time at which the monotonic clock was zero. A change reveals a clock jump.
+    /// The difference between the wall clock and the monotonic clock, in seconds. If it changes,
+    /// the wall clock has jumped.
     wall_offset: u64,
     /// Requests that are waiting for a key fetch, with their deadlines, in arrival order.
     waiting: VecDeque<(Instant, VerifyRequest)>,
@@ -218,8 +219,9 @@ impl App for Verifier {
             }
         } else if let Input::Letter(Letter::Verify { worker, port, token, again }) = input {
             let now = self.io.clock.now();
-            // A token that is verified again was valid under earlier keys. If its key is missing
-            // now, the key was withdrawn, so no fetch is needed.
+            // When a worker asks to recheck a cached token (`again`), the token was valid under
+            // earlier keys. A missing key then means that the issuer withdrew it, so backdate the
+            // request to avoid a key fetch.
             let presented = if again { Instant::ZERO } else { now };
             self.verify(now + KEY_WAIT_TIMEOUT, VerifyRequest { worker, port, token, presented });
         } else if let Input::Letter(Letter::VerifyAgain) = input {
@@ -240,8 +242,8 @@ impl App for Verifier {
     fn fire(&mut self, timer: Timer) {
         match timer {
             Timer::Refresh => self.refresh(),
-            // The timer only needs to fire: the driver delivers the wall-clock time when a timer is
-            // due.
+            // Only restart the timer. The driver passes in the wall-clock time whenever a timer
+            // fires, and the check for a clock jump happens then.
             Timer::Clock => {
                 self.io.timers.set(Timer::Clock, self.io.clock.now() + CLOCK_CHECK_INTERVAL);
             }

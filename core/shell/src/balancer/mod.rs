@@ -46,8 +46,8 @@ pub struct Backend {
 struct Node {
     backend: Backend,
     ready: bool,
-    /// The end of the deregistration delay: until then, the node receives connections even if it is
-    /// not ready.
+    /// The time until which the node still receives new connections even if it is not ready (the
+    /// end of the deregistration delay).
     until: Instant,
     probe: Option<ConnId>,
 }
@@ -99,8 +99,9 @@ impl Balancer {
         node.ready = ready;
     }
 
-    /// Chooses the next node in round-robin order, preferring one that is not in `tried`. A node is
-    /// tried again only while there have been fewer than [`DIALS_MAX`] attempts.
+    /// Chooses the next node in round-robin order, preferring one that is not in `tried`, the nodes
+    /// already dialed for this connection. A node is dialed a second time only if fewer than
+    /// [`DIALS_MAX`] attempts have been made.
     fn choose(&mut self, tried: &[usize]) -> Option<usize> {
         let count = self.nodes.len();
         let used = |at: &usize| self.uses(*at);
@@ -180,8 +181,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for connecting to a node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The number of connect attempts per incoming connection after which only untried nodes are
-/// dialed.
+/// The retry limit for one incoming connection. After this many connect attempts, the balancer
+/// dials only nodes that it has not tried yet.
 const DIALS_MAX: usize = 3;
 
 /// Maximum number of bytes buffered in each direction of a relayed connection.

@@ -8,8 +8,8 @@ use pico_core::id::ConnId;
 /// The role of a load balancer connection.
 #[derive(Debug)]
 pub enum Kind {
-    /// An incoming connection accepted on `port` and relayed to `back`. `tried` lists the nodes
-    /// dialed for it, in order.
+    /// An incoming connection accepted on `port`. `back` is the connection to the node that it is
+    /// relayed to, and `tried` lists the nodes dialed so far, in order.
     Front { back: Option<ConnId>, port: Port, tried: Vec<usize> },
     /// A connection to a node, which relays the incoming connection `front`.
     Back { front: ConnId },
@@ -108,7 +108,8 @@ impl Balancer {
         let Some(end) = self.io.conns.get_mut(conn) else { return };
         match &mut end.own {
             Kind::Probe { node, answer: Some(answer) } => {
-                // Only the status line matters, and it is no longer than one read.
+                // Buffer the probe's response only until the status line is complete, and ignore
+                // the rest.
                 answer.extend_from_slice(bytes);
                 if answer.contains(&b'\n') {
                     let (node, ready) = (*node, answer.starts_with(b"HTTP/1.1 200 "));

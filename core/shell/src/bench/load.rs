@@ -72,8 +72,8 @@ pub struct Load {
     /// Connections that can send a request, longest idle first. A connection appears once per free
     /// stream.
     idle: VecDeque<ConnId>,
-    /// Number of additional requests that each connection would send if the server's stream limit
-    /// allowed.
+    /// For each HTTP/2 connection, the number of requests held back by the server's limit on
+    /// concurrent streams.
     blocked: BTreeMap<ConnId, usize>,
     /// The scheduled times of pending connection attempts.
     pending_dials: VecDeque<Instant>,
@@ -90,8 +90,9 @@ pub struct Load {
     tally: Tally,
     report: Instant,
     reports: Sender<Report>,
-    /// Number of failed connection attempts: in total, and since the last success.
+    /// Total number of failed connection attempts.
     failures: usize,
+    /// Number of failed connection attempts since the last successful one.
     consecutive_failures: usize,
 }
 
@@ -280,7 +281,8 @@ impl Load {
         } else {
             self.tally.error(UNREACHABLE);
         }
-        // Exponential backoff: the delay doubles each time all connections have failed.
+        // Exponential backoff: the delay doubles after each round of consecutive failures. A round
+        // is as many attempts as this worker has connections.
         let rounds = self.consecutive_failures / self.share.connections.max(1);
         self.consecutive_failures += 1;
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX);

@@ -11,8 +11,9 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-/// Merges the workers' reports until all workers finish. Shows live progress on a terminal.
-/// Otherwise prints at most one line, when it has to wait for late responses.
+/// Merges the workers' reports until all workers finish. On a terminal, shows live progress.
+/// Without a terminal, prints a single line if responses are still outstanding after sending has
+/// stopped.
 pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> Tally {
     let (mut tally, mut recent) = (Tally::default(), Tally::default());
     let mut late = BTreeMap::new();

@@ -204,7 +204,8 @@ fn report(at: usize, text: &str) {
     log::print(&format!("  node-{:<4}  {text}", at + 1));
 }
 
-/// Prints the URLs for clients and agents. Each address comes with a flag for whether it uses TLS.
+/// Prints the URLs that clients and agents connect to. The `bool` paired with each address is true
+/// if that port uses TLS.
 fn announce(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bool)) {
     let url = |(address, tls): (SocketAddr, bool)| {
         if !tls {

@@ -75,8 +75,9 @@ impl Node {
         }
     }
 
-    /// Starts a new process that joins the nodes at `join`. Returns the process's generation number
-    /// and its log stream.
+    /// Starts a new process for this node, which joins the nodes at the addresses in `join`.
+    /// Returns a generation number, which distinguishes the process from the node's earlier ones,
+    /// and the process's log stream.
     pub(super) fn start(
         &mut self,
         join: &[String],
@@ -139,7 +140,8 @@ impl Node {
             }
             return None;
         }
-        // The prefix also matches the "ready" warnings after an incomplete join.
+        // Match only the prefix "ready", because a node that could not fully join the cluster logs
+        // a longer message that starts with that word.
         self.was_ready |= line.message.starts_with("ready");
         let Line { level, message, node, endpoint, reason, why, hint, .. } = line;
         let summary = if level == "INFO" { message } else { format!("{level} {message}") };
@@ -148,7 +150,7 @@ impl Node {
     }
 
     /// Handles the exit of the node's process. Returns whether to restart the node, or `None` if
-    /// the event is stale.
+    /// `generation` does not refer to the running process.
     pub(super) fn ended(&mut self, generation: u64) -> Option<bool> {
         if generation != self.generation {
             return None;

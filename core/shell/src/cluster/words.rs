@@ -6,11 +6,15 @@ pub(super) enum Command {
     Status,
     Help,
     Quit,
-    /// This variant and the following ones hold a zero-based node index.
+    /// Kills the node with this zero-based index.
     Kill(usize),
+    /// Suspends the node with this zero-based index.
     Pause(usize),
+    /// Resumes the node with this zero-based index.
     Resume(usize),
+    /// Restarts the node with this zero-based index.
     Restart(usize),
+    /// Gracefully shuts down the node with this zero-based index.
     Drain(usize),
 }
 

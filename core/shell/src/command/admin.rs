@@ -143,8 +143,9 @@ impl Session {
             Ok(ErrorBody { error, code }) => {
                 let unknown = code == Reason::NotFound.told().code;
                 let kind = if unknown { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
-                // The same code is used when the node has no `admin.auth.*` keys, and then no token
-                // would help. The rest of the message differs between versions.
+                // Suggest a token only if one could help. A node without `admin.auth.*` keys
+                // returns the same error code but accepts no token. Detect that case by the key
+                // prefix alone, because the rest of the message differs between versions.
                 let lacks = self.token.is_none()
                     && code == Reason::Unauthenticated.told().code
                     && !error.contains("admin.auth.");

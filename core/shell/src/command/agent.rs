@@ -63,10 +63,11 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
     }
 }
 
-/// Fits the number of tunnels to the file descriptor limit.
+/// Lowers the number of tunnels per endpoint to fit the file descriptor limit.
 ///
-/// Each tunnel needs a connection, so this fails at startup if there cannot be one per endpoint.
-/// Additional tunnels are reduced to leave half of the descriptors for connections to services.
+/// Each tunnel needs one descriptor, so this fails if the limit does not allow one tunnel per
+/// endpoint. Beyond that minimum, tunnels may use only half of the descriptors, which leaves the
+/// rest for connections to services.
 fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
     let endpoints = settings.listeners.len();
     let most = process::raise_descriptors().and_then(|most| usize::try_from(most).ok());

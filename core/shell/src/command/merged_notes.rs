@@ -41,7 +41,8 @@ struct Progress {
 }
 
 impl NoteMerger {
-    /// Applies `step` to the shared state, then emits any merged event that has become complete.
+    /// Updates the shared shutdown state with `step`. Then emits `Draining` or `Drained` if the
+    /// last worker has just reached that stage.
     fn take(&self, step: impl FnOnce(&mut Progress)) {
         let (draining, drained) = {
             let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);

@@ -273,8 +273,9 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
     Refusal(words.join("; ").replace(":;", ":"))
 }
 
-/// Returns the flags of the invoked subcommand that end in the unknown `flag`, such as
-/// `--connect.url` for `--url`. clap's own suggestions favor a common prefix and miss these.
+/// Suggests replacements for the unknown flag `flag`: the subcommand's flags that end in the same
+/// name, such as `--connect.url` for `--url`. clap's own suggestions favor a common prefix and
+/// would miss such flags.
 fn flags_ending_in(flag: &str, pico: &Command) -> Vec<String> {
     let Some(end) = flag.strip_prefix("--").map(|name| format!(".{name}")) else { return vec![] };
     let is_other = |word: &OsString| !word.as_encoded_bytes().starts_with(flag.as_bytes());

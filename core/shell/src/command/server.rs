@@ -39,7 +39,8 @@ pub struct Plan {
     redirect: Option<TcpListener>,
     upstream: TcpListener,
     admin: TcpListener,
-    /// The gossip port: TCP for links and sync requests from other nodes, and UDP for datagrams.
+    /// The sockets of the gossip port: a TCP listener for links and state synchronization with
+    /// other nodes, and a UDP socket for gossip datagrams.
     gossip: (TcpListener, UdpSocket),
     membership: Membership,
 }

@@ -105,8 +105,8 @@ impl Agent {
                 errors.add(format!("{}: {}: {why}", item.location(entry.at), entry.name));
             }
             let Service { host, port } = &listener.service;
-            // Two services of one endpoint share its requests, but listing the same service twice
-            // is an error.
+            // An endpoint may be listed with several services, which then share its requests.
+            // Listing the same endpoint and service twice is an error.
             let both = (listener.endpoint.clone(), host.clone(), *port);
             if let Some(at) = before.insert(both, item.at) {
                 let place = item.location(item.at);
@@ -398,8 +398,9 @@ fn item_listener(
     let service = errors.take(service(&addr.text).map_err(|why| locate(addr, why)));
     let host_header = host_header.map_or(agent.host_header.clone(), |entry| {
         host_header_of(&entry.text).unwrap_or_else(|why| {
-            // Format 1 configuration files accepted any valid header value here, so only warn about
-            // such values.
+            // The first configuration format (format 1) accepted any valid header value as
+            // `host-header`. To keep such files working, log a warning for these values instead of
+            // failing.
             if entry.text.is_empty() || !valid_value(entry.text.as_bytes()) {
                 errors.add(locate(entry, why));
                 return HostHeader::Keep;

@@ -50,8 +50,9 @@ impl Layers {
         self.given.contains_key(key)
     }
 
-    /// Prefixes each error that starts with a key name with the file location of that key. An error
-    /// about a missing TLS key gets the location of another TLS key of the same port.
+    /// Adds the file location (`file:line:column`) to each error that starts with the name of a
+    /// key. If the error is about a TLS key that is missing from the file, uses the location of
+    /// another TLS key of the same port.
     pub(super) fn locate(&self, errors: &mut ConfigErrors) {
         for error in &mut errors.0 {
             let key = error.split([':', ' ']).next().unwrap_or_default();
@@ -176,7 +177,8 @@ impl<S> Keys<S> {
             }
             match (key.set)(settings, &entry.text) {
                 Ok(()) => {}
-                // A value that consists of empty variables counts as unset, so the default applies.
+                // If the value is invalid only because its environment variables expanded to
+                // nothing, treat the key as unset, so that the default applies.
                 Err(_) if entry.unset && !key.default.is_empty() => continue,
                 Err(why) => wrong.push((entry.at, format!("{name}: {why}"))),
             }

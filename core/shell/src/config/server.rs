@@ -66,7 +66,8 @@ pub struct Server {
     pub(crate) revocations: Option<(Saved, BTreeSet<Revocation>)>,
     /// The ports that require tokens.
     pub(crate) auth_ports: Vec<Arc<AuthPort>>,
-    /// The path of the file with per-endpoint rules. Loading moves it into `endpoints`.
+    /// The path of the file with per-endpoint rules. It is held here only until the file is loaded
+    /// into `endpoints`.
     endpoints_file: Option<PathBuf>,
     pub(crate) endpoints: Option<Arc<EndpointsFile>>,
     /// The ports that use TLS.
@@ -227,8 +228,9 @@ impl Default for Server {
     }
 }
 
-/// File descriptors to reserve: once per process for files that are not connections, and once per
-/// worker for connections accepted beyond its limit.
+/// The number of file descriptors to keep in reserve. The process reserves this many for files
+/// other than connections. Each worker also reserves this many for connections that it accepts
+/// beyond its connection limit.
 const RESERVED_FDS: u64 = 64;
 pub(super) const WORKERS_MAX: usize = 1024;
 /// Maximum number of workers by default. Each new connection wakes every idle worker.

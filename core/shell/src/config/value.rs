@@ -108,8 +108,8 @@ pub(crate) fn count(text: &str, max: usize) -> Result<usize, String> {
     number.ok_or_else(|| format!("expected a number from 1 to {max}, not {text:?}"))
 }
 
-/// Parses a percentage such as `20%` or `0.5%` into thousandths. The valid range is `least`
-/// thousandths to 1000%.
+/// Parses a percentage into thousandths, so `20%` yields 200 and `0.5%` yields 5. The result must
+/// be at least `least` and at most 10,000 (1000%).
 pub(super) fn permille(text: &str, least: u32) -> Result<u32, String> {
     let wrong = || {
         let tenths =

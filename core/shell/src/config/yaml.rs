@@ -95,7 +95,8 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
 
 /// Returns the YAML parser options, with the given policy for duplicate keys.
 pub(super) fn options(duplicate_keys: DuplicateKeyPolicy) -> Options {
-    // These limits are large enough for 200,000 listeners.
+    // Raise the parser's limits on YAML events and nodes, so that a file can hold 200,000
+    // listeners.
     let mut budget = Budget::default();
     (budget.max_events, budget.max_nodes) = (3_000_000, 1_000_000);
     serde_saphyr::options! { with_snippet: false, budget: Some(budget), duplicate_keys: duplicate_keys }
@@ -206,8 +207,8 @@ impl Reader<'_> {
         self.item = false;
     }
 
-    /// Returns the text of a scalar as written, with environment variables expanded. If `needed` is
-    /// set, an empty variable without a default is an error.
+    /// Returns the text of a YAML scalar as written, with environment variables expanded. If
+    /// `needed` is set, a variable that is empty and has no default is an error.
     fn text(&self, node: &Spanned<Node>, needed: bool) -> Result<String, String> {
         let text = match &node.value {
             Node::Text(text) => text::trim_value(text),

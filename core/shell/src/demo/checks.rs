@@ -48,8 +48,8 @@ fn far(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     Ok(format!("tunnel on {owning_node}, 200 from {}", seen.join(" and ")))
 }
 
-/// Requests an endpoint's home page from every node except `but`, and checks that one of `agents`
-/// served it. Returns the names of the nodes queried.
+/// Requests an endpoint's home page through every node except the one named `but`, and checks that
+/// one of `agents` served it. Returns the names of the nodes queried.
 fn pages(
     caller: &mut Caller,
     setup: &Setup,

@@ -17,8 +17,8 @@ pub(crate) fn event(note: &Note) {
             info!(target: UPSTREAM, %endpoint, %peer, "upstream registered");
         }
         Note::RegisteredBy { endpoint, peer, subject } => {
-            // The token's issuer controls the subject. Log it as a string, which is escaped, so
-            // that it cannot break the line.
+            // The subject comes from the token and may contain line breaks. Log it as a string
+            // field, which is escaped, so that it cannot split the log line.
             let subject = subject.as_str();
             info!(target: UPSTREAM, %endpoint, %peer, subject, "upstream registered");
         }

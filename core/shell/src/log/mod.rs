@@ -353,8 +353,9 @@ pub(crate) fn finish() {
     LINES.finish(io::stdout);
 }
 
-/// The queue for standard error. Its batch delay is short because a live screen shows only a
-/// limited number of lines per frame.
+/// The output queue for standard error. It always uses the short delay between writes: the agent's
+/// live terminal screen shows a limited number of lines per frame and would drop part of a large
+/// batch.
 static ERRORS: OutputQueue = OutputQueue::new(pending::BATCH_DELAY);
 /// The queue for standard output.
 static LINES: OutputQueue = OutputQueue::new(pending::LONG_BATCH_DELAY);

@@ -151,7 +151,8 @@ impl OutputQueue {
     }
 
     pub(super) fn finish<W: Write + 'static>(&'static self, to: fn() -> W) {
-        // Another thread may be starting the writer. Setting the flag makes `flush` wait for that.
+        // Another thread may have cleared `dirty` and still be starting the writer thread. Set the
+        // flag again, so that `flush` blocks until the writer has started.
         if !self.lock().text.is_empty() {
             self.dirty.store(true, Ordering::Relaxed);
         }
@@ -194,8 +195,9 @@ impl Write for &OutputQueue {
 const QUEUE_MAX: usize = 4 * 1024 * 1024;
 /// Buffer capacity, in bytes, that is retained after a write.
 const RETAINED_CAPACITY: usize = 128 * 1024;
-/// Delay between batches: the short one after less than a screenful, the long one otherwise.
+/// How long the writer thread collects lines between two writes when there is little output.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(50);
+/// How long the writer thread collects lines after it has written at least `SCREENFUL` bytes.
 pub(super) const LONG_BATCH_DELAY: Duration = Duration::from_millis(250);
 const SCREENFUL: usize = 2 * 1024;
 /// Number of queued bytes at which the writer is woken before its delay ends.

@@ -15,7 +15,8 @@ use pico_core::Reason;
 use pico_core::note::{Note, Request};
 use std::time::Duration;
 
-/// The status block: the state of each listener, and request counts.
+/// The status block: the area at the bottom of the terminal that shows each listener's state and
+/// the request counts.
 #[derive(Debug)]
 pub(super) struct Block {
     rows: Vec<Row>,
@@ -78,7 +79,8 @@ impl Block {
         Self { keys, ..self }
     }
 
-    /// Updates the block for an event and returns the scrolling line to print, if any.
+    /// Updates the status block for an agent event. Returns the line to print above the block, if
+    /// any.
     pub(super) fn note(&mut self, now: Instant, note: &Note, viewport: Viewport) -> Option<String> {
         match note {
             Note::Request(request) => {
@@ -99,7 +101,8 @@ impl Block {
             }
             Note::TunnelDown { endpoint, service, node, .. } => {
                 self.leave(endpoint, service, node);
-                // An empty node name means a failed reconnection attempt, which gets no line.
+                // An empty node name means that a reconnection attempt failed, not that a tunnel
+                // was lost, so print nothing.
                 if node.is_empty() { None } else { plain::line(note, &self.shared) }
             }
             Note::Offline { endpoint, service, server, why, retry } => {
@@ -108,15 +111,16 @@ impl Block {
                 let line = format!("Status     {name} offline  {why}");
                 let due = now + *retry;
                 let before = self.set(endpoint, service, Status::Offline { why, due });
-                // Print a line only for the transition to offline. Later failures just update the
-                // block.
+                // Print a line only when the listener goes offline. Later failures only update the
+                // status block.
                 matches!(before, Some(Status::Online { .. })).then_some(line)
             }
             Note::PublicUrls { endpoint, service, urls } => {
                 if let Some(row) = self.row(endpoint, service) {
                     row.urls.clone_from(urls);
                 }
-                // With several listeners the block has no space for URLs, so print them as a line.
+                // With several listeners, the status block has no space for their URLs, so print
+                // the URLs above it.
                 if self.rows.len() > 1 { plain::line(note, &self.shared) } else { None }
             }
             Note::Rejected { endpoint, service, status, code } => {
@@ -138,14 +142,15 @@ impl Block {
         }
     }
 
-    /// Returns whether the block shows a reconnection countdown and so needs periodic redraws.
+    /// Returns whether the status block shows a reconnection countdown and so needs periodic
+    /// redraws.
     pub(super) fn counts_down(&self) -> bool {
         self.rows.iter().any(|row| matches!(row.status, Status::Offline { .. }))
     }
 
-    /// Renders the block. No line is wider than the terminal, and there are fewer lines than rows,
-    /// because lines that scroll off the screen cannot be redrawn. If possible, half of the
-    /// terminal is left for scrolling lines.
+    /// Renders the status block. Every line fits the terminal's width, and the block is shorter
+    /// than the terminal, because lines that scroll off the screen cannot be redrawn. If possible,
+    /// half of the terminal is left for the scrolling output above the block.
     pub(super) fn lines(&self, now: Instant, viewport: Viewport) -> Vec<String> {
         let mut lines = match self.rows.as_slice() {
             [row] => self.one(row, now, viewport),
@@ -236,8 +241,8 @@ impl Block {
         }
     }
 
-    /// Removes one tunnel to `node` from a listener's list. The last tunnel stays listed, because
-    /// it serves requests until it is replaced.
+    /// Removes one tunnel to `node` from the tunnels displayed for a listener. A listener's last
+    /// tunnel stays displayed, because it serves requests until it is replaced.
     fn leave(&mut self, endpoint: &str, service: &str, node: &str) {
         let node = sanitize(node);
         if let Some(nodes) = self.nodes(endpoint, service).filter(|nodes| nodes.len() > 1)
@@ -258,7 +263,7 @@ impl Block {
     }
 }
 
-/// Wraps a line of the block instead of truncating it.
+/// Wraps a line of the status block instead of truncating it.
 fn wrap_line(line: &str, viewport: Viewport) -> Vec<String> {
     let text = wrapped(line, LABEL, viewport.width.saturating_sub(2));
     text.lines().map(str::to_owned).collect()
@@ -355,5 +360,5 @@ const SIZE_MIN_WIDTH: usize = 72;
 const PATH_MIN_WIDTH: usize = 8;
 /// Width reserved within a request line for the response size or failure reason.
 const RESULT_WIDTH: usize = 10;
-/// Maximum number of offline reasons in the block.
+/// Maximum number of distinct reasons for offline listeners that the status block shows.
 const REASONS_MAX: usize = 2;

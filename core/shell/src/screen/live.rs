@@ -173,7 +173,7 @@ impl Painter {
     fn draw(&mut self, lines: &[String]) {
         let viewport = self.viewport();
         let mut block = self.block.lines(self.clock.now(), viewport);
-        // Separate the block from the scrolling lines with a blank line, if there is space.
+        // Separate the status block from the output above it with a blank line, if there is space.
         if block.len() + 2 < viewport.height {
             block.insert(0, String::new());
         }
@@ -184,7 +184,8 @@ impl Painter {
         let rows = |line: &String| measure_text_width(line).div_ceil(viewport.width.max(1)).max(1);
         let foreground = is_foreground();
         if !foreground {
-            // Do not erase the old block: another program may have written to the terminal since.
+            // This process is in the background, so do not erase the previously drawn status block:
+            // another program may have written below it.
             self.drawn.clear();
         }
         let above: usize = self.drawn.iter().map(rows).sum();

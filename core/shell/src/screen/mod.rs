@@ -244,7 +244,8 @@ impl Shared {
     }
 }
 
-/// Describes why a request failed. On an agent, body and write timeouts refer to the service.
+/// Describes why a request failed. For body and write timeouts, the text names the agent's
+/// `service.timeout.*` keys, because the agent was waiting for the service.
 fn describe_failure(reason: Reason) -> String {
     if reason == Reason::BodyTimeout {
         "the response body timed out (service.timeout.body)".into()

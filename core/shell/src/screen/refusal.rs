@@ -14,7 +14,8 @@ use std::sync::OnceLock;
 pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
     match why {
         Why::Fault(fault) => describe_fault(fault, "connect"),
-        // A handshake usually ends this way when the address is not an upstream port.
+        // A connection that closes without any response usually means that the address is not an
+        // upstream port.
         Why::Reason(Reason::UpstreamLost) => {
             format!("the connection closed without a response; {WRONG_PORT}")
         }
@@ -23,7 +24,8 @@ pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
             format!("the server no longer accepts the token{}", diagnose_token(401, endpoint))
         }
         Why::Reason(reason) => reason.to_string(),
-        // An upstream port never returns these statuses.
+        // An upstream port never answers an agent with one of the statuses below, so the address
+        // must be wrong.
         Why::Status(status @ (200..=399 | 400 | 404 | 405 | 501 | 502)) => {
             format!("the server returned {status}; {WRONG_PORT}")
         }
@@ -78,7 +80,8 @@ pub(crate) struct ShownToken {
 }
 
 impl ShownToken {
-    /// Registers this token, so that messages about a refused token can explain the cause.
+    /// Stores the agent's token in a global, so that messages about a refused token can inspect it
+    /// and explain the cause.
     pub(crate) fn explain(self) {
         // Only the first call has an effect: a process runs at most one agent with a screen.
         let _ = TOKEN.set(self);

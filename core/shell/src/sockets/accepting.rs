@@ -59,8 +59,9 @@ impl<P: Platform, L> Sockets<P, L> {
         Err(Stop::Pending)
     }
 
-    /// Returns whether this worker should accept on the given listener: it has capacity, and the
-    /// connection balancer has selected it. A worker listens on all of its shared ports or on none.
+    /// Returns whether this worker should accept connections on the listener at `index`. That
+    /// requires room for another handshake and, on a port shared between workers, the approval of
+    /// the connection balancer. A worker listens on all of its shared ports or on none.
     fn should_accept(&mut self, index: usize) -> bool {
         let Some(Some(acceptor)) = self.acceptors.get_mut(index) else { return false };
         let connections = self.connections.len();
@@ -116,8 +117,8 @@ impl<P: Platform, L> Sockets<P, L> {
         self.todo.extend((0..self.acceptors.len()).map(Token::Accept));
     }
 
-    /// Asks some of the connections active since turn `since` to reconnect, so that other workers
-    /// take them over.
+    /// Asks some recently active connections to reconnect, so that other workers take them over. A
+    /// connection is recently active if it was used in event loop turn `since` or later.
     pub(super) fn shed(&mut self, since: u64, host: &impl Host) {
         let (mut clients, mut agents) = (Vec::new(), Vec::new());
         for (conn, one) in self.connections.iter().filter(|(_, one)| one.last_turn() >= since) {

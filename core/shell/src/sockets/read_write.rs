@@ -14,12 +14,13 @@ use pico_core::{Outbox, prefetch};
 use std::collections::VecDeque;
 use std::{iter, mem};
 
-/// A read burst: the data that is read before the driver switches to writing. A turn that moves
-/// large bodies has several bursts.
+/// The state of a read burst: the reads that the driver performs before it switches to writing. An
+/// event loop turn that transfers large bodies alternates between reading and writing several
+/// times.
 #[derive(Default)]
 pub(super) struct Burst {
     pub(super) bytes: usize,
-    /// Connections whose reading is deferred to a later burst.
+    /// Connections whose reading is postponed until the data read so far has been written.
     pub(super) deferred: VecDeque<ConnId>,
     /// Whether the state machine has received input since it was last polled, and so may have more
     /// to write.
@@ -27,8 +28,8 @@ pub(super) struct Burst {
 }
 
 impl<P: Platform, L> Sockets<P, L> {
-    /// Reads once from each connection in a batch at the front of `todo`. Connections that produced
-    /// input stay in `todo`.
+    /// Reads once from each of the next few connections in the `todo` queue. Connections that
+    /// produced input stay in the queue, to be read again.
     pub(super) fn read_batch(&mut self, host: &impl Host) {
         let mut bytes = 0;
         while bytes < READ_MAX
@@ -41,7 +42,8 @@ impl<P: Platform, L> Sockets<P, L> {
             if self.burst.bytes >= BURST && self.defer(conn) {
                 continue;
             }
-            // Queue this read's input ahead of any inputs that the read queues as a side effect.
+            // Reading may queue further inputs as a side effect. Remember the queue position, so
+            // that the read's own result can be inserted ahead of them.
             let index = self.inputs.len();
             match self.read(conn, host.room(conn)) {
                 Ok(input) => {
@@ -74,11 +76,12 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Defers a connection to a later burst if it has already read [`READ_MAX`] bytes in this turn,
-    /// and returns whether it did so.
+    /// Postpones further reads from a connection until the driver has written its pending output.
+    /// Applies only if the connection has already read [`READ_MAX`] bytes in this event loop turn.
+    /// Returns whether the connection was postponed.
     ///
-    /// All other connections are read before anything is written, so that no request is sent to a
-    /// peer whose FIN has already arrived.
+    /// Connections that have read less are never postponed. They are all read before anything is
+    /// written, so that no request is sent to a peer whose FIN has already arrived.
     fn defer(&mut self, conn: ConnId) -> bool {
         let Some(connection) = self.connections.get_mut(conn) else { return false };
         connection.deferred = connection.bytes_read_in(self.turn) >= READ_MAX;
@@ -86,8 +89,8 @@ impl<P: Platform, L> Sockets<P, L> {
         connection.deferred
     }
 
-    /// Resumes the next deferred connection if the current burst is not full. Returns whether there
-    /// was one to resume.
+    /// Resumes reading from the next postponed connection, unless [`BURST`] bytes have been read
+    /// since the driver last switched to writing. Returns whether a connection was resumed.
     pub(super) fn read_deferred(&mut self) -> bool {
         let Burst { bytes, deferred, .. } = &mut self.burst;
         let Some(conn) = deferred.pop_front_if(|_| *bytes < BURST) else { return false };
@@ -99,8 +102,8 @@ impl<P: Platform, L> Sockets<P, L> {
         true
     }
 
-    /// Prefetches the state of the upcoming connections into the CPU cache while the kernel serves
-    /// the first one.
+    /// Prefetches the state of the next connections into the CPU cache, so that the memory loads
+    /// overlap with the system call for the current connection.
     fn prefetch(&self, host: &impl Host, upcoming: impl Iterator<Item = ConnId> + Clone) {
         upcoming.clone().nth(1).into_iter().for_each(|next| self.connections.prefetch_slot(next));
         prefetch::ahead(host, upcoming);
@@ -110,8 +113,9 @@ impl<P: Platform, L> Sockets<P, L> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
         let open = connection.channel.is_open();
         let is_handshaking = !open && connection.channel.is_tls();
-        // TLS handshakes in progress get a larger budget than new ones. Otherwise, every handshake
-        // in a large burst would time out.
+        // TLS handshakes that have already started get a larger budget per turn than new ones.
+        // Otherwise, when many clients connect at once, all handshakes would advance slowly and
+        // time out.
         let most = if connection.channel.has_read() { 8 } else { 1 } * HANDSHAKE_STEPS;
         if is_handshaking && self.handshake_steps >= most {
             return Err(Stop::Later);
@@ -140,8 +144,9 @@ impl<P: Platform, L> Sockets<P, L> {
         input
     }
 
-    /// Resumes connections that were paused and regained read capacity within the same turn. The
-    /// state machine may not have noticed the pause, in which case it emits no `Action::Read`.
+    /// Resumes reading from connections that were paused in this event loop turn and for which the
+    /// state machine can accept data again. The state machine may not have noticed so short a
+    /// pause, in which case it does not request a read with `Action::Read`.
     pub(super) fn resume(&mut self, host: &impl Host) -> bool {
         let mut paused = mem::take(&mut self.paused);
         for conn in paused.extract_if(.., |conn| host.room(*conn) > 0) {
@@ -159,8 +164,8 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Writes once to each connection in a batch at the front of `unwritten`. Connections that
-    /// accepted bytes stay in `unwritten`.
+    /// Writes once to each of the next few connections in the `unwritten` queue. Connections that
+    /// accepted bytes stay in the queue, to be written again.
     pub(super) fn write_batch(&mut self, host: &impl Host) {
         while self.batch.len() < BATCH
             && let Some(conn) = self.unwritten.pop_front()
@@ -190,8 +195,8 @@ impl<P: Platform, L> Sockets<P, L> {
         if let Ok(count) = written {
             connection.in_batch = true;
             connection.record_write(self.now, count, || host.min_rtt(conn));
-            // Mark the bytes as committed, because the state machine handles other inputs before it
-            // is notified of this write.
+            // Mark the written bytes as committed, so that the state machine does not change them
+            // or treat them as unsent. It handles other inputs before it is notified of this write.
             outbox.inspect(|outbox| outbox.commit(count));
             return Some(count);
         }
@@ -236,10 +241,12 @@ impl<P: Platform, L> Sockets<P, L> {
 }
 
 /// The number of bytes of large bodies to read before switching to writing. This much data is still
-/// in the CPU cache when it is written. A smaller value makes the writes too short.
+/// in the CPU cache when it is written. A smaller value would make each write too small to be
+/// efficient.
 pub(super) const BURST: usize = 512 * 1024;
 /// Maximum number of sockets in one read or write batch.
 const BATCH: usize = prefetch::CACHED;
-/// The budget of TLS handshake steps per turn. A step takes up to 1 ms, during which the worker
-/// serves no other connection.
+/// The number of TLS handshake steps (reads that advance a handshake) per event loop turn, after
+/// which new handshakes wait. A step takes up to 1 ms, during which the worker serves no other
+/// connection.
 const HANDSHAKE_STEPS: usize = 8;

@@ -33,7 +33,8 @@ fn one_worker_accepts_until_it_is_full() {
 fn a_worker_that_finds_at_one_port_that_it_is_to_accept_does_so_at_all() {
     let mut node = Node::new(2, &Wires::plain());
     node.fill(0);
-    // After this turn the balancer counts worker 1 as listening, so no other worker will wake it.
+    // Let worker 1 poll only the proxy port. The connection balancer then counts it as listening
+    // and will not wake it again, so it must also start listening on the other ports.
     node.workers[1].sockets.todo.push_back(Token::Accept(PROXY));
     node.workers[1].turn();
     let _agent = node.connect(UPSTREAM);
@@ -49,7 +50,8 @@ fn a_worker_that_rests_keeps_the_descriptor_by_which_it_will_listen() {
         let all = fs::read_dir("/proc/self/fd").unwrap().flatten();
         all.filter(|one| fs::read_link(one.path()).is_ok_and(|to| to == socket)).count()
     };
-    // The test holds one descriptor for the socket, and each worker holds two.
+    // Expect five descriptors for the listening socket: one held by the test and two by each
+    // worker.
     assert_eq!((node.workers[1].sockets.listens, descriptors()), (false, 5));
     node.fill(0);
     let _client = node.connect(PROXY);
@@ -115,7 +117,7 @@ fn a_large_body_is_passed_on_in_bursts_of_one_turn_once_all_others_are_read() {
     ARRIVED.set([(large, 3 * burst), (small, 1)].into());
     let worker = &mut node.workers[0];
     let [large, small] = [0, 1].map(|nth| Token::Read(worker.host.accepted[nth]));
-    // The timer token between the two reads puts them in separate batches.
+    // Put a timer event between the two reads, so that the driver handles them in separate batches.
     worker.sockets.todo.extend([large, Token::Alarm, small]);
     worker.turn();
     worker.host.polled_after.dedup();
@@ -189,8 +191,8 @@ impl Node {
         sockets.balancer.as_ref().unwrap().set_connections(sockets.connections.len());
     }
 
-    /// Sends a byte on each given connection, makes the first worker shed load, and returns the
-    /// shed connections as indexes in accept order.
+    /// Sends a byte on each connection in `senders`, and then makes the first worker shed load.
+    /// Returns the connections that it asked to reconnect, as indexes in accept order.
     fn shed_after<'a>(&mut self, senders: impl Iterator<Item = &'a mut TcpStream>) -> Vec<usize> {
         self.workers[0].host.received.clear();
         let (since, mut count) = (self.workers[0].sockets.turn + 1, 0);
@@ -318,9 +320,11 @@ fn tls() -> (Arc<ServerConfig>, Arc<ClientConfig>) {
     (server.into(), client.with_root_certificates(roots).with_no_client_auth().into())
 }
 
-/// Indexes into `Node::ports`.
+/// The index of the proxy port in `Node::ports`.
 const PROXY: usize = 0;
+/// The index of the upstream port in `Node::ports`.
 const UPSTREAM: usize = 1;
+/// The index of the admin port in `Node::ports`.
 const ADMIN: usize = 2;
 /// The connection limit per worker.
 const LIMIT: usize = 256;

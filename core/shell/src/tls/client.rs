@@ -73,8 +73,8 @@ pub(crate) struct ReloadedConfig {
 }
 
 impl ReloadedConfig {
-    /// Loads the configuration, or returns all errors. Each error starts with the last segment of
-    /// its configuration key.
+    /// Loads the TLS files, or returns all errors. Each error starts with the name of its setting
+    /// without the prefix, such as `root-cas`.
     pub(crate) fn open(tls: &ClientTls) -> Result<Arc<Self>, Vec<String>> {
         let files = [&tls.root_cas, &tls.cert, &tls.key].into_iter().flatten().cloned().collect();
         let own = tls.clone();
@@ -112,8 +112,8 @@ impl ReloadedConfig {
 }
 
 impl ClientTls {
-    /// Builds a rustls client configuration, or returns all errors. Each error starts with the last
-    /// segment of its configuration key.
+    /// Builds a rustls client configuration, or returns all errors. Each error starts with the name
+    /// of its setting without the prefix, such as `root-cas`.
     pub fn open(&self) -> Result<Arc<ClientConfig>, Vec<String>> {
         let mut wrong = Vec::new();
         let mut take = |key, file: &Option<PathBuf>| {

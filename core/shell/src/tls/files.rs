@@ -87,7 +87,8 @@ impl Files {
         })
     }
 
-    /// Iterates over all files, each with the last segment of its configuration key.
+    /// Iterates over all TLS files, each with the name of its setting without the prefix, such as
+    /// `cert`.
     fn all(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
         let all = self.cert.iter().map(|file| (CERT, file));
         let all = all.chain(self.key.iter().map(|file| (KEY, file)));

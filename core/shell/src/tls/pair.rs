@@ -80,9 +80,10 @@ pub(crate) fn end(certificate: &CertificateDer<'static>) -> Option<u64> {
     }
 }
 
-/// Errors for a certificate with no private key, and for one that matches none of the given keys.
+/// The error message for a certificate without any private key.
 pub(super) const NO_KEY: &str =
     "the private key is missing: set tls.key, or add the key to this file";
+/// The error message for a certificate that matches none of the given private keys.
 pub(super) const NO_MATCHING_KEY: &str = "no private key matches the first certificate in the \
     file: check tls.key and the order of the chain";
 const UNKNOWN: &str = "the file contains a certificate that is damaged or not X.509 v3";

@@ -99,8 +99,11 @@ fn is_ca_certificate(error: &Error) -> bool {
 
 const UNKNOWN: Error = Error::InvalidCertificate(CertificateError::UnknownIssuer);
 
-/// Returns whether `now` is within the certificate's validity period. Verification always fails
-/// here because no CAs are given, but webpki checks the dates before the issuer.
+/// Returns whether `now` is within the certificate's validity period.
+///
+/// This runs webpki's verification without any CAs and inspects the error. webpki checks the dates
+/// before the issuer, so any error other than "expired" or "not valid yet" means that the dates are
+/// valid.
 fn is_valid(certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
     let Ok(certificate) = EndEntityCert::try_from(certificate) else { return false };
     let usage = KeyUsage::server_auth();

@@ -11,11 +11,13 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::Builder;
 use std::time::Duration;
 
-/// Polls the ports' TLS files on a dedicated thread until the returned sender is dropped.
+/// Polls the ports' TLS files for changes on a dedicated thread, until the returned sender is
+/// dropped.
 ///
-/// Sending on the sender triggers an immediate reload and implies that all files are completely
-/// written. `also` polls any other files and returns how many are invalid. `notify` receives the
-/// certificate expiry times and the number of invalid files, at startup and whenever they change.
+/// Sending `()` triggers an immediate reload, which assumes that all files are completely written.
+/// The `also` callback polls any other files and returns how many are invalid. The `notify`
+/// callback receives the certificate expiry times and the number of invalid files, at startup and
+/// whenever they change.
 pub(crate) fn watch(
     ports: Vec<Arc<TlsPort>>,
     also: Option<impl Fn() -> u64 + Send + 'static>,
@@ -59,7 +61,8 @@ pub(crate) fn watch(
             if looks > 0 {
                 continue;
             }
-            // An invalid file is logged only when it is seen twice, so check it again soon.
+            // An invalid file is logged only after two polls have seen the same contents, so poll
+            // again soon after finding a new one.
             let wait = if found > before { RECHECK_DELAY } else { EVERY };
             looks = match triggers.recv_timeout(wait) {
                 Ok(()) => 2,

@@ -177,8 +177,9 @@ impl Channel {
                     if !known || event != Event::Open {
                         return Ok(event);
                     }
-                    // Deliver the `Negotiated` event now: it carries no data, and the state machine
-                    // grants no read capacity until it has received it.
+                    // Deliver the result of the TLS negotiation even without read capacity. The
+                    // `Negotiated` event carries no application data, and the state machine waits
+                    // for it before it accepts any data.
                     if self.is_tls()
                         && let Some(session) = self.wire.session()
                         && let Ok(Some(event)) = session.poll()
@@ -253,9 +254,9 @@ impl Channel {
         self.sealed = session.seal(outbox);
         let (records, broken) = (session.outbox().len(), is_tls && session.cut().is_some());
         let flushed = self.flush(socket);
-        // Commit the encrypted bytes, unless a broken socket rejected all of their records, in
-        // which case none can reach the peer. Records that the outer proxy TLS session has
-        // committed count as accepted.
+        // Mark the plaintext that was just encrypted as committed, meaning that it may reach the
+        // peer. The exception is a broken socket that accepted none of the encrypted records. With
+        // an HTTPS proxy, a record counts as accepted once the outer TLS session has committed it.
         let left = self.wire.session().map(|session| session.outbox());
         if self.write_error.is_none()
             || left.map(|left| left.len() - left.committed()) != Some(records)
@@ -400,8 +401,8 @@ impl Channel {
         matches!(self.finish, Finish::Queued | Finish::Done)
     }
 
-    /// Switches to the transport for the server if the proxy has accepted the CONNECT request.
-    /// Returns whether the transport changed.
+    /// Replaces the HTTP CONNECT handshake with the transport to the server (TLS or plain TCP) once
+    /// the proxy has accepted the request. Returns whether the transport changed.
     fn pass_proxy(&mut self) -> bool {
         let Wire::Connect(connect) = &mut self.wire else { return false };
         let Some(opened) = connect.opened() else { return false };

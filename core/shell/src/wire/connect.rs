@@ -168,7 +168,8 @@ impl Session for Connect {
         }
     }
 
-    /// Consumes nothing: application data is meant for the server and waits for the next transport.
+    /// Always returns 0. Application data is meant for the server, so it waits until the CONNECT
+    /// handshake is done and another transport takes over.
     fn seal(&mut self, _: &Outbox) -> usize {
         0
     }

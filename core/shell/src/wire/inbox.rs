@@ -31,11 +31,12 @@ impl Inbox {
         }
     }
 
-    /// Extends `bytes` with queued input when the parser needs more, and returns whether any input
-    /// was queued.
+    /// Appends queued input to the bytes being parsed, for use when the parser needs more. Returns
+    /// whether any input was queued.
     ///
-    /// `length` computes the size of the first record from its prefix. Only the missing part of
-    /// that record is appended, or all queued input if the record is already complete.
+    /// The `length` callback computes the size of the first record from its prefix. Only the
+    /// missing part of that record is appended, or all queued input if the record is already
+    /// complete.
     pub(super) fn refill(&mut self, length: impl Fn(&[u8]) -> usize) -> bool {
         if self.next.is_empty() {
             if !mem::replace(&mut self.copied, true) {

@@ -177,9 +177,10 @@ impl Wires {
     /// Returns whether a TLS port must stop accepting, given its number of pending handshakes and
     /// the driver's total number of connections.
     ///
-    /// Handshakes on one port may use at most half of the connection limit, and may exceed that
-    /// limit only by a small reserve. A port without pending handshakes can always start one,
-    /// because the state machine can then evict another connection.
+    /// A port stops when its handshakes reach half of the driver's connection limit, or when the
+    /// total number of connections exceeds that limit by a small reserve. A port without pending
+    /// handshakes never stops, so that a new connection can reach the state machine, which can then
+    /// evict another connection to make room.
     pub fn is_full(&self, handshakes: usize, connections: usize) -> bool {
         let most = self.connections;
         handshakes > 0 && (connections >= most + RESERVE || handshakes >= most / 2)
@@ -242,8 +243,9 @@ impl Wire {
     }
 }
 
-/// The number of connections above the limit that may be in a handshake. The state machine sees a
-/// connection, and evicts another one for it, only after the handshake.
+/// How far the number of connections may exceed the connection limit because of pending handshakes.
+/// The state machine can evict an old connection to make room for a new one only after the new
+/// one's handshake is complete.
 const RESERVE: usize = 32;
 
 /// The fixed prefix of the Noise prologue, which is followed by the cluster name.

@@ -52,7 +52,8 @@ enum Stage {
     Failed(Distrust),
 }
 
-/// The output to encrypt as soon as rustls is ready to write.
+/// What to encrypt as soon as rustls is ready to write: nothing, application data, or
+/// `close_notify`.
 #[derive(Clone, Copy)]
 enum Output<'a> {
     Nothing,
@@ -211,9 +212,10 @@ impl Tls {
                 Ok(Step::Idle(sealed)) => break sealed,
                 Ok(Step::End) => end = true,
                 Err(error) => {
-                    // Collect the alert for the peer, but take no further step: rustls would fail
-                    // on the same bytes again. Send nothing if the keys are exhausted, because
-                    // rustls would send `close_notify` and make the truncated stream look complete.
+                    // After a TLS error, run rustls only to collect the alert for the peer, because
+                    // processing more input would fail on the same bytes again. Send nothing if the
+                    // keys have reached their record limit: rustls would send `close_notify` and
+                    // make the truncated stream look complete.
                     let mut send_alert = !self.finished && error != Error::EncryptError;
                     while send_alert && self.wants_write() {
                         send_alert = self.step(Output::Nothing, &mut BytesMut::new()).is_ok();

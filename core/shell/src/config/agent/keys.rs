@@ -131,7 +131,8 @@ const SERVICE: &[Key<Agent>] = &[
     },
 ];
 
-/// The TLS key that exists only for services, not for the server.
+/// The key that disables certificate verification. It exists only for connections to services, not
+/// for the connection to the server.
 const SKIP_VERIFY: &[Key<Agent>] = &[Key {
     name: "service.tls.insecure-skip-verify",
     value: "true|false",

@@ -88,13 +88,13 @@ fn or_wait<T>(
     Poll::Pending
 }
 
-/// The number of bytes returned by a full read.
+/// The number of bytes that one simulated read returns.
 pub(super) const READ: usize = 4096;
 
 thread_local! {
     static WAITING: RefCell<Vec<(Weak<dyn AsFd>, Waker)>> = const { RefCell::new(Vec::new()) };
-    /// The number of full reads to simulate for each peer, independent of the kernel's socket
-    /// buffers.
+    /// For each peer address, the number of `READ`-byte reads still to simulate. This lets a test
+    /// supply a large input regardless of the kernel's socket buffer size.
     pub(super) static ARRIVED: RefCell<BTreeMap<SocketAddr, usize>> = RefCell::default();
 }
 
