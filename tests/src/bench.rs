@@ -29,7 +29,7 @@ pub enum Subject {
         /// The total request rate of all clients, in requests per second. 0 means an idle cluster.
         rate: u64,
     },
-    /// Generated cases for consecutive seeds starting at 0, each run to completion.
+    /// The randomly generated cases of consecutive seeds starting at 0, each run to completion.
     Swarm {
         /// The number of seeds.
         seeds: u64,
@@ -64,13 +64,13 @@ impl Sample {
     }
 }
 
-/// The reason why a measurement is invalid.
+/// The error for an invalid measurement, such as a run that an invariant violation ended early.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Void(String);
 
-/// Runs a benchmark `runs` times, each for `lasts` of simulated time. A swarm benchmark ignores
-/// `lasts` and runs each case to completion.
+/// Repeats a benchmark `runs` times and returns one sample per run. `lasts` is the simulated
+/// duration of each run, except for [`Subject::Swarm`], which runs each case to completion.
 ///
 /// # Errors
 /// Fails if an invariant is violated, because a violation ends the run early.

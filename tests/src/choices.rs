@@ -18,7 +18,8 @@ pub struct Choices<'a> {
 #[derive(Clone, Debug)]
 enum Source<'a> {
     Bytes(&'a [u8]),
-    /// An odometer, and the number of its wheels that have been read.
+    /// Decisions come from an odometer, which enumerates all combinations. The `usize` counts the
+    /// decisions read so far.
     Wheels(&'a Odometer, usize),
 }
 
@@ -28,7 +29,8 @@ impl<'a> Choices<'a> {
         Self { source: Source::Bytes(bytes) }
     }
 
-    /// Creates a stream that reads the current combination of `odometer`.
+    /// Creates a stream that reads its decisions from the combination that `odometer` currently
+    /// holds.
     pub const fn shown_by(odometer: &'a Odometer) -> Self {
         Self { source: Source::Wheels(odometer, 0) }
     }
@@ -41,8 +43,8 @@ impl<'a> Choices<'a> {
         }
     }
 
-    /// Returns whether no earlier run of the odometer made the same decisions up to this point.
-    /// Always true for byte input.
+    /// Returns whether the decisions read so far differ from those of every earlier run of an
+    /// exhaustive search. Always true for decisions that are decoded from bytes.
     pub(crate) fn is_new(&self) -> bool {
         match &self.source {
             Source::Bytes(_) => true,
@@ -117,8 +119,8 @@ impl<'a> Choices<'a> {
         Duration::from_nanos(unit * u64::from(self.byte()) / 255)
     }
 
-    /// Returns up to `max` raw bytes of the input. An odometer yields no bytes, because there would
-    /// be too many combinations to enumerate.
+    /// Returns up to `max` raw bytes of the input. In an exhaustive search the result is empty,
+    /// because there would be too many combinations to enumerate.
     pub fn bytes(&mut self, max: usize) -> &'a [u8] {
         if matches!(self.source, Source::Wheels(..)) {
             return &[];

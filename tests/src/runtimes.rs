@@ -5,8 +5,9 @@
 //! failed. The compiler reports a scenario that no macro lists as dead code. Every generated test
 //! is [`isolated`](crate::e2e::isolated).
 
-/// Invokes the macro `$then` once per runtime, with `$known`, the name of the runtime's test
-/// module, its static in [`e2e`](crate::e2e), and its `Platform` type.
+/// Invokes the macro `$then` once per runtime. Its arguments are `$known` (passed through
+/// unchanged), the name of the runtime's test module, the runtime's static in [`e2e`](crate::e2e),
+/// and its `Platform` type.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! each_runtime {

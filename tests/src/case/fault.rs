@@ -129,8 +129,8 @@ pub enum Fault {
         of: String,
         /// The time of the restart with the duplicate ID.
         at: Span,
-        /// The delay until the node restarts with its own ID. The other node also restarts then, if
-        /// it has exited.
+        /// The delay until the node restarts again with its own ID. The node whose ID was
+        /// duplicated also restarts then, if it has exited.
         lasts: Span,
     },
     /// A node dies and its address is reused by a node of another cluster, which has the same name
@@ -190,7 +190,7 @@ pub enum Fault {
         at: Span,
         /// The duration of the partition.
         lasts: Span,
-        /// Makes the link flap: it alternates between down and up at this interval.
+        /// Makes the partition flap: connectivity alternates between down and up at this interval.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         flaps: Option<Span>,
     },
@@ -305,7 +305,7 @@ pub enum Intrusion {
 }
 
 impl Intrusion {
-    /// All kinds of intrusion.
+    /// All kinds of attacker datagrams.
     pub const ALL: [Self; 5] =
         [Self::Replay, Self::Garbage, Self::Stranger, Self::Mirror, Self::Future];
 }
@@ -406,7 +406,8 @@ impl Fault {
         }
     }
 
-    /// Returns the time at which the fault reaches the last of `hosts` affected hosts.
+    /// Returns the time at which the fault starts on its last host, given the number of affected
+    /// hosts. This differs from the fault's start time only in a rolling restart.
     pub fn last_at(&self, hosts: usize) -> Option<Span> {
         let at = self.at()?;
         let Self::Stop { apart: Some(apart), .. } = self else { return Some(at) };

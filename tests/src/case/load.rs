@@ -13,8 +13,8 @@ pub struct Load {
     /// The number of additional requests sent after all faults have healed and the cluster has had
     /// time to recover.
     pub late: u64,
-    /// If not empty, only the requests with these IDs are sent. `shrink` uses this set to remove
-    /// requests.
+    /// If not empty, only the requests with these IDs are sent. The `shrink` command uses this set
+    /// to remove requests from a failing case.
     pub only: BTreeSet<u64>,
     /// The interval at which each client starts requests, regardless of responses (open loop). With
     /// 0, each connection sends its next request after the previous response (closed loop).
@@ -90,15 +90,15 @@ impl Kind {
 }
 
 impl Load {
-    /// Returns the IDs of the late requests if `late` is set, and of the fault-phase requests
-    /// otherwise.
+    /// Returns the IDs of the requests to send: those sent after the faults have healed if `late`
+    /// is set, and those of the fault phase otherwise.
     pub fn ids(&self, late: bool) -> impl Iterator<Item = u64> + '_ {
         let all = if late { self.requests..self.requests + self.late } else { 0..self.requests };
         all.filter(|id| self.only.is_empty() || self.only.contains(id))
     }
 
-    /// Returns the request IDs assigned to client number `client` out of `of` clients. Removing a
-    /// request does not reassign the others.
+    /// Returns the IDs of the requests that one client sends, given its index (`client`) and the
+    /// number of clients (`of`). Removing a request does not reassign the others.
     pub fn share(&self, client: usize, of: usize, late: bool) -> impl Iterator<Item = u64> + '_ {
         self.ids(late).filter(move |id| *id % of as u64 == client as u64)
     }

@@ -18,9 +18,10 @@ pub struct Shape {
     pub agents: usize,
     /// The number of nodes that each agent connects to, if the cluster has that many.
     pub tunnels: usize,
-    /// The number of nodes, counted from the last, that do not accept agents.
+    /// The number of nodes that do not accept agents. These are the nodes with the highest indexes.
     pub client_only_nodes: usize,
-    /// The number of calls from one node after which an agent is offered a shortcut to that node.
+    /// The number of calls from one entry node after which an agent is offered a shortcut (a direct
+    /// tunnel to that node).
     pub shortcut_requests: u32,
     /// The number of endpoints. Agent `n` serves endpoint `n % endpoints`.
     pub endpoints: usize,
@@ -60,10 +61,11 @@ pub struct Shape {
     /// Runs only the gossip protocol, so that a thousand nodes can be simulated. There are no
     /// agents or clients, and the workload sets the endpoints that each node announces.
     pub gossip_only: bool,
-    /// The length in bytes to which node names are padded. Endpoint names that exist only in gossip
-    /// are padded to twice this length, up to their limit.
+    /// The length in bytes to which node names are padded. The names of endpoints that are only
+    /// announced through gossip are padded to twice this length, up to the maximum for endpoint
+    /// names.
     pub name_bytes: usize,
-    /// How long nodes remember dead members.
+    /// How long a node keeps its record of another node that was declared dead.
     pub remembered: Span,
     /// Simulates mixed versions: every second node gossips metadata that the other nodes do not
     /// recognize.
@@ -184,7 +186,7 @@ impl Shape {
         }
     }
 
-    /// Returns whether `member` is a node that accepts agent connections.
+    /// Returns whether the given host is a node that accepts agent connections.
     pub fn takes_agents(&self, member: Member) -> bool {
         member.role == Role::Node && member.at < self.nodes.saturating_sub(self.client_only_nodes)
     }
@@ -194,8 +196,8 @@ impl Shape {
         member.at % self.zones
     }
 
-    /// Returns whether the selector `who` matches `member`. A selector is a host name, a group
-    /// name, or a comma-separated list of both.
+    /// Returns whether the selector `who` matches the given host. A selector is a host name, a
+    /// group name, or a comma-separated list of both.
     pub fn means(&self, who: &str, member: Member) -> bool {
         let means = |who: &str| {
             let group = |role: Role| who.strip_suffix('s') == Some(role.name());

@@ -74,11 +74,11 @@ impl Chain {
         Self { world, worker, agent, service }
     }
 
-    /// Runs one client connection that sends `speech`, while the service responds with `answers` in
-    /// order.
+    /// Runs one client connection that follows the script `speech`, while the service sends the
+    /// responses in `answers` in order.
     ///
-    /// The client must disconnect within `life`. The simulation then continues for at most `rest`,
-    /// during which all calls and all connections to the service must end.
+    /// The duration `life` is the time limit for the client to disconnect. The duration `rest` is
+    /// the further time limit for all calls and all connections to the service to end.
     pub fn play(
         &mut self,
         speech: Speech,

@@ -68,14 +68,14 @@ pub struct Talker {
     answers: Vec<Answer>,
     /// The requests that the service has received.
     pub requests: Vec<Head>,
-    /// For each request, the index of its connection in `transcripts`.
+    /// For each received request, the index in `transcripts` of the connection that carried it.
     pub served_on: Vec<usize>,
     /// The parse error, if the service received an invalid request.
     pub wrong: Option<String>,
-    /// What each connection has received since the last restart.
+    /// What each connection has received since the last call to `restart`.
     pub transcripts: Vec<Transcript>,
-    /// Whether a connection has ended or could not be opened, which means that a client is
-    /// finished.
+    /// Whether any connection has ended or could not be opened. A client has only one connection,
+    /// so this means that the client is finished.
     pub over: bool,
     io: Io<Self>,
 }
@@ -286,7 +286,8 @@ impl App for Talker {
             Socket::Eof | Socket::Truncated => {
                 self.record_ending(conn, Ending::Fin);
                 if let Some(talk) = self.io.conns.get_mut(conn) {
-                    // Finish the queued script before closing.
+                    // The peer has stopped sending. Close the connection after the remaining
+                    // scripted actions.
                     talk.queue.push_back((Duration::ZERO, Say::Close));
                 }
                 self.next(conn);

@@ -127,7 +127,8 @@ impl CaseOptions {
             None => {}
             Some(name) if name == "off" => case.faults.clear(),
             Some(name) if name == "swarm" => {
-                // A generated case already has these faults, unless an option changed its topology.
+                // Generate the faults from the seed. A generated case gets the faults that it
+                // already has, unless an option changed its topology.
                 case.draw_faults(&swarm);
             }
             Some(file) => case.faults = Case::load(file)?.faults,

@@ -18,7 +18,8 @@ thread_local! {
 /// The information that the panic hook needs about the run in progress.
 struct ActiveRun {
     failure: Failure,
-    /// The callback that takes over after a panic, or `None` if the process should exit.
+    /// The callback that the panic hook calls instead of exiting the process. With `None`, a panic
+    /// exits the process.
     on_panic: Option<Box<dyn FnOnce(Panic)>>,
 }
 
@@ -89,8 +90,8 @@ pub(super) fn install_hook(json: bool) {
     }));
 }
 
-/// Calls a function that runs a simulation. A panic in it is reported with the details in
-/// `failure`.
+/// Calls a function that runs a simulation. If it panics, the panic hook prints the replay command
+/// from `failure` and exits the process.
 pub(super) fn run_or_exit<T>(failure: &Failure, simulate: impl FnOnce() -> T) -> T {
     run_tracked(ActiveRun { failure: failure.clone(), on_panic: None }, simulate)
 }

@@ -19,7 +19,8 @@ pub(super) struct Phases {
     zoned: bool,
     /// The start of the first fault and the end of the last fault.
     span: Option<(Instant, Instant)>,
-    /// The number of failed requests per zone of the agent or node that each was last sent to.
+    /// The number of failed requests per zone. A request counts toward the zone of the agent or
+    /// node that it was last forwarded to.
     lost: BTreeMap<Option<usize>, u64>,
 }
 
@@ -234,8 +235,8 @@ fn spans(run: &Run, fault: &Fault) -> Vec<(Instant, Instant)> {
             spans.collect()
         }
         Fault::ClockBack { .. } | Fault::Renewal { .. } | Fault::Churn { .. } => vec![(from, from)],
-        // These faults have no start time or were handled above by their duration. A revocation is
-        // not counted as an interval.
+        // The remaining faults add no interval here: they have no start time, or they have a
+        // duration and were handled above. A token revocation is not counted as an interval.
         Fault::Pause { .. }
         | Fault::Slow { .. }
         | Fault::Drift { .. }

@@ -30,7 +30,7 @@ pub(super) struct Summary {
     effective: (usize, usize),
     /// The request statistics before, during and after the faults.
     phases: Phases,
-    /// The state of the cluster at the end of the load.
+    /// A snapshot of the cluster at the time when the client workload ended.
     census: Census,
     /// For each node that died or shut down, how quickly its agents reconnected.
     returns: Vec<Return>,

@@ -52,11 +52,12 @@ struct SeedResult {
     seed: u64,
     fails: Option<SeedFailure>,
     reached: Reached,
-    /// The trace hash, or `None` if the run panicked.
+    /// The hash of the run's event trace, or `None` if the run panicked.
     trace: Option<u64>,
     events: u64,
-    /// The number of generated faults. The next field counts those that took effect.
+    /// The number of faults in the generated case.
     faults: usize,
+    /// The number of generated faults that took effect.
     effective: usize,
 }
 
@@ -209,8 +210,8 @@ impl Runner {
         let case = match self.swarm.options.case(Some(seed)) {
             Ok(case) => case,
             Err(error) => {
-                // The options may be valid for other seeds, but skipping this seed would leave it
-                // untested, so report an error.
+                // The command-line options yield no valid case for this seed. Report an error,
+                // because skipping the seed would silently leave it untested.
                 let _ = self.sender.send(Message::SeedResult(seed, Err(error)));
                 return false;
             }

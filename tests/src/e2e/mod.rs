@@ -41,7 +41,7 @@ pub const PATIENCE: Duration = Duration::from_mins(1);
 pub struct Runtime {
     /// The runtime's name, as `--version` prints it.
     pub name: &'static str,
-    /// The binary target in `tests/tests/Cargo.toml`.
+    /// The name of the runtime's binary target in `tests/tests/Cargo.toml`.
     binary: &'static str,
     /// The environment variable that selects another binary to test.
     variable: &'static str,
@@ -125,7 +125,8 @@ impl Server {
 
     /// Like [`start`](Self::start), with a prepared command.
     pub fn start_as(command: Command, args: &[&str]) -> Self {
-        // Gossip also needs UDP, for which a reserved TCP port might not be free.
+        // Let the operating system pick the gossip port. Gossip needs both TCP and UDP, and a
+        // reserved TCP port might not be free for UDP.
         Self::begin(command, &format!("{}:0", ports::unique_loopback()), args)
     }
 
@@ -194,7 +195,8 @@ impl Agent {
     /// Waits for the agent's next report that it is online or has opened another tunnel.
     pub fn wait_until_online(&mut self) {
         self.node = self.process.wait_for_next("the agent to come online", |line| {
-            // Match only the plain status lines, because the log reports the same event.
+            // Match only the agent's plain-text status lines. Its log lines report the same event,
+            // which must not count twice.
             let mut words = behind_time(line)?.split_whitespace();
             let kind = words.next();
             let online = matches!(
@@ -215,7 +217,8 @@ pub fn behind_time(line: &str) -> Option<&str> {
     shape.eq("0000-00-00 00:00:00".chars()).then_some(said)
 }
 
-/// Returns the address in an output line that reports `port` as listening.
+/// Parses a server's output line, and returns the address in it if the line reports that the port
+/// named `port` is listening.
 pub fn listening(line: &str, port: &str) -> Option<SocketAddr> {
     let mut words = line.split(|c: char| c.is_whitespace() || "\"=,".contains(c));
     let named = line.contains("listening") && words.clone().any(|word| word == port);

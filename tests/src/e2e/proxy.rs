@@ -94,8 +94,8 @@ fn serve(
             let Ok(far) = TcpStream::connect(to) else { return };
             let _ = near.set_read_timeout(None);
             if near.write_all(&words).is_ok() {
-                // Take the lock before relaying starts, so that `cut` finds every active
-                // connection.
+                // Lock the connection list before relaying starts, so that `cut` cannot miss an
+                // active connection.
                 all.lock()
                     .unwrap_or_else(PoisonError::into_inner)
                     .push(Relayed::between(near, far));

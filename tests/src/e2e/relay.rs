@@ -30,8 +30,8 @@ impl Relay {
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
                 let Ok(far) = TcpStream::connect(to) else { continue };
-                // Take the lock before relaying starts, so that `fall_silent` finds every active
-                // connection.
+                // Lock the connection list before relaying starts, so that `fall_silent` cannot
+                // miss an active connection.
                 all.lock()
                     .unwrap_or_else(PoisonError::into_inner)
                     .push(Relayed::between(near, far));

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 pub struct Odometer {
     wheels: RefCell<Vec<Wheel>>,
     depth: usize,
-    /// The length of the shortest prefix of the current combination that no earlier run has used.
+    /// How many leading decisions a run must make before it differs from every earlier run.
     known: usize,
 }
 
@@ -63,7 +63,7 @@ impl Odometer {
         false
     }
 
-    /// Returns the current combination.
+    /// Returns the current combination, as one number per decision.
     pub fn digits(&self) -> Vec<usize> {
         self.wheels.borrow().iter().map(|wheel| wheel.digit).collect()
     }
@@ -121,8 +121,9 @@ impl Odometer {
 pub struct States(BTreeSet<u64>);
 
 impl States {
-    /// Records `state` and returns whether it was visited before. Returns false while the run is
-    /// still repeating the decisions of an earlier run.
+    /// Records `state` as visited and returns whether it was already visited. While a run only
+    /// repeats the first decisions of an earlier run, returns false without recording, so that the
+    /// run is not pruned before it diverges.
     pub fn is_old(&mut self, choices: &Choices, state: &impl Debug) -> bool {
         if !choices.is_new() {
             return false;

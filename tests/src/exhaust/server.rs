@@ -208,7 +208,8 @@ impl Server {
     }
 }
 
-/// Returns the connection ID if `place` is a local tunnel.
+/// Returns the tunnel's connection ID if the routing target is a tunnel, or `None` if it is another
+/// node.
 const fn tunnel(place: Place) -> Option<ConnId> {
     match place {
         Place::Tunnel { conn, .. } => Some(conn),

@@ -16,8 +16,8 @@ pub(super) const fn concerns(broken: &Broken) -> bool {
     broken.invariant.number <= 5
 }
 
-/// Returns the faults that affected nodes before the violation, the events, and the number of
-/// omitted events.
+/// Builds the explanation of a gossip violation. Returns descriptions of the earlier faults that
+/// affected nodes, the event lines, and the number of lines omitted for brevity.
 pub(super) fn of(run: &Run, broken: &Broken) -> (Vec<String>, Vec<Line>, usize) {
     let hosts = run.case.shape.hosts();
     let nodes = || hosts.iter().filter(|host| host.role == Role::Node);

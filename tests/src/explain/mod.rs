@@ -96,7 +96,8 @@ impl Explanation {
         let missed = id.filter(|id| road.as_ref().is_some_and(|(made, _)| made != id));
         match (road, broken) {
             (Some((id, road)), _) => {
-                // Use only the headline, because the request section below gives the details.
+                // The title needs only the violation's headline, because the explanation's section
+                // on the request gives the details.
                 let title = match (broken.filter(|_| request.is_none()), missed) {
                     (Some(broken), None) => broken.headline(),
                     (Some(broken), Some(missed)) => format!(
@@ -138,8 +139,8 @@ impl Explanation {
         }
         self.faults.iter().for_each(|line| put(&format!("  {line}\n")));
         put("\nevents (in simulated seconds; [n] is the line that caused the event)\n");
-        // Report idle periods only if the list of events is complete, which is the case only for a
-        // request with no omitted lines.
+        // Report gaps between events as idle periods only if no event is missing. That holds only
+        // when a request is explained and no lines were omitted.
         let all = !self.request.is_empty() && self.left_out == 0;
         let mut before = self.lines.first().map_or(Instant::ZERO, |line| line.at);
         for (at, line) in self.lines.iter().enumerate() {
@@ -183,7 +184,7 @@ impl Explanation {
 /// Returns the ID of the request that a violation concerns, if any.
 fn concerned(run: &Run, broken: &Broken) -> Option<u64> {
     broken.request.or_else(|| {
-        // Attribute unsolicited bytes to the request whose response they followed.
+        // If a client received unsolicited bytes, blame the request whose response preceded them.
         let seat = broken.seat?;
         let life = run.cast.whose(seat)?;
         let strays = match life.member.role {

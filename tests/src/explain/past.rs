@@ -16,7 +16,8 @@ pub(super) fn of(run: &Run, broken: &Broken) -> (RequestPath, Vec<Line>, usize) 
     let steps = run.world.trace().steps();
     let seat = broken.seat.or_else(|| steps.last().map(|step| step.seat)).unwrap_or_default();
     let turns = match run.moment {
-        // Leaked resources belong to connections that were never closed.
+        // A violation found after the load has ended suggests a resource leak, so show the
+        // connections that were never closed.
         Moment::Rest | Moment::Stopping | Moment::Over => open_connection_steps(run, seat),
         Moment::Chaos | Moment::Healed => BTreeSet::new(),
     };
@@ -30,7 +31,7 @@ pub(super) fn of(run: &Run, broken: &Broken) -> (RequestPath, Vec<Line>, usize) 
     (road, lines, left_out)
 }
 
-/// Returns the first step and the last few steps of each connection that a state machine still has
+/// Returns the first and the last few trace steps of each connection that a state machine still has
 /// open.
 fn open_connection_steps(run: &Run, seat: SeatId) -> BTreeSet<u64> {
     let mut open: BTreeMap<ConnId, Vec<u64>> = BTreeMap::new();
@@ -53,8 +54,8 @@ fn open_connection_steps(run: &Run, seat: SeatId) -> BTreeSet<u64> {
     ends.map(|(_, turn)| turn).collect()
 }
 
-/// Returns the last steps of a state machine and the steps that transitively caused them, up to a
-/// limit.
+/// Returns the last trace steps of a state machine and the steps that transitively caused them, up
+/// to a limit.
 fn causes(steps: &[Step], seat: SeatId, at: Instant) -> BTreeSet<u64> {
     let mut turns = BTreeSet::new();
     let last = steps.iter().rev().filter(|step| step.seat == seat && step.at <= at);
@@ -69,7 +70,7 @@ fn causes(steps: &[Step], seat: SeatId, at: Instant) -> BTreeSet<u64> {
     turns
 }
 
-/// The number of most recent steps to examine per state machine or connection.
+/// The number of most recent trace steps to examine per state machine or connection.
 const LAST: usize = 6;
-/// The maximum number of steps in a causal history.
+/// The maximum number of trace steps in the causal history of a violation.
 const TURNS_MAX: usize = 40;

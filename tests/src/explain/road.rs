@@ -19,12 +19,12 @@ pub(super) struct RequestPath {
     pub(super) from: Instant,
     /// The end of the time range.
     pub(super) to: Instant,
-    /// The connections that carried the request and little else at that time, each with a display
-    /// name.
+    /// The connections that carried the request and were not multiplexed with other requests, such
+    /// as the client's and the service's. Each has a display name.
     pub(super) conns: BTreeMap<(SeatId, ConnId), &'static str>,
     /// The tunnels and links, which multiplex many requests, each with a display name.
     pub(super) tunnels: BTreeMap<(SeatId, ConnId), &'static str>,
-    /// The state machines on the path.
+    /// The state machines that the request passed through.
     pub(super) seats: BTreeSet<SeatId>,
     /// The request IDs under which the service and the access log recorded the request.
     pub(super) names: BTreeSet<String>,
@@ -34,13 +34,13 @@ pub(super) struct RequestPath {
     pub(super) hops: Vec<Hop>,
     /// The remote ends of the links that carried the request to other nodes.
     pub(super) links: BTreeSet<(SeatId, ConnId)>,
-    /// The call IDs that workers used for the request, each with the first state machine of its
-    /// node.
+    /// The call IDs that workers used for the request. Each is paired with its node, identified by
+    /// that node's first state machine.
     pub(super) calls: BTreeSet<(SeatId, String)>,
 }
 
 impl RequestPath {
-    /// Creates an empty path that covers the given time range.
+    /// Creates an empty request path that covers the given time range.
     pub(super) fn at(from: Instant, to: Instant) -> Self {
         Self {
             from,
@@ -92,7 +92,8 @@ impl RequestPath {
         }
         road.follow(run, id);
         if arrivals.is_empty() && road.hops.is_empty() {
-            // The request may have been lost on the way to any agent of its endpoint.
+            // No service received the request and no hop is known, so include the tunnels of every
+            // agent that serves its endpoint.
             let endpoint = run.work.plan(id).endpoint;
             for life in run.cast.of(Role::Agent) {
                 let there = life.born <= road.to && life.ended.is_none_or(|at| at + BEFORE > from);
@@ -167,7 +168,7 @@ impl RequestPath {
         self.tunnels_of(run, agent);
     }
 
-    /// Adds all tunnels that an agent had during the run.
+    /// Adds to the request's path all tunnels that an agent had during the run.
     fn tunnels_of(&mut self, run: &Run, agent: SeatId) {
         self.seats.insert(agent);
         for step in run.world.trace().steps().iter().filter(|step| step.seat == agent) {
@@ -199,12 +200,12 @@ impl RequestPath {
         }
     }
 
-    /// Returns the display name of a connection if it is on the path.
+    /// Returns the display name of a connection if it is on the request's path.
     pub(super) fn has(&self, seat: SeatId, conn: ConnId) -> Option<&'static str> {
         self.conns.get(&(seat, conn)).or_else(|| self.tunnels.get(&(seat, conn))).copied()
     }
 
-    /// Returns all processes that ran on the hosts of the path, ordered by start time.
+    /// Returns all processes that ran on the hosts along the request's path, ordered by start time.
     pub(super) fn lives<'a>(&self, run: &'a Run) -> Vec<&'a Life> {
         let members = self.members(run);
         let mut lives: Vec<&Life> = Vec::new();
@@ -220,7 +221,7 @@ impl RequestPath {
         lives.map(|life| life.member).collect()
     }
 
-    /// Describes the faults that are relevant to the path.
+    /// Describes the injected faults that may have affected the request.
     pub(super) fn faults(&self, run: &Run) -> Vec<String> {
         let members = self.members(run);
         let concerned = run.case.faults.iter().filter(|fault| self.concerns(run, fault, &members));

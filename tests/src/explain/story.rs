@@ -19,8 +19,9 @@ struct Draft {
     serial: u64,
     who: String,
     what: String,
-    /// The trace steps that this line covers. The next field is the step that caused them.
+    /// The serial numbers of the trace steps that this line describes.
     turns: BTreeSet<u64>,
+    /// The serial number of the trace step that caused this line's event.
     cause: Option<u64>,
     /// The bytes received on a connection. Later reads may be merged into this line.
     data: Option<Data>,
@@ -92,12 +93,13 @@ struct LineBuilder<'a> {
     drafts: Vec<Draft>,
     /// Maps each trace step to the index of the line that covers it.
     step_lines: BTreeMap<u64, usize>,
-    /// For each state machine, the time and line index of its last reported step.
+    /// For each state machine, the time of its latest trace step in the explanation, and the index
+    /// of that step's line.
     last: BTreeMap<SeatId, (Instant, usize)>,
 }
 
 impl LineBuilder<'_> {
-    /// Adds the inputs and actions of a step that concern the request.
+    /// Adds lines for those inputs and actions of a trace step that concern the request.
     fn step(&mut self, step: &Step) {
         let names = self.request_identifiers(step);
         let mine = |entry: &&Entry| {
@@ -109,7 +111,8 @@ impl LineBuilder<'_> {
             let follows = entry.cause.is_some_and(|cause| self.step_lines.contains_key(&cause));
             let about = match entry.conn {
                 Some(conn) if self.road.conns.contains_key(&(step.seat, conn)) => true,
-                // A tunnel is shared, so report only the data that this request caused.
+                // A tunnel carries many requests, so include its data only if this request caused
+                // it.
                 Some(conn) if self.road.tunnels.contains_key(&(step.seat, conn)) => {
                     follows || !is_data(entry)
                 }
@@ -148,8 +151,8 @@ impl LineBuilder<'_> {
         }
     }
 
-    /// Attributes a step that only writes to the line of the preceding read, because a state
-    /// machine may write data several steps after reading it.
+    /// Assigns a trace step that only writes data to the explanation line of the preceding read. A
+    /// state machine may write data several steps after reading it.
     fn attribute_writes(&mut self, step: &Step) {
         if let Some(at) = self.step_lines.get(&step.serial) {
             self.last.insert(step.seat, (step.at, *at));
@@ -190,7 +193,7 @@ impl LineBuilder<'_> {
         names
     }
 
-    /// Adds all inputs and actions of a step.
+    /// Adds lines for all inputs and actions of a trace step.
     fn add_step(&mut self, step: &Step) {
         step.inputs.iter().for_each(|entry| self.add_input(step, entry));
         step.actions.iter().for_each(|entry| self.add_action(step, entry));
@@ -286,7 +289,8 @@ impl LineBuilder<'_> {
     }
 
     fn put(&mut self, step: &Step, cause: Option<u64>, what: String, importance: Importance) {
-        // A step's actions are caused by its inputs.
+        // Unless another step is the cause, link this line to the first line of its own trace step,
+        // because a step's inputs cause its actions.
         let within = self.step_lines.contains_key(&step.serial).then_some(step.serial);
         let cause = cause.filter(|cause| *cause != step.serial).or(within);
         self.step_lines.entry(step.serial).or_insert(self.drafts.len());
@@ -328,7 +332,8 @@ impl LineBuilder<'_> {
         entry.conn.and_then(|conn| self.road.has(seat, conn)).unwrap_or("a connection")
     }
 
-    /// Names the host at the remote end of the entry's connection.
+    /// Returns the word "with" and the name of the remote host of a trace entry's connection, or an
+    /// empty string if the host is unknown.
     fn peer_name(&self, step: &Step, entry: &Entry) -> String {
         let far = entry.conn.and_then(|conn| self.run.world.net().other_end(step.seat, conn));
         let life = far.and_then(|(seat, _)| self.run.cast.whose(seat));
@@ -347,7 +352,7 @@ impl LineBuilder<'_> {
         host.map_or_else(|| address.to_owned(), crate::case::Member::name)
     }
 
-    /// Adds the shutdowns, exits and restarts of the processes on the path.
+    /// Adds the shutdowns, exits and restarts of the processes on the request's path.
     fn lives(&mut self) {
         let (from, to) = (self.road.from, self.road.to);
         let early = Instant::from_nanos(from.as_nanos().saturating_sub(nanos(BEFORE)));
@@ -365,7 +370,7 @@ impl LineBuilder<'_> {
         }
     }
 
-    /// Adds the events that the state machines on the path logged.
+    /// Adds the log events of the state machines on the request's path.
     fn notes(&mut self) {
         let (from, to) = (self.road.from, self.road.to);
         for (at, seat, note) in self.run.world.notes() {

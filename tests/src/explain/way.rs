@@ -39,7 +39,7 @@ impl RequestPath {
     pub(super) fn follow(&mut self, run: &Run, id: u64) {
         let target = format!(" /r/{id}?");
         let mut turns: BTreeSet<u64> = BTreeSet::new();
-        // For each worker, the time of its last read, if that read contained only this request.
+        // For each worker whose last read contained only the traced request, the time of that read.
         let mut read: BTreeMap<SeatId, Instant> = BTreeMap::new();
         for step in run.world.trace().steps() {
             if !(self.from..=self.to).contains(&step.at) {
@@ -92,7 +92,8 @@ impl RequestPath {
             turns.insert(step.serial);
             self.record_hop(run, step.at, step.seat, Some(step.serial), on);
         }
-        // The worker that receives the message writes the request in this step or the next.
+        // A worker that receives the call from another worker writes the request to its tunnel or
+        // link in this trace step or the next.
         let about = |entry: &Entry| {
             let is = |(node, call): &(SeatId, String)| {
                 *node == life.seats[0] && entry.text.contains(call)
@@ -111,8 +112,8 @@ impl RequestPath {
         }
     }
 
-    /// Records a hop if a worker read only this request in `step` and wrote to its own tunnel or
-    /// link. Returns whether all reads in the step belong to the request.
+    /// Checks whether every read in the trace step belongs to the traced request, and returns the
+    /// result. If so, records the step's writes to tunnels and links as hops.
     fn follow_read(&mut self, run: &Run, step: &Step, turns: &mut BTreeSet<u64>) -> bool {
         let mut reads = step.inputs.iter().filter(|entry| is_read(entry)).peekable();
         if reads.peek().is_none() {
@@ -142,7 +143,8 @@ impl RequestPath {
         }
     }
 
-    /// Records the request's last upstream as a hop, using the node's access log.
+    /// Looks up in the node's access log which tunnel the request was last sent on, and records
+    /// that as a hop.
     fn follow_access_log(&mut self, run: &Run, id: u64) {
         let path = format!("/r/{id}");
         for (at, seat, note) in run.world.notes() {

@@ -110,7 +110,8 @@ fn compare(sent: &[u8], answers: &[Answer], played: &Played) -> Result<(), Strin
         let text = String::from_utf8_lossy(reader.rest()).into_owned();
         let head = text.split("\r\n\r\n").next().unwrap_or_default().to_ascii_lowercase();
         if let Some((_, at)) = head.split_once("x-served: ") {
-            // A folded continuation line may follow the number.
+            // Take only the first word of the `X-Served` value, because a folded continuation line
+            // may follow it.
             let number = at.split_ascii_whitespace().next();
             let at: usize =
                 number.and_then(|at| at.parse().ok()).ok_or("invalid X-Served header")?;
@@ -167,7 +168,8 @@ fn classify(answer: &Answer, bodiless: bool) -> Verdict {
                 return Verdict::Complete(reader.rest().to_vec());
             }
             Some(Event::Bad(_)) => return Verdict::Ambiguous,
-            // Truncated, although Pico may parse a chunk size line more leniently than this parser.
+            // The response is truncated according to this strict parser. Pico may parse a chunk
+            // size line more leniently.
             None => return Verdict::Incomplete,
         }
     }
@@ -178,14 +180,15 @@ fn bytes(speech: &Speech) -> Vec<u8> {
     sent.collect::<Vec<_>>().concat()
 }
 
-/// Generates the service's response number `at`, tagged with that number.
+/// Generates the service's response with index `at`, and tags it with that index in an `X-Served`
+/// header.
 fn answer(choices: &mut Choices, at: usize) -> Answer {
     let mut text = if choices.chance(1, 2) {
         http1_text::fragment(choices, true)
     } else {
         choices.pick(&ANSWERS).to_vec()
     };
-    // Insert the number as a header after the first status line, even if that is an interim
+    // Insert the `X-Served` header after the first status line, even if that line starts an interim
     // response.
     let starts = text.starts_with(b"HTTP/");
     if let Some(end) = text.windows(2).position(|two| two == b"\r\n").filter(|_| starts) {
@@ -245,7 +248,8 @@ fn pause(choices: &mut Choices) -> Duration {
 /// How long the client waits before it closes the connection. Longer than any timeout that can
 /// expire.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// A duration longer than any client script.
+/// The time limit for the client's script, and again for cleanup afterward. No generated script
+/// takes this long.
 const LIFE: Duration = Duration::from_mins(1);
 
 const ANSWERS: [&[u8]; 6] = [

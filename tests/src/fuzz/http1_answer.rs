@@ -27,8 +27,10 @@ struct Parsed {
     failed: bool,
 }
 
-/// Relays a response and compares both parses. The bits of `kind` select the request method,
-/// whether a FIN follows, and whether `data` is the raw response or choices that generate one.
+/// Forwards a response as a proxy would, and checks that the next hop parses it as the proxy did.
+///
+/// Bit 0 of `kind` selects GET or HEAD. Bit 1 makes a FIN follow the response. Bit 2 makes `data`
+/// the input of a response generator instead of the raw response.
 pub(super) fn relay(kind: u8, data: &[u8]) {
     let method = [Method::GET, Method::HEAD][usize::from(kind & 1)].clone();
     let (fin, drawn) = (kind & 2 != 0, kind & 4 != 0);
@@ -69,7 +71,8 @@ fn relay_text(method: &Method, text: &[u8], fin: bool) {
     assert!(begins && (!first.whole || first.body == second.body), "{}", shown());
 }
 
-/// Parses `text` with the HTTP/1 client, delivered whole or split at `cut`.
+/// Parses `text` with the HTTP/1 client state machine. The bytes arrive in one read, or in two
+/// reads split at offset `cut`.
 fn parse(method: &Method, text: &[u8], fin: bool, cut: Option<usize>, limits: Limits) -> Parsed {
     let mut machine = client::Machine::new(NOW, Arc::new(limits));
     let mut fields = Fields::new();
@@ -88,7 +91,8 @@ fn parse(method: &Method, text: &[u8], fin: bool, cut: Option<usize>, limits: Li
         machine.handle(NOW, client::Input::Eof);
         collect_actions(&mut machine, &mut found);
     }
-    // The amount of body delivered before a failure may depend on chunking.
+    // How much of the body is delivered before a failure may depend on how the input is split into
+    // reads.
     if found.failed {
         found.body.clear();
     }

@@ -1,8 +1,11 @@
-//! Law checker harness for the client side of an HTTP/1 connection. Simulates its parent and the
-//! server.
+//! Property test harness (see `crate::laws`) for the client side of an HTTP/1 connection. Simulates
+//! the server and the parent, which is the code that drives the state machine.
 //!
-//! Also checks that a request is reported as *not started* only if none of it was written or
-//! committed, or if the connection was reused and the server has sent nothing since the request.
+//! Also checks that a request is reported as *not started*, and so as safe to retry, in only two
+//! situations:
+//!
+//! - None of the request was written or committed for encryption.
+//! - The connection was reused, and the server has sent nothing since the request.
 
 use super::http1_flow::{self, Flow, limits};
 use super::http1_text;
@@ -15,14 +18,15 @@ use pico_core::http1::client::{Action, Input, Machine};
 use pico_core::{Instant, Outbox};
 use std::sync::Arc;
 
-/// The connection's state, as tracked by the simulated parent.
+/// The harness's model of the HTTP/1 client connection, as seen by the code that drives it.
 #[derive(Default)]
 pub(super) struct World {
     flow: Flow,
     /// Whether an earlier exchange has ended on this connection.
     reused: bool,
-    /// Whether any byte has been sent, and any received, since the last request began.
+    /// Whether any byte has been sent since the last request began.
     sent: bool,
+    /// Whether any byte has been received since the last request began.
     received: bool,
 }
 

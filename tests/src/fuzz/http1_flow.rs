@@ -3,17 +3,19 @@
 use crate::laws::Seen;
 use pico_core::{Limits, Outbox};
 
-/// The parent's flow-control accounting for one connection.
+/// The test harness's flow-control accounting for the bodies on one HTTP/1 connection.
 #[derive(Default)]
 pub(super) struct Flow {
     /// Whether an exchange is in progress.
     active: bool,
-    /// The body bytes that the parent has granted credit for in this exchange, and the bytes
-    /// received.
+    /// The flow-control credit, in bytes, that the harness has granted for the peer's body in this
+    /// exchange.
     granted: usize,
+    /// The number of body bytes received in this exchange.
     received: usize,
-    /// The body bytes that the parent has submitted, and the bytes reported as written.
+    /// The number of body bytes that the harness has submitted for sending.
     submitted: usize,
+    /// The number of submitted body bytes that the state machine has reported as written.
     taken: usize,
 }
 
@@ -58,12 +60,14 @@ impl Flow {
     }
 }
 
-/// Returns whether the outbox is over its limit, so that a parent must stop submitting data.
+/// Returns whether the outbox (write queue) is over its limit, so that the harness must stop
+/// submitting data.
 pub(super) fn is_full(outbox: &Outbox) -> bool {
     outbox.len() > OUTBOX
 }
 
-/// Checks that the outbox exceeds its limit by at most one input.
+/// Checks that the outbox (write queue) exceeds its limit by no more than one message head or body
+/// chunk.
 pub(super) fn check(outbox: &Outbox) -> Result<(), String> {
     let waiting = outbox.len();
     let fits = waiting <= OUTBOX + INPUT_MAX;
@@ -84,6 +88,6 @@ pub(super) fn limits() -> Limits {
 
 const OUTBOX: usize = 4096;
 
-/// The most bytes that one input from the parent adds to the outbox: a head or a body chunk,
-/// including framing.
+/// The most bytes that a single input adds to the outbox (write queue): a message head or a body
+/// chunk, including framing.
 const INPUT_MAX: usize = 4096;

@@ -25,8 +25,10 @@ struct Parsed {
     trailers: Vec<Field>,
 }
 
-/// Relays one message and compares both parses. `data` is normally a raw request. No request starts
-/// with a control byte, so such a byte selects a generated request or a response instead.
+/// Forwards one message as a proxy would, and checks that the next hop parses it as the proxy did.
+///
+/// `data` is normally a raw request. If it starts with a control byte, which no request does, that
+/// byte selects a generated request or a response instead.
 pub(super) fn relay(data: &[u8]) {
     match data.split_first() {
         Some((kind @ 0x18..b' ', rest)) => http1_answer::relay(*kind, rest),
@@ -88,7 +90,8 @@ pub(super) fn pairs(fields: &Fields) -> Vec<Field> {
     fields.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect()
 }
 
-/// Parses the first request in `bytes` with the HTTP/1 server, delivered whole or split at `cut`.
+/// Parses the first request in `bytes` with the HTTP/1 server state machine. The bytes arrive in
+/// one read, or in two reads split at offset `cut`.
 fn parse(bytes: &[u8], cut: Option<usize>, limits: Limits) -> Option<Parsed> {
     let mut machine = server::Machine::new(NOW, Arc::new(limits));
     let (left, right) = bytes.split_at(cut.unwrap_or(bytes.len()));

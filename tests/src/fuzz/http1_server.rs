@@ -1,5 +1,5 @@
-//! Law checker harness for the server side of an HTTP/1 connection. Simulates its parent and the
-//! client.
+//! Property test harness (see `crate::laws`) for the server side of an HTTP/1 connection. Simulates
+//! the client and the parent, which is the code that drives the state machine.
 
 use super::http1_flow::{self, Flow, limits};
 use super::http1_text;
@@ -12,7 +12,7 @@ use pico_core::http1::server::{Action, Input, Machine};
 use pico_core::{Instant, Outbox};
 use std::sync::Arc;
 
-/// The connection's state, as tracked by the simulated parent.
+/// The harness's model of the HTTP/1 server connection, as seen by the code that drives it.
 #[derive(Default)]
 pub(super) struct World(Flow);
 

@@ -118,7 +118,7 @@ fn status(choices: &mut Choices) -> StatusCode {
     StatusCode::from_u16(code).expect("from 100 to 999")
 }
 
-/// Generates headers for a parent to submit to the state machine.
+/// Generates headers for the test harness to send through the HTTP/1 state machine.
 pub(crate) fn fields(choices: &mut Choices) -> Fields {
     const FIELDS: [(&str, &str); 8] = [
         ("Content-Length", "5"),
@@ -148,7 +148,7 @@ pub(crate) fn response(choices: &mut Choices) -> ResponseHead {
     ResponseHead::new(status(choices), b"Fine", fields(choices))
 }
 
-/// Generates a body chunk for a parent to submit to the state machine.
+/// Generates a body chunk for the test harness to send through the HTTP/1 state machine.
 pub(crate) fn body(choices: &mut Choices) -> BytesMut {
     let size = if choices.chance(1, 2) { 5 } else { choices.size(3000) };
     BytesMut::from(&vec![b'd'; size][..])

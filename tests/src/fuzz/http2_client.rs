@@ -1,5 +1,5 @@
-//! Law checker harness for the client side of an HTTP/2 connection. Simulates its parent and the
-//! server.
+//! Property test harness (see `crate::laws`) for the client side of an HTTP/2 connection. Simulates
+//! the server and the parent, which is the code that drives the state machine.
 //!
 //! Also checks that a request reported as *not started* is safe to retry elsewhere. It must have
 //! received no response, and either its headers are never sent, even later, or the server has
@@ -18,23 +18,26 @@ use pico_core::{Instant, Limits, Machine as _, Outbox};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The connection's state, as tracked by the simulated parent.
+/// The harness's model of the HTTP/2 client connection, as seen by the code that drives it.
 #[derive(Default)]
 pub(super) struct World {
     /// The number of requests made.
     opened: u32,
     calls: BTreeMap<u32, Call>,
-    /// The bytes of the next incomplete frame from the server, and from the client.
+    /// Bytes from the server that do not form a complete frame yet.
     incoming: BytesMut,
+    /// Bytes from the client that do not form a complete frame yet.
     written: BytesMut,
-    /// The number of outbox bytes that count as written because the driver has committed them.
+    /// The number of queued bytes that the driver has committed for encryption. They count as
+    /// written, because they can no longer be withdrawn.
     sealed: usize,
     /// Whether the client's connection preface has been written.
     framed: bool,
-    /// Three sets of streams: those whose headers may have reached the server, those that the
-    /// server refused, and those reported as not started.
+    /// The streams whose request headers may have reached the server.
     sent: BTreeSet<u32>,
+    /// The streams that the server has refused.
     refused: BTreeSet<u32>,
+    /// The streams that the client has reported as not started, and so as safe to retry.
     not_started: BTreeSet<u32>,
 }
 
@@ -43,12 +46,14 @@ pub(super) struct World {
 struct Call {
     /// Whether interim or final response headers have arrived.
     has_response: bool,
-    /// The body bytes that the parent has granted credit for, and the bytes received.
+    /// The flow-control credit, in bytes, that the harness has granted for the response body.
     granted: usize,
+    /// The number of response body bytes received.
     received: usize,
 }
 
-/// One step of a script for the HTTP/2 client. A leading `usize` selects the call.
+/// One step of a test script for the HTTP/2 client. If a variant's first field is a `usize`, it
+/// selects the call.
 #[derive(Debug)]
 pub(super) enum Step {
     PeerSends(Vec<Frame>),
@@ -249,7 +254,8 @@ impl Subject for World {
                     seen.event(&lane(stream), &"end");
                 }
             }
-            // How much of a stream was written before the server reset it depends on chunking.
+            // How much of a stream was written before the server reset it depends on how reads and
+            // writes are split.
             Action::Taken(stream, _) => {
                 assert!(self.calls.contains_key(&stream), "bytes written for an unknown call");
                 seen.exact(&action);

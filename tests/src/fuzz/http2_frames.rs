@@ -12,7 +12,8 @@ pub(crate) struct Frame {
     pub(crate) payload: Vec<u8>,
 }
 
-/// Selects the stream of a frame.
+/// Selects the stream ID of a generated frame: 0 (the connection), a new stream, an earlier stream,
+/// or a fixed ID.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum On {
     Connection,

@@ -1,5 +1,5 @@
-//! Law checker harness for the server side of an HTTP/2 connection. Simulates its parent and the
-//! client.
+//! Property test harness (see `crate::laws`) for the server side of an HTTP/2 connection. Simulates
+//! the client and the parent, which is the code that drives the state machine.
 
 use super::http1_text;
 use super::http2_frames::{self, Frame};
@@ -14,24 +14,25 @@ use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The connection's state, as tracked by the simulated parent.
+/// The harness's model of the HTTP/2 server connection, as seen by the code that drives it.
 #[derive(Default)]
 pub(super) struct World {
     /// The number of streams that the client has opened or tried to open.
     opened: u32,
     calls: BTreeMap<u32, Call>,
-    /// Canceled calls that the parent will release in the next step.
+    /// Canceled calls that the harness will release in the next script step.
     canceled: Vec<u32>,
 }
 
-/// The request body bytes that the parent has granted credit for, and the bytes received.
+/// The flow-control accounting for one request body: the credit granted and the bytes received.
 #[derive(Default)]
 struct Call {
     granted: usize,
     received: usize,
 }
 
-/// One step of a script for the HTTP/2 server. A leading `usize` selects the call.
+/// One step of a test script for the HTTP/2 server. If a variant's first field is a `usize`, it
+/// selects the call.
 #[derive(Debug)]
 pub(super) enum Step {
     PeerSends(Vec<Frame>),
@@ -167,7 +168,8 @@ impl Subject for World {
                 }
             }
             Action::Trailers(stream, _) => seen.event(&lane(stream), &action),
-            // How much of a stream was written before the client reset it depends on chunking.
+            // How much of a stream was written before the client reset it depends on how reads and
+            // writes are split.
             Action::Taken(stream, _) => {
                 assert!(self.calls.contains_key(&stream), "bytes written for an unknown call");
                 seen.exact(&action);

@@ -1,5 +1,5 @@
-//! Law checker harness for one side of the tunnel's RPC protocol. Simulates its parent and the
-//! peer.
+//! Property test harness (see `crate::laws`) for one side of the tunnel's RPC protocol. Simulates
+//! the peer and the parent, which is the code that drives the state machine.
 
 use super::rpc_wire;
 use crate::choices::Choices;
@@ -17,12 +17,13 @@ use std::sync::Arc;
 
 type Machine = rpc::Machine<u64>;
 
-/// The state that the simulated parent tracks, so that it only makes valid calls.
+/// The harness's model of the RPC state machine, which it uses to generate only valid inputs.
 pub(super) struct World {
     calls: BTreeMap<StreamId, Call>,
     ready: bool,
-    /// The bytes sent in the current step. They are recorded only at the next step, because if the
-    /// tunnel closes in this step, how many were sent depends on chunking.
+    /// The bytes sent during the current script step. Recording them waits until the next step: if
+    /// the tunnel closes first, their number depends on how reads and writes were split and cannot
+    /// be compared between runs.
     sent: Vec<u8>,
     next_step: bool,
 }
@@ -34,7 +35,7 @@ struct Call {
     unconsumed: usize,
 }
 
-/// What the parent may send next on a call.
+/// What the harness may send next on a call.
 #[derive(Clone, Copy, PartialEq)]
 enum Stage {
     Head,
@@ -55,7 +56,7 @@ pub(super) enum Step {
     Lost,
 }
 
-/// An operation that the parent attempts on a call.
+/// An operation that the harness attempts on a call.
 #[derive(Debug)]
 pub(super) enum Operation {
     Response { head: ResponseHead, end: bool },
@@ -230,8 +231,8 @@ impl Subject for World {
 }
 
 impl World {
-    /// Records the bytes sent in the previous step, which are final even if the tunnel closes in
-    /// this step.
+    /// Records the bytes sent during the previous script step for comparison between runs. They can
+    /// no longer change, even if the tunnel closes in the current step.
     fn record_previous_step(&mut self, seen: &mut Seen) {
         if core::mem::take(&mut self.next_step) {
             seen.bytes("wire", "out", &core::mem::take(&mut self.sent));

@@ -93,20 +93,20 @@ fn number(bytes: &mut Vec<u8>, number: u64) {
     bytes[start] |= mark;
 }
 
-/// Generates a request head for the parent to submit.
+/// Generates a request head for the test harness to send through the RPC state machine.
 pub(super) fn request(choices: &mut Choices) -> RequestHead {
     let method = choices.pick(&[Method::GET, Method::POST, Method::CONNECT]).clone();
     RequestHead::new(method, b"/", head_fields(choices))
 }
 
-/// Generates a response head for the parent to submit.
+/// Generates a response head for the test harness to send through the RPC state machine.
 pub(super) fn response(choices: &mut Choices) -> ResponseHead {
     let code = *choices.pick(&[200, 100, 101, 404, 999]);
     let status = StatusCode::from_u16(code).expect("from 100 to 999");
     ResponseHead::new(status, b"", head_fields(choices))
 }
 
-/// Generates headers for the parent to submit, which occasionally exceed the limits.
+/// Generates headers for the test harness to send. They occasionally exceed the limits.
 pub(super) fn head_fields(choices: &mut Choices) -> Fields {
     let mut fields = Fields::new();
     let value = vec![b'v'; if choices.chance(1, 16) { 6000 } else { 5 }];

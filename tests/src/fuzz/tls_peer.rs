@@ -19,8 +19,9 @@ struct Outcome {
     answer: usize,
 }
 
-/// Checks that the result does not depend on chunking. The first bytes of `data` select how far the
-/// handshake proceeds, and the rest is sent by the peer.
+/// Checks that a TLS session's result does not depend on how its input is split into reads. The
+/// first bytes of `data` select how far a valid handshake proceeds, and the peer then sends the
+/// rest.
 pub(super) fn receive(data: &[u8]) {
     let mut choices = Choices::new(data);
     let (dialled, steps) = (choices.chance(1, 2), choices.below(6));

@@ -13,8 +13,9 @@ use pico_shell::wire::{Event, Session, Tls, Wire, Wires};
 /// One end of the encrypted connection.
 pub(super) struct End {
     session: Box<dyn Session>,
-    /// The plaintext that is waiting to be encrypted, followed by all plaintext submitted so far.
+    /// The plaintext that is waiting to be encrypted.
     outbox: Outbox,
+    /// All plaintext submitted for sending so far.
     submitted: Vec<u8>,
     finished: bool,
     /// The plaintext received so far.

@@ -1,4 +1,5 @@
-//! Law checker harness for a WebSocket connection. Simulates its caller and the peer.
+//! Property test harness (see `crate::laws`) for a WebSocket connection. Simulates its caller and
+//! the peer.
 
 use crate::choices::Choices;
 use crate::laws::wires::one_wire;
@@ -157,7 +158,8 @@ impl<const SERVER: bool> Subject for World<SERVER> {
     }
 }
 
-/// A duration longer than any script.
+/// An upper bound on the duration of a test script, used to detect deadlines that are too far in
+/// the future.
 const SCRIPT_MAX: Duration = Duration::from_hours(24);
 
 impl<const SERVER: bool> World<SERVER> {
@@ -174,10 +176,11 @@ impl<const SERVER: bool> World<SERVER> {
     }
 }
 
-/// Splits `bytes` at every possible ping, so that the socket can write in between.
+/// Splits `bytes` after every byte that could start a ping frame, so that pongs can be written in
+/// between.
 ///
 /// If more pings arrive at once than pongs can be queued, only some are answered (RFC 6455, section
-/// 5.5.3), and which ones would depend on chunking.
+/// 5.5.3). Which ones would then depend on how reads are split.
 fn split_at_pings<const SERVER: bool>(bytes: &[u8]) -> Vec<Event<World<SERVER>>> {
     let pieces = bytes.split_inclusive(|byte| *byte == 0x89);
     pieces.map(|piece| Event::Bytes((), piece.to_vec())).collect()

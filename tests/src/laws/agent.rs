@@ -1,4 +1,4 @@
-//! Law checker harness for the agent. Simulates its server, its services and DNS.
+//! Property test harness for the agent. Simulates its server, its services and DNS.
 
 use super::greet::upgrade_response;
 use super::hosted::{WINDOW_MAX, check_outboxes, pick_with_shortcuts, run_peers};
@@ -24,7 +24,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Agent {
     limits: Arc<Limits>,
-    /// Whether the simulated nodes send their instance IDs and offer shortcuts.
+    /// Whether the simulated nodes send their instance IDs and offer shortcuts (direct tunnels from
+    /// the agent to an entry node).
     shortcuts: bool,
     conns: Vec<Conn>,
     /// Connection attempts that are still pending.
@@ -38,13 +39,14 @@ struct Conn {
     server: bool,
     /// Whether the connection is still open in the driver.
     open: bool,
-    /// The handshake request that the agent has written so far. After the handshake, `node` is the
-    /// server's end of the tunnel.
+    /// The bytes of the WebSocket handshake request that the agent has written so far.
     head: Vec<u8>,
+    /// The simulated server's end of the tunnel, once the handshake is complete.
     node: Option<Peer>,
 }
 
-/// One step of a script for the agent. A leading `usize` selects the connection.
+/// One step of a test script for the agent. If a variant's first field is a `usize`, it selects the
+/// connection.
 #[derive(Debug)]
 pub enum Step {
     /// The oldest DNS lookup succeeds (`true`) or fails.
@@ -69,7 +71,7 @@ pub enum Step {
     Take(usize, usize),
     /// The server rejects a tunnel handshake with status 401.
     Refuse(usize),
-    /// The agent receives one of two tokens.
+    /// The agent receives a new token. The flag selects one of two fixed tokens.
     Token(bool),
     /// The agent starts a graceful shutdown.
     Drain,
@@ -294,7 +296,7 @@ impl Subject for Agent {
     }
 }
 
-/// A duration longer than any registration attempt can take.
+/// An upper bound on the duration of an agent's attempt to open a tunnel.
 const ATTEMPT_MAX: Duration = Duration::from_mins(1);
 
 /// The server's port, which distinguishes tunnels from connections to services.

@@ -1,9 +1,10 @@
-//! Law checker harness for the per-thread load generator of `pico bench http`. Simulates the target
-//! server.
+//! Property test harness for the per-thread load generator of `pico bench http`. Simulates the
+//! target server.
 //!
 //! The generator sends its next request as soon as a response is complete. If the server sends
-//! surplus bytes, chunking determines whether they are parsed as the next response. The generator's
-//! output is therefore compared only between runs with the same chunking.
+//! surplus bytes, the boundaries between reads determine whether they are parsed as the next
+//! response. The generator's output is therefore compared only between runs that split reads
+//! identically.
 
 use super::wires::wires_of_host;
 use super::{Event, Seen, Subject};
@@ -42,7 +43,8 @@ struct Conn {
     partial_head: Vec<u8>,
 }
 
-/// One step of a script for the load generator. A leading `usize` selects the connection.
+/// One step of a test script for the load generator. If a variant's first field is a `usize`, it
+/// selects the connection.
 #[derive(Debug)]
 pub enum Step {
     /// The load generator receives a start or stop command.
@@ -167,7 +169,8 @@ impl Subject for Load {
     fn wrote(&mut self, wire: ConnId, bytes: &[u8], seen: &mut Seen) {
         seen.exact_bytes(&wire, bytes);
         let Some(conn) = self.conns.iter_mut().find(|conn| conn.id == wire) else { return };
-        // Request bodies consist of zero bytes, so an empty line can only be the end of a head.
+        // Request bodies contain only NUL bytes, so an empty line always marks the end of a request
+        // head.
         for byte in bytes.iter().filter(|byte| **byte != 0) {
             conn.partial_head.push(*byte);
             if conn.partial_head.ends_with(b"\r\n\r\n") {

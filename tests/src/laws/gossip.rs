@@ -1,5 +1,5 @@
-//! Law checker harness for gossip. Generates arbitrary messages about a few instance IDs and names,
-//! and every other kind of input.
+//! Property test harness for the gossip state machine. Generates every kind of input, including
+//! arbitrary messages about a small set of instance IDs and names.
 
 use super::{Event, Seen, Subject};
 use crate::choices::Choices;
@@ -29,9 +29,9 @@ pub struct Gossip {
     asks: u64,
     /// The pings that the machine has sent: sequence number, target and address.
     pings: VecDeque<(u64, Boot, SocketAddr)>,
-    /// The last state that the machine reported for each member.
+    /// The last membership state that the machine reported for each node.
     reported: BTreeMap<Boot, State>,
-    /// The endpoints of each member, accumulated from the changes that the machine reported.
+    /// The endpoints of each node, accumulated from the changes that the machine reported.
     routes: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
 }
 
@@ -44,8 +44,8 @@ pub enum Step {
     Ack(usize, Vec<u8>),
     /// A sync request arrives from another node.
     Asked(Vec<u8>),
-    /// A pending sync request gets a response, optionally from a different instance than its
-    /// target.
+    /// A pending sync request gets a response, optionally from a node with a different instance ID
+    /// than the one it was sent to.
     Answered(usize, Option<Boot>, Vec<u8>),
     /// A pending sync request fails without a response.
     Unanswered(usize),
@@ -164,8 +164,9 @@ fn draw_ops(choices: &mut Choices) -> Vec<Op> {
     (0..choices.below(6)).map(|_| op(choices)).collect()
 }
 
-/// Generates a member record. The node ID usually follows from the instance ID, with deliberate
-/// duplicates: instances 2 and 4 share a node ID, and 6 and 7 have the ID of the node under test.
+/// Generates a node's membership record. The node ID usually follows from the instance ID, with
+/// deliberate duplicates: instance IDs 2 and 4 share a node ID, and 6 and 7 have the ID of the node
+/// under test.
 fn draw_member(choices: &mut Choices, boot: Boot) -> Member {
     let usual = match boot.0 {
         2 | 4 => "two",
@@ -454,12 +455,13 @@ impl Subject for Gossip {
 pub(super) const CLUSTER: &str = "pico";
 pub(super) const ME: Boot = Boot(5);
 pub(super) const GENERATION: u64 = 10;
-/// A generation too large for any plausible clock, which nodes must reject.
+/// An invalid generation number for a node. It is too large to come from any plausible clock, so
+/// nodes must reject it.
 const BAD_GENERATION: u64 = (1 << 60) - 1;
 const NAMES: [&str; 6] = ["a", "ab", "abc", "b", "web-1", "~.s.00000001.ffffffff.ci"];
 
-/// Upper bounds on the gossip state for the few generated instance IDs, with headroom for IDs that
-/// raw bytes introduce.
+/// Upper bounds on the size of the gossip state. They cover the few instance IDs that the harness
+/// generates, plus headroom for IDs that appear by chance in raw fuzz input.
 pub(super) const MOST: Held = Held {
     members: 40,
     gone: 40,

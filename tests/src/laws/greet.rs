@@ -6,8 +6,9 @@ use pico_core::host::Port;
 use pico_core::id::Boot;
 use pico_core::ws;
 
-/// Builds the response with which `node` accepts the tunnel handshake in `head`. Only the node with
-/// instance ID 2 accepts a shortcut.
+/// Builds the response with which `node` accepts the WebSocket handshake request in `head`. If the
+/// agent requests a shortcut (a direct tunnel to an entry node), only the node with instance ID 2
+/// confirms it.
 pub(super) fn upgrade_response(head: &[u8], node: Boot) -> Vec<u8> {
     let text = String::from_utf8_lossy(head);
     let mut fields = Fields::new();
@@ -29,8 +30,9 @@ pub(super) fn upgrade_response(head: &[u8], node: Boot) -> Vec<u8> {
     [text, named].concat().into_bytes()
 }
 
-/// Builds the WebSocket handshake that a peer sends to `port`. A `variant` adds a header that
-/// announces or requests shortcuts between nodes 1 and 2.
+/// Builds the WebSocket handshake request that a peer sends to `port`. If `variant` is set, it
+/// selects an extra header that announces support for shortcuts (direct tunnels to an entry node),
+/// or requests one between nodes 1 and 2.
 pub(super) fn handshake(port: Port, variant: Option<usize>) -> Vec<u8> {
     let usual = if port == Port::Gossip { LINK } else { HANDSHAKE };
     let (head, field) = match variant {

@@ -26,8 +26,9 @@ pub(super) fn run_peers<'a>(
     turns.collect()
 }
 
-/// Picks one of two values and decides whether shortcuts are enabled. Both come from one byte, so
-/// that existing fuzz corpus files keep their meaning.
+/// Picks one of two values, and decides whether the test enables shortcuts (direct tunnels to an
+/// entry node). Both decisions use the same input byte, so that existing fuzz corpus files keep
+/// their meaning.
 pub(super) fn pick_with_shortcuts(choices: &mut Choices, values: [usize; 2]) -> (usize, bool) {
     let byte = choices.byte();
     (values[usize::from(byte % 2)], (176..236).contains(&byte))

@@ -49,7 +49,7 @@ pub trait Subject: Sized {
     type Machine: Machine<Input: Debug, Action: Debug>;
     /// Identifies a byte stream. A machine with a single connection uses `()`.
     type Wire: Copy + Ord + Debug;
-    /// One step of a script for this subject.
+    /// One step of a test script for this state machine, such as a peer's or caller's operation.
     type Step: Debug;
 
     /// The maximum number of actions that `poll` may return after a single input.
@@ -57,8 +57,8 @@ pub trait Subject: Sized {
     /// Whether extra ticks must leave the deadline exactly unchanged. False for machines whose
     /// timer queue ([`Agenda`](pico_core::Agenda)) removes stale entries lazily.
     const DEADLINES_HOLD: bool = true;
-    /// Whether the outbox must be empty after the final action. False for single-connection
-    /// machines that rely on their parent to drop them.
+    /// Whether the outbox (write queue) must be empty after the machine's final action. False for
+    /// single-connection machines that rely on their owner to drop them.
     const ENDS_SILENT: bool = false;
     /// The maximum number of steps and waits in a script.
     const STEPS_MAX: usize = 64;
@@ -81,12 +81,12 @@ pub trait Subject: Sized {
         step: &Self::Step,
     ) -> Vec<Event<Self>>;
 
-    /// Updates the model with an action of the machine, and records in `seen` the output that runs
-    /// are compared by.
+    /// Updates the harness's model with an action of the machine. Records in `seen` any output that
+    /// must match between runs of the same script.
     fn observe(&mut self, action: <Self::Machine as Machine>::Action, seen: &mut Seen);
 
-    /// Handles bytes that the machine wrote to a peer. By default, they must be identical in all
-    /// runs.
+    /// Handles bytes that the machine wrote to a peer. The default records them, so they must be
+    /// identical in all runs of the same script.
     fn wrote(&mut self, wire: Self::Wire, bytes: &[u8], seen: &mut Seen) {
         let _ = wire;
         seen.bytes("wire", "out", bytes);
@@ -130,7 +130,8 @@ pub trait Subject: Sized {
     /// Returns whether `action` is the machine's final action.
     fn closes(action: &<Self::Machine as Machine>::Action) -> bool;
 
-    /// Checks the bounds law, and describes the exceeded limit on failure.
+    /// Checks that the machine's resources are within their limits (the bounds law). The error
+    /// describes the exceeded limit.
     fn check(&self, machine: &Self::Machine) -> Result<(), String> {
         let _ = machine;
         Ok(())
@@ -172,7 +173,8 @@ pub struct Violation {
     pub script: Vec<String>,
 }
 
-/// The laws that are checked explicitly. A violation of totality is a panic instead.
+/// The properties (laws) that the checker tests on every state machine. Totality (no input causes a
+/// panic) has no variant, because the panic itself fails the test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Law {
     /// The same seed and inputs produce the same results.
@@ -199,7 +201,8 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The perturbations that are applied to one run of a script.
+/// The perturbations that are applied to one run of a script: splitting reads and writes, and
+/// disturbing the clock.
 #[derive(Clone, Default)]
 struct Mode {
     /// The RNG that splits reads and writes into chunks. With `None`, they are not split.
@@ -265,7 +268,7 @@ pub fn hold<S: Subject>(bytes: &[u8]) {
     }
 }
 
-/// The trace hash of a run after each entry of the script.
+/// For each entry of a script, the hash of the run's inputs and actions up to that entry.
 type TraceHashes = Vec<Hash>;
 
 fn first_difference<T: PartialEq>(left: &[T], right: &[T]) -> Option<usize> {

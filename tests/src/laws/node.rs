@@ -1,5 +1,5 @@
-//! Law checker harness for a node's control plane. Simulates the node's workers, and other nodes
-//! that gossip about a few instance IDs and answer sync requests.
+//! Property test harness for a node's control plane. Simulates the node's workers, and other nodes
+//! that gossip about a small set of instance IDs and answer sync requests.
 
 use super::gossip::{CLUSTER, GENERATION, ME, MOST, addr};
 use super::wires::wires_of_host;
@@ -41,12 +41,14 @@ pub struct Node {
     /// The tunnels that the simulated workers hold.
     tunnels: Vec<(EndpointId, Place)>,
     ids: ConnIds,
-    /// The number of incoming sync requests so far. `open` holds the unanswered ones.
+    /// The number of sync requests that the node has received so far.
     asked: u64,
+    /// The incoming sync requests that the node has not answered yet.
     open: BTreeSet<ConnId>,
-    /// The number of calls that workers have passed to the node for lack of an upstream. `sought`
-    /// holds the calls that the node has not returned yet.
+    /// The number of calls that workers have passed to the node because they had no upstream for
+    /// them.
     serial: u64,
+    /// The calls without an upstream that the node has not yet handed back to their workers.
     sought: BTreeSet<u64>,
     /// The peer list that the node last sent to its workers.
     peers: BTreeSet<Boot>,
@@ -167,7 +169,8 @@ impl Node {
         }
     }
 
-    /// Counts the workers' tunnels per endpoint, which the node's gossip log should soon reflect.
+    /// Counts the workers' tunnels per endpoint. The node should soon announce these counts through
+    /// gossip.
     fn local(&self) -> BTreeMap<EndpointId, u32> {
         let mut counts = BTreeMap::new();
         for (endpoint, _) in &self.tunnels {
@@ -323,8 +326,8 @@ impl Subject for Node {
     fn observe(&mut self, action: Action<Letter>, seen: &mut Seen) {
         match &action {
             Action::Write(_) | Action::Read(_) | Action::Finish(_) => seen.exact(&action),
-            // Only the length is recorded here, because `check` verifies the routes after each
-            // step.
+            // Record only the routing table's length, because `check` verifies its contents after
+            // each step.
             Action::Letter { to, letter: Letter::Routes(routes) } => {
                 seen.event("actions", &(to, "routes", routes.len()));
             }
@@ -421,8 +424,8 @@ impl Subject for Node {
         if held != expected {
             return Err(format!("routes are {held:?}, and should be {expected:?}"));
         }
-        // The node's own gossip log may lag behind its tunnels, so check only that each weight is a
-        // valid quantized value.
+        // The endpoint weights that the node announces may lag behind its tunnels, so check only
+        // that each weight is a valid quantized value.
         let own = gossip.directory(ME).into_iter().flat_map(Replica::iter);
         let wrong = |weight: u8| weight_of(u32::from(weight)) != weight;
         if let Some((endpoint, weight)) = own.into_iter().find(|(_, weight)| wrong(*weight)) {

@@ -1,5 +1,5 @@
-//! The status API part of the worker harness: operators' queries, and the partial results that the
-//! rest of the node returns to the worker.
+//! The part of the worker's test harness that exercises the status API. Generates operators'
+//! queries, and the partial results that the node and its other worker return for them.
 
 use crate::choices::Choices;
 use pico_core::Reason;
@@ -16,11 +16,11 @@ use std::time::Duration;
 /// The kind of reply that the worker gets to a status query.
 #[derive(Clone, Copy, Debug)]
 pub enum Said {
-    /// The other worker's partial result.
+    /// The second worker's contribution to the status response.
     Worker,
-    /// The node's partial result, which states that the node has this many workers.
+    /// The node's contribution to the status response, which reports this number of workers.
     Node(u16),
-    /// A partial result from the node that belongs to a different query.
+    /// A contribution from the node that answers a different query than the one asked.
     Beside,
     /// An HTTP response from another node.
     Other,

@@ -1,4 +1,5 @@
-//! Runs one script against a state machine, with one set of perturbations.
+//! Runs one test script against a state machine once, optionally splitting reads and writes or
+//! adding extra ticks.
 
 use super::{Event, Law, Mode, Move, Seen, Subject, TraceHashes, Violation};
 use crate::choices::Choices;
@@ -12,10 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The start time of every script. It is far enough from zero for the clock to step back.
 const START: Instant = Instant::from_nanos(1_000_000_000_000);
 
-/// The maximum number of wake-ups in one wait. More violate the progress law.
+/// The maximum number of deadlines that may fire during one wait. A machine that exceeds it is
+/// reported as making no progress.
 const WAKES_MAX: usize = 10_000;
 
-/// Extra ticks are added to the first `EAGER` wake-ups of a wait, and then to one in every `EAGER`.
+/// The sampling interval for extra ticks. They are added at the first `EAGER` deadlines of a wait,
+/// and then at one in every `EAGER`.
 const EAGER: usize = 16;
 
 /// The state and results of one run of a script.
@@ -27,8 +30,8 @@ pub(super) struct Run<S: Subject> {
     inbound: BTreeMap<S::Wire, Inbound>,
     stalled: BTreeSet<S::Wire>,
     closed: bool,
-    /// Whether the current wake-up gets extra ticks, in a run that adds them. Most wake-ups in a
-    /// long wait are alike, so only a sample gets them.
+    /// Whether to add extra ticks around the current deadline, in a run that uses them. Most
+    /// deadlines in a long wait are alike, so only a sample gets extra ticks.
     eager: bool,
     sum: Hash,
     /// Whether any read or write was long enough to be split into chunks.
@@ -297,8 +300,8 @@ impl<S: Subject> Run<S> {
         if let (true, Some(due)) = (self.closed, self.machine.deadline()) {
             return Err((Law::Finality, format!("a deadline at {due:?} after the final action")));
         }
-        // Skip the bounds check in a run with extra ticks. That run either behaves like the plain
-        // run, which was checked, or violates another law.
+        // Skip the resource limit check in a run with extra ticks. Such a run either behaves like
+        // the unperturbed run, which was checked, or fails the comparison with it.
         if self.mode.tick_rng.is_some() {
             return Ok(());
         }

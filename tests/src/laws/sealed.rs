@@ -1,4 +1,4 @@
-//! Law checker harness for encrypted gossip. Generates arbitrary messages and delivers them
+//! Property test harness for encrypted gossip. Generates arbitrary messages and delivers them
 //! correctly encrypted, corrupted, under the wrong key, or replayed.
 
 use super::gossip::{CLUSTER, Gossip, ME, Step as Said};
@@ -110,7 +110,8 @@ impl Sealed {
 /// Decrypts the node's datagrams by trying each simulated peer as the recipient.
 struct Recipients {
     seals: Vec<Seal>,
-    /// The recipient of the last datagram to each address, which is tried first.
+    /// For each address, the index of the peer that decrypted the last datagram sent there. That
+    /// peer is tried first for the next datagram.
     last: BTreeMap<SocketAddr, usize>,
 }
 
@@ -254,5 +255,6 @@ impl Subject for Sealed {
     }
 }
 
-/// The instance IDs for which the node may encrypt a datagram.
+/// The instance IDs of all possible recipients of the node's encrypted datagrams. 0 stands for any
+/// node of the cluster.
 const BOOTS: [u64; 6] = [0, 2, 3, 4, 6, 7];

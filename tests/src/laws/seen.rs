@@ -1,14 +1,16 @@
-//! Records a state machine's output in a form that does not depend on chunking.
+//! Records a state machine's output in a form that does not depend on chunking (how reads and
+//! writes are split).
 
 use super::shorten;
 use core::fmt::Debug;
 use std::collections::BTreeMap;
 
-/// The recorded output of a state machine: events, bytes and counts, in named lanes.
+/// The recorded output of a state machine: events, bytes and counts, grouped into named sequences
+/// called lanes.
 ///
 /// Order is compared within a lane but not between lanes. For example, whether bytes are written
-/// before or after a request head is parsed may legitimately depend on chunking. Adjacent bytes or
-/// counts with the same name are merged.
+/// before or after a request head is parsed may legitimately depend on how reads and writes are
+/// split. Adjacent bytes or counts with the same name are merged.
 #[derive(Default, Debug)]
 pub struct Seen {
     lanes: BTreeMap<String, Vec<Entry>>,
@@ -53,19 +55,19 @@ impl Seen {
         }
     }
 
-    /// Records an event that may depend on chunking. It is compared only between runs with the same
-    /// chunking.
+    /// Records an event that may depend on how reads and writes are split. It is compared only
+    /// between runs that split them identically.
     pub fn exact(&mut self, what: &impl Debug) {
         self.event(EXACT, what);
     }
 
-    /// Records bytes whose content or boundaries may depend on chunking. They are compared only
-    /// between runs with the same chunking.
+    /// Records bytes whose content or boundaries may depend on how reads and writes are split. They
+    /// are compared only between runs with identical splits.
     pub fn exact_bytes(&mut self, what: &impl Debug, bytes: &[u8]) {
         self.packet(EXACT, what, bytes);
     }
 
-    /// Discards the entries that may depend on chunking.
+    /// Discards the entries that may depend on how reads and writes are split.
     pub(super) fn forget_exact(&mut self) {
         self.lanes.remove(EXACT);
     }
@@ -102,5 +104,6 @@ impl Entry {
     }
 }
 
-/// The lane for output that is not compared between runs with different chunking.
+/// The name of the lane (output sequence) that is compared only between runs that split reads and
+/// writes identically.
 const EXACT: &str = "exactly";

@@ -1,5 +1,5 @@
-//! Law checker harness for a tunnel. The peer is a second tunnel state machine, so most input is
-//! valid. The tunnel's output is compared after the peer has decoded it.
+//! Property test harness for a tunnel. The peer is a second tunnel state machine, so most input is
+//! valid. Runs are compared by what the peer decodes from the tunnel's output.
 
 use super::{Event, Seen, Subject};
 use crate::choices::{Choices, keyed};
@@ -41,14 +41,14 @@ pub enum Step {
     Stall(bool),
 }
 
-/// An operation on one end of a tunnel. A leading `usize` selects the call. It and any byte count
-/// are reduced to valid values when the operation is performed.
+/// An operation on one end of a tunnel. If a variant's first field is a `usize`, it selects the
+/// call. Call indexes and byte counts are reduced to valid values when the operation is performed.
 #[derive(Debug)]
 pub enum Act {
     /// Opens a call. `true` means that the request has no body.
     Open(bool),
-    /// Sends response headers. The flags mean that the response is interim, and that it has no
-    /// body.
+    /// Sends response headers. The first flag makes the response interim (1xx). The second means
+    /// that it has no body.
     Respond(usize, bool, bool),
     /// Sends up to this many body bytes. `true` ends the body.
     Data(usize, usize, bool),
@@ -60,7 +60,7 @@ pub enum Act {
     Take(usize, usize),
     /// Starts draining the tunnel, so that the peer opens no more calls.
     Drain,
-    /// Asks the peer to open (`true`) or close a shortcut to the given node.
+    /// Asks the peer to open (`true`) or close a shortcut (a direct tunnel) to the given node.
     Shortcut(Boot, bool),
 }
 
@@ -372,8 +372,8 @@ impl Subject for Tunnel {
 
     fn check(&self, machine: &Self::Machine) -> Result<(), String> {
         let (len, calls) = (machine.outbox().remaining(), machine.calls());
-        // Data may exceed the outbox limit by about one message. Replies to a peer that does not
-        // read may reach four times the limit.
+        // Body data may exceed the write queue's limit by about one message. Protocol replies to a
+        // peer that has stopped reading may fill the queue to four times the limit.
         let len_max = self.limits.outbox_bytes * 4 + self.limits.message_bytes * 2;
         let calls_max = self.limits.streams * 2;
         if len > len_max || calls > calls_max {
@@ -415,7 +415,8 @@ pub(crate) fn sum_word(stream: StreamId, word: &Word, sum: &mut Hash) {
     }
 }
 
-/// Records an action. Each call has one lane for its stream events and one for its credit.
+/// Records an action for comparison between runs. Each call's stream events and its flow-control
+/// credit are recorded as separate sequences, so their relative order is not compared.
 fn record(who: &str, action: &Action<u32>, seen: &mut Seen) {
     if let Action::Rpc(rpc::Action::Said { stream, word, tag }) = action {
         let lane = format!("{who} {stream:?}");

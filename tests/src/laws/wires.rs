@@ -42,8 +42,8 @@ macro_rules! wires_of_host {
     };
 }
 
-/// Implements the I/O methods for a machine with a single connection. Read capacity is ignored,
-/// because unread bytes would delay the FIN by an amount that depends on chunking.
+/// Implements the I/O methods for a machine with a single connection. Read capacity is ignored:
+/// otherwise unread bytes would delay the FIN, by an amount that depends on how reads are split.
 macro_rules! one_wire {
     () => {
         fn received((): (), bytes: BytesMut) -> Input {

@@ -1,4 +1,4 @@
-//! Law checker harness for a worker. Clients, agents, operators and another node connect to the
+//! Property test harness for a worker. Clients, agents, operators and another node connect to the
 //! worker, and the worker connects to that node. It also receives messages from a second worker and
 //! from its own node.
 
@@ -32,9 +32,11 @@ pub use step::{Said, Step};
 const ME: WorkerId = WorkerId(0);
 const OTHER: WorkerId = WorkerId(1);
 
-/// The other node's instance ID, its instance ID after a restart, and its address.
+/// The instance ID of the simulated remote node.
 const NODE: Boot = Boot(2);
+/// The instance ID of the simulated remote node after a restart.
 const STRANGER: Boot = Boot(3);
+/// The address of the simulated remote node.
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 8)), 8004);
 
 /// The simulated environment of the worker under test.
@@ -47,7 +49,8 @@ pub struct Worker {
     other_tunnel: ConnId,
     /// The number of calls and queries that the other worker has made.
     serial: u64,
-    /// The calls between the two workers. A call from the other worker includes its target tunnel.
+    /// The calls between the worker under test and the simulated second worker. A call that the
+    /// second worker opened also stores the tunnel that it targets.
     calls: BTreeMap<CallId, (Option<ConnId>, Call)>,
     routes: Routes,
     sought: Vec<PendingCall>,
@@ -56,10 +59,11 @@ pub struct Worker {
     /// The status queries that the worker has sent on behalf of operators.
     inquiries: Vec<Inquiry>,
     /// Whether a client has sent a FIN. The worker sees the half-close only after reading the
-    /// preceding bytes, so from then on the delivery of a body depends on chunking.
+    /// preceding bytes, so from then on the delivery of a body depends on how reads are split.
     half_closed: bool,
-    /// Whether the other node has a link on which it can make calls. Its credit depends on
-    /// chunking, and so do the completion times of its calls, which affect load balancing.
+    /// Whether the remote node has a link on which it can make calls. If so, how reads and writes
+    /// are split affects that link's flow-control credit, and through it call completion times and
+    /// load balancing.
     linked: bool,
     /// Pending connection attempts.
     dialing: Vec<ConnId>,
@@ -73,9 +77,9 @@ struct Conn {
     dialed: Option<Boot>,
     /// Whether the connection is still open in the driver.
     open: bool,
-    /// The bytes that the worker wrote before the upgrade. After the upgrade, `agent` is the remote
-    /// end of the tunnel.
+    /// The bytes that the worker wrote before the WebSocket upgrade.
     head: Vec<u8>,
+    /// The simulated remote end of the tunnel, once the connection is upgraded.
     agent: Option<tunnel::Peer>,
     /// The handshake response, which the remote end sends before its first frames.
     reply: Vec<u8>,
@@ -248,8 +252,8 @@ impl Subject for Worker {
             replay_bytes: *choices.pick(&[64 * 1024, 4]),
             ..Limits::default()
         };
-        // Derive this from earlier choices, because consuming another choice would change the
-        // meaning of existing fuzz corpus files.
+        // Decide from the limits chosen above whether ports require tokens. Consuming more fuzz
+        // input here would change the meaning of existing corpus files.
         let tokens = if limits.replay_bytes == 4 && limits.streams == 2 {
             vec![Port::Proxy, Port::Upstream, Port::Admin]
         } else {
@@ -475,7 +479,7 @@ fn grant() -> Grant {
     }
 }
 
-/// Returns an upstream of weight 1 at the target `place`.
+/// Returns an upstream of weight 1 that routes to the given tunnel or node.
 const fn serving(place: Place) -> routing::Upstream {
     routing::Upstream { place, weight: 1 }
 }

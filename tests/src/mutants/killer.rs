@@ -171,7 +171,8 @@ fn failed(stdout: &str) -> Vec<String> {
     ended(stdout, " ... FAILED")
 }
 
-/// Returns the names of the tests whose result lines end with `how`.
+/// Parses libtest output and returns the names of the tests whose result line ends with the suffix
+/// `how`.
 fn ended(stdout: &str, how: &str) -> Vec<String> {
     let name = |line: &str| Some(line.strip_prefix("test ")?.strip_suffix(how)?.to_owned());
     stdout.lines().filter_map(name).collect()

@@ -1,4 +1,4 @@
-//! Collects the network messages that the report draws as arrows between lanes.
+//! Collects the network messages that the HTML report draws as arrows between the hosts' timelines.
 
 use super::{Lanes, secs};
 use crate::actors::{Client, Service};
@@ -24,7 +24,8 @@ pub(super) fn of(run: &Run, lanes: &Lanes) -> (Vec<Value>, usize) {
     let mut calls = Calls::default();
     let mut before: BTreeMap<SeatId, u64> = BTreeMap::new();
     for step in steps {
-        // A state machine may write in one step the data that it read in the previous step.
+        // A trace step that only reports sent bytes belongs to the same request as the state
+        // machine's previous step, which read that data.
         let last = before.insert(step.seat, step.serial);
         let moves = |entry: &&Entry| entry.text.starts_with("Sent");
         if step.inputs.iter().all(|entry| moves(&entry))
@@ -114,7 +115,7 @@ fn uses(run: &Run) -> Uses {
     uses
 }
 
-/// Returns the ID of the request that was using the entry's connection during this step.
+/// Returns the ID of the request that was using a trace entry's connection at the time of its step.
 fn own(uses: &Uses, step: &Step, entry: &Entry) -> Option<u64> {
     let spans = uses.get(&(step.seat, entry.conn?))?;
     let mut on = spans.iter().filter(|(from, to, _)| (*from..=*to).contains(&step.at));

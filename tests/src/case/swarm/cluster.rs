@@ -69,7 +69,8 @@ const CATEGORIES: [Category; 14] = [
 
 /// Generates the faults between nodes.
 pub(super) fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
-    // Add no faults to a case that tests that graceful shutdown alone loses no requests.
+    // Some cases verify that graceful shutdown alone loses no requests, so they get no cluster
+    // faults.
     if super::is_shutdown_only(root) {
         return Vec::new();
     }
@@ -121,7 +122,7 @@ fn fault(case: &Case, on: &[Category], when: &When, dice: &mut Dice) -> Vec<Faul
             let (one, rest) = parts(case.shape.nodes, dice);
             cut(one, rest, true, all, None)
         }
-        // All other nodes can still reach both nodes of the pair.
+        // Partition two nodes from each other only. Every other node can still reach both.
         Category::Pair => cut(who, other, true, all, None),
         Category::OneWay => {
             let to = if dice.chance(1, 2) { nodes() } else { other };

@@ -11,8 +11,9 @@ use pico_core::{Dice, Seed};
 /// The bounds for generated cases: their maximum size and number of faults.
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    /// The largest topology. Each count is chosen between 1 and the value given here. If
-    /// `gossip_only` is set, it applies to every case.
+    /// The largest topology to generate. Each count, such as the number of agents, is chosen
+    /// between 1 and its value here. If `gossip_only` is set here, every generated case is
+    /// gossip-only.
     pub most: Shape,
     /// A fixed number of nodes that overrides `most.nodes`.
     pub nodes: Option<usize>,
@@ -72,8 +73,8 @@ impl Case {
         let lossy = swarm.faults > 0;
         let link = link(&mut root.fork("link").roll(), lossy);
         let warm = match (shape.nodes, shape.balancer) {
-            // The nodes must form a cluster before the load balancer, and then the agents, can
-            // reach them. Some cases leave barely enough time for that.
+            // Allow time before clients start: the nodes must form a cluster before the load
+            // balancer, and then the agents, can reach them. Some cases get barely enough time.
             (2.., true) => Span::secs(16),
             (2.., false) if root.fork("warm").roll().chance(1, 2) => Span::secs(15),
             (2.., false) | (_, true) => Span::secs(5),
@@ -108,8 +109,8 @@ fn all_faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
 
 fn shape(dice: &mut Dice, most: &Shape) -> Shape {
     let mut up_to = |most: usize| 1 + dice.index(most);
-    // The node count comes from a separate RNG stream. This draw remains so that existing seeds
-    // keep producing the same values below.
+    // The real node count comes from a separate RNG stream. Still consume a random number here, so
+    // that existing seeds keep generating the same topologies.
     let nodes = up_to(1);
     let (agents, clients) = (up_to(most.agents), up_to(most.clients));
     let (endpoints, lanes) = (up_to(agents.min(most.endpoints)), up_to(most.lanes));
@@ -131,8 +132,8 @@ fn shape(dice: &mut Dice, most: &Shape) -> Shape {
 }
 
 fn load(dice: &mut Dice, most: &Load) -> Load {
-    // `Kind::Unauthorized` comes from a separate RNG stream, so that existing seeds keep producing
-    // the same values below.
+    // Leave out `Kind::Unauthorized`, which is enabled from a separate RNG stream. Consuming a
+    // random number for it here would change the workloads of existing seeds.
     let kinds = most.kinds.iter().filter(|kind| **kind != Kind::Unauthorized);
     let kinds = kinds.copied().filter(|_| dice.chance(1, 2)).collect();
     let every = if dice.chance(1, 4) { Span::millis(20) } else { most.every };
@@ -187,7 +188,7 @@ const CATEGORIES: [Category; 14] = [
     Category::Names,
 ];
 
-/// Returns whether graceful shutdowns are the only faults in this seed's case.
+/// Returns whether the case generated from this seed has no faults other than graceful shutdowns.
 fn is_shutdown_only(root: &Seed) -> bool {
     root.fork("order").roll().chance(1, 8)
 }
@@ -195,7 +196,7 @@ fn is_shutdown_only(root: &Seed) -> bool {
 fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     let mut dice = root.fork("kinds").roll();
     let mut on: Vec<Category> = CATEGORIES.into_iter().filter(|_| dice.chance(1, 3)).collect();
-    // These cases test that graceful shutdown alone loses no requests.
+    // A shutdown-only case verifies that graceful shutdown alone loses no requests.
     if is_shutdown_only(root) {
         on = vec![Category::Stop];
     }
@@ -236,7 +237,8 @@ fn fault(case: &Case, on: &[Category], when: &When, dice: &mut Dice) -> Fault {
     let When { at, lasts } = *when;
     let back = dice.chance(3, 4).then_some(lasts);
     let server = |dice: &mut Dice| host(case, &["node", "agent"], dice);
-    // A single node makes no outgoing connections.
+    // Choose the roles whose outgoing connections a fault may hit. A node dials only other nodes,
+    // so it qualifies only in a cluster of two or more.
     let diallers: &[&str] = if case.shape.nodes > 1 {
         &["agent", "agent", "client", "node"]
     } else {

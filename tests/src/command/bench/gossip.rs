@@ -15,7 +15,8 @@ use serde_json::json;
 /// A gossip benchmark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Scenario {
-    /// Measures how long an operation takes, using [`measure`].
+    /// Measures how long a cluster operation takes, such as convergence or failure detection. See
+    /// [`measure`].
     Spans(Subject),
     /// Measures the bytes per second that a node of an idle cluster sends, over the given duration.
     Idle(Duration),
@@ -347,15 +348,18 @@ fn percent(loss: Chance) -> String {
     format!("{} %", loss.millionths() / 10_000)
 }
 
-/// The default numbers of endpoints per node for the `join` and `memory` benchmarks.
+/// The default number of endpoints per node for the `join` benchmark.
 const JOINED_ENDPOINTS: usize = 1_000;
+/// The default number of endpoints per node for the `memory` benchmark.
 const HELD_ENDPOINTS: usize = 100_000;
-/// The targets per endpoint: bytes transferred when a node joins, which applies from a million
-/// endpoints upward, and bytes of memory.
+/// The number of endpoints from which the `JOIN_BYTES` target applies.
 const MILLION: u64 = 1_000_000;
+/// The target for the bytes transferred per endpoint when a node joins.
 const JOIN_BYTES: u64 = 20;
+/// The target for the bytes of memory per endpoint.
 const ENDPOINT_BYTES: u64 = 96;
-/// The target for the bytes per second that each of 1,000 nodes sends at 5,000 changes per second.
+/// The bandwidth target of the `churn` benchmark: the bytes per second that each node may send,
+/// with 1,000 nodes and 5,000 endpoint changes per second.
 const CHURN_BYTES: u64 = 1_000_000;
 /// The duration of the partition in the `heal` benchmark.
 const CUT: Duration = Duration::from_mins(2);

@@ -1,4 +1,4 @@
-//! The steps of the law checker's scripts for a node.
+//! The steps of the property test scripts for a node.
 
 use super::WORKERS;
 use crate::choices::Choices;
@@ -7,7 +7,8 @@ use crate::laws::gossip::{draw_boot, draw_messages, draw_packet};
 use core::time::Duration;
 use pico_core::id::{Boot, WorkerId};
 
-/// One step of a script for a node. A leading `usize` selects the connection, ping or tunnel.
+/// One step of a test script for a node. If a variant's first field is a `usize`, it selects the
+/// connection, ping or tunnel.
 #[derive(Debug)]
 pub enum Step {
     /// A datagram arrives from one of a few addresses.

@@ -1,4 +1,4 @@
-//! The steps of the law checker's scripts for a worker.
+//! The steps of the property test scripts for a worker.
 
 use super::{NODE, STRANGER};
 use crate::choices::Choices;
@@ -9,7 +9,8 @@ use crate::laws::tunnel::{Act, draw_act};
 use pico_core::host::Port;
 use pico_core::id::Boot;
 
-/// One step of a script for a worker. A leading `usize` selects the connection, call or query.
+/// One step of a test script for a worker. If a variant's first field is a `usize`, it selects the
+/// connection, call or query.
 #[derive(Debug)]
 pub enum Step {
     /// A peer connects to the given port.
@@ -32,10 +33,10 @@ pub enum Step {
     Dialed(Option<Boot>),
     /// The node sends a peer list that contains the other node (`true`) or is empty.
     Peers(bool),
-    /// The node sends a routing table. The flags add the other worker's tunnel and the other node
-    /// as upstreams.
+    /// The node sends a routing table. The two flags select its upstreams: the second worker's
+    /// tunnel, and the remote node.
     Routes(bool, bool),
-    /// The node returns a call for which the worker had no upstream.
+    /// The node hands back a call that the worker had passed to it for lack of an upstream.
     Sought,
     /// The verifier accepts (`true`) or rejects the oldest pending token.
     Verified(bool),

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 const NOW: Instant = Instant::from_nanos(1);
 
-/// Decodes an input, its chunking and a role (client or server) from `data`, and runs the
-/// comparison.
+/// Decodes from `data` an HTTP/1 input, how to split it into reads, and a role (client or server).
+/// Then compares that role's state machine with the reference parser.
 pub fn read(data: &[u8]) {
     let mut choices = Choices::new(data);
     let kind = choices.byte();
@@ -34,8 +34,8 @@ pub fn read(data: &[u8]) {
 }
 
 /// Compares the server state machine with the reference parser on the requests in `text`. Each
-/// request is answered once it is complete. `seed` selects the chunking, and 0 delivers `text`
-/// whole.
+/// request is answered once it is complete. `seed` selects how `text` is split into reads, and 0
+/// delivers it whole.
 pub fn hold_server(text: &[u8], seed: u64, limits: &Limits) {
     let expected = requests(text, limits);
     let mut machine = server::Machine::new(NOW, Arc::new(limits.clone()));
@@ -78,8 +78,8 @@ pub fn hold_client(
         machine.handle(NOW, client::Input::Eof);
         poll_client(&mut machine, &mut actual);
     }
-    // The client does not expose the version or keep-alive decision, except by becoming idle when
-    // the connection is reusable.
+    // The client state machine does not expose the HTTP version or its keep-alive decision. It only
+    // becomes idle if the connection is reusable, so compare that instead.
     let last = expected
         .messages
         .last()
@@ -140,7 +140,7 @@ impl Actual {
     }
 }
 
-/// Drives the server as a parent that answers every request once it is complete.
+/// Drives the server state machine, answering every request once it is complete.
 fn serve(machine: &mut server::Machine, actual: &mut Actual) {
     loop {
         let mut answer = false;

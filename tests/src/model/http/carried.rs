@@ -4,8 +4,8 @@
 use super::framing::{self, all, elements};
 use super::{Field, Message};
 
-/// Checks that `served` is a valid forwarded form of the request `asked`, or of a prefix of it. The
-/// error describes the difference.
+/// Checks that the request that the service received (`served`) is a valid forwarded form of all or
+/// a prefix of the client's request (`asked`). The error describes the difference.
 pub fn request(asked: &Message, served: &Message) -> Result<(), String> {
     let [method, target] = &asked.first;
     let (authority, origin) = origin_form(method, target);
@@ -41,8 +41,8 @@ pub fn request(asked: &Message, served: &Message) -> Result<(), String> {
     body(asked, served)
 }
 
-/// Checks that `got` is a valid forwarded form of the interim or final response `said`, or of a
-/// prefix of it.
+/// Checks that the interim or final response that the client received (`got`) is a valid forwarded
+/// form of all or a prefix of the service's response (`said`).
 pub fn response(said: &Message, got: &Message) -> Result<(), String> {
     same("the status", &said.first[0], &got.first[0])?;
     let phrase: &[u8] = if said.first[1].is_ascii() { &said.first[1] } else { &[] };
@@ -104,8 +104,8 @@ fn body(sent: &Message, came: &Message) -> Result<(), String> {
     Err(format!("the trailers are {:?}, but {:?} were sent", came.trailers, sent.trailers))
 }
 
-/// Checks that headers keep their names, values and order. Ignores headers that `keeps` rejects,
-/// and expects those listed in `Connection` to be removed.
+/// Checks that forwarded headers keep their names, values and order. Ignores headers for which the
+/// filter `keeps` returns false, and expects those listed in `Connection` to be removed.
 fn same_fields(sent: &Message, came: &Message, keeps: impl Fn(&str) -> bool) -> Result<(), String> {
     let options = elements(&sent.fields, "connection");
     let named: Vec<String> = options.iter().map(|option| lower(option)).collect();

@@ -206,8 +206,8 @@ fn coding(fields: &[Field], flaws: &mut Flaws) {
         chunked |= is_chunked;
         last = is_chunked;
     }
-    // An unknown coding before `chunked` is not implemented. Anything else is bad framing,
-    // including a repeated `chunked` or one with parameters.
+    // Report `NotImplemented` for an unknown transfer coding before a final `chunked`. Report
+    // `BadFraming` for anything else, including a repeated `chunked` or one with parameters.
     if unknown && last {
         flaws.insert(Reason::NotImplemented);
     }

@@ -114,8 +114,8 @@ impl Model {
         line.allowed += count;
         let open = line.allowed - line.taken;
         assert!(open <= limits.window_bytes_max, "call {id} has too much credit: {open} bytes");
-        // Exclude abandoned calls. Their response credit cannot be spent, because they end with the
-        // response headers.
+        // Check the tunnel's total credit, excluding calls that the caller has abandoned. Such a
+        // call ends with its response headers, so its response credit can never be spent.
         let open_calls = self.calls.values().filter(|c| !c.over[side] && !c.is_undelivered());
         let all: usize = open_calls.map(|c| c.lines[side].allowed - c.lines[side].taken).sum();
         assert!(
@@ -163,12 +163,14 @@ impl Model {
 
     /// Checks that `side` has a valid cause to report the tunnel as closed with `reason`.
     fn check_close(&mut self, side: usize, now: Instant, reason: Reason) {
-        // The peer may have timed out first and sent that reason in its close frame.
+        // Accept a heartbeat timeout of either side, because the peer may have timed out first and
+        // sent that reason in its close frame.
         let either = [0, 1].into_iter().any(|side| self.is_late(side, now));
         let late = reason == Reason::HeartbeatTimeout && either;
         let state = &mut self.sides[side];
         if let Some(why) = state.ending {
-            // The tunnel may have timed out earlier and still be closing its WebSocket.
+            // A timeout may differ from the expected reason, because the tunnel may have timed out
+            // earlier and still be closing its WebSocket.
             assert!(reason == why || late, "side {side} changed its close reason");
             return;
         }

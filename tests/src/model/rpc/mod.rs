@@ -61,15 +61,18 @@ pub struct Call {
     pub caller: usize,
     /// What each side has sent.
     pub lines: [Line; 2],
-    /// The reset that each side has sent, whether its user or its state machine caused it.
+    /// For each side, the reset that it has sent, whether the application requested it or the state
+    /// machine generated it.
     resets: [Option<Reset>; 2],
-    /// A reset that each side's state machine must report to its own user immediately.
+    /// For each side, a reset that its state machine must report to the local application
+    /// immediately.
     due: [Option<Reset>; 2],
     /// Whether the call has ended, from the view of each side.
     pub over: [bool; 2],
-    /// The tag that each side's user has assigned to the call.
+    /// For each side, the opaque tag that its application has attached to the call.
     tags: [Option<u64>; 2],
-    /// Whether the caller was assured that no part of the call was or will be delivered.
+    /// Whether the call was reported to the caller as not started, which guarantees that no part of
+    /// it reaches the callee.
     unseen: bool,
 }
 
@@ -169,7 +172,8 @@ impl Model {
         assert!(self.calls.insert(id, call).is_none(), "call {id} was opened twice");
     }
 
-    /// Records that `side` sends response headers. See [`open`](Self::open) for `refusal`.
+    /// Records that `side` sends response headers. `refusal` is the reason for which its own state
+    /// machine must reject them, if any.
     pub fn respond(
         &mut self,
         side: usize,
@@ -200,7 +204,8 @@ impl Model {
         }
     }
 
-    /// Records that `side` ends its body with trailers. See [`open`](Self::open) for `refusal`.
+    /// Records that `side` ends its body with trailers. `refusal` is the reason for which its own
+    /// state machine must reject them, if any.
     pub fn trailers(&mut self, side: usize, id: u64, fields: &Fields, refusal: Option<Reason>) {
         let call = self.calls.get_mut(&id).expect("the call exists");
         if let Some(reason) = refusal {
@@ -257,7 +262,8 @@ impl Model {
 }
 
 impl Side {
-    /// Returns the earliest time at which this side may time out, and the time by which it must.
+    /// Returns the earliest time at which this side may time out, and the latest time by which it
+    /// must have timed out.
     fn timeout_range(&self) -> (Instant, Instant) {
         let Limits { heartbeat, handshake_timeout, .. } = *self.limits;
         let beats = |count: u32| self.last_read + heartbeat.saturating_mul(count);

@@ -20,11 +20,12 @@ pub type Pipe = VecDeque<Option<u8>>;
 
 /// A state machine that can act as one end of a tunnel.
 pub trait End: Debug {
-    /// Whether the machine reports a timeout to its user immediately.
+    /// Whether the machine reports a timeout immediately, without first sending a WebSocket close
+    /// frame.
     const PROMPT: bool;
     /// Creates the machine for an established connection.
     fn new(now: Instant, role: Role, limits: Arc<Limits>) -> Self;
-    /// Passes an input from the user to the machine.
+    /// Passes an input from the application to the machine.
     fn say(&mut self, now: Instant, input: Input<u64>);
     /// Returns the machine's next action.
     fn next(&mut self) -> Option<Action<u64>>;
@@ -334,7 +335,8 @@ impl<E: End> Pair<E> {
         !self.pipes[side].is_empty()
     }
 
-    /// Advances time by `span`. The side `sleeper` is suspended, and is ticked only at the end.
+    /// Advances time by `span`. If `sleeper` selects a side, that side is suspended meanwhile and
+    /// is ticked only at the end.
     fn wait(&mut self, span: Duration, sleeper: Option<usize>) {
         let until = self.now + span;
         loop {
@@ -499,7 +501,7 @@ fn limits(choices: &mut Choices) -> Limits {
 /// The maximum number of steps in a script.
 const STEPS_MAX: usize = 400;
 
-/// The number of headers that a side accepts, and how many of those are reserved for headers that
-/// nodes add.
+/// The maximum number of headers that each side accepts in one message.
 const FIELDS_MAX: usize = 20;
+/// How many of the `FIELDS_MAX` headers are reserved for headers that nodes add.
 const FIELDS_SPARE: usize = 16;
