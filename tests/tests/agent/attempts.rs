@@ -1,5 +1,5 @@
-//! Whatever the addresses of its server do, an agent keeps to the attempts that `spec/errors.md` allows
-//! it, and gets through when they let it.
+//! However the server's addresses fail, the agent stays within the limits on connection attempts in
+//! `spec/errors.md`, and it connects once an address works.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -14,16 +14,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// What becomes of one connection.
+/// The outcome of one connection attempt.
 #[derive(Clone, Copy, Debug)]
 enum Outcome {
     Refused,
     Unanswered,
-    /// It is accepted, and nothing is said on it.
+    /// The server accepts the connection but never sends anything.
     Silent,
     Broken,
     Unavailable,
-    /// It leads to this run of a node.
+    /// The connection reaches the node with this instance ID.
     Served(u64),
 }
 
@@ -31,12 +31,13 @@ struct World {
     rig: Rig,
     by_proxy: bool,
     addresses: Vec<SocketAddr>,
-    /// How many attempts may be under way at once.
+    /// The maximum number of concurrent connection attempts.
     most: usize,
-    /// The connections that were dialled and are not over, and when what becomes of them is due.
+    /// The attempts in progress, each with its pending outcome and the time when that is due.
     attempts: BTreeMap<ConnId, Option<(Instant, Outcome)>>,
-    /// The addresses that were dialled since the agent last said that it waits, and until when it does.
+    /// The addresses dialed since the agent last reported a backoff.
     dialled: Vec<SocketAddr>,
+    /// When the most recently reported backoff ends.
     waits_until: Instant,
     nodes: Vec<(u64, Node)>,
 }
@@ -59,7 +60,8 @@ impl World {
         }
     }
 
-    /// Lets so much time pass. Each connection has the next of `outcomes`, after so many milliseconds.
+    /// Advances time by `span`. Each new connection takes the next item of `outcomes`, which is an
+    /// outcome and its delay in milliseconds.
     fn run(&mut self, span: Duration, mut outcomes: impl Iterator<Item = (Outcome, u64)>) {
         let end = self.rig.now + span;
         while self.rig.now < end {
@@ -77,7 +79,8 @@ impl World {
         }
     }
 
-    /// Sees what the agent has done, and holds it to the laws.
+    /// Processes the agent's actions, and asserts that it respects the backoff and the attempt
+    /// limits.
     fn watch(&mut self, outcomes: &mut impl Iterator<Item = (Outcome, u64)>) {
         let now = self.rig.now;
         for conn in self.rig.closed.drain(..) {
@@ -137,7 +140,7 @@ fn failure() -> impl Strategy<Value = (Outcome, u64)> {
     (proptest::sample::select(outcomes.to_vec()), delay())
 }
 
-/// Some are faster than `slow_dial`, and all than `dial_timeout`.
+/// Generates delays in milliseconds, on both sides of `slow_dial` but always below `dial_timeout`.
 fn delay() -> impl Strategy<Value = u64> {
     prop_oneof![0..10_u64, 990..1_010_u64, 0..4_000_u64]
 }

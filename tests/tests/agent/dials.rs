@@ -1,4 +1,4 @@
-//! An agent of many endpoints registers them by turns.
+//! An agent with many endpoints limits how many it registers concurrently, and queues the rest.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -9,7 +9,7 @@ use pico_core::id::ConnId;
 use pico_core::note::Note;
 use std::time::Duration;
 
-/// As many listeners as fill all turns so many times and one more.
+/// Creates an agent with `times * Limits::dials + 1` listeners, and returns it with that count.
 fn crowd(times: usize) -> (Rig, usize) {
     let count = Limits::default().dials * times + 1;
     let names: Vec<String> = (0..count).map(|at| format!("e-{at}")).collect();
@@ -21,7 +21,7 @@ fn take(rig: &mut Rig) -> Vec<ConnId> {
     rig.dials.drain(..).map(|(conn, _)| conn).collect()
 }
 
-/// The endpoint that a connection asks for.
+/// Completes a connection, and returns the endpoint that the agent tries to register on it.
 fn endpoint(rig: &mut Rig, conn: ConnId) -> String {
     rig.connect(conn);
     let asked = String::from_utf8_lossy(&rig.out[&conn]).into_owned();
@@ -116,7 +116,7 @@ fn a_second_address_is_part_of_the_same_turn() {
     assert_eq!(endpoint(&mut rig, next), last, "who waited for the first time comes first");
 }
 
-/// When a node dies, all of its tunnels are to be dialled again at once.
+/// When a node dies, the agent has to reconnect all of its tunnels at the same time.
 #[test]
 fn after_a_loss_all_come_back_by_turns_though_some_fail_again_and_again() {
     let (mut rig, count) = crowd(2);
@@ -147,7 +147,7 @@ fn after_a_loss_all_come_back_by_turns_though_some_fail_again_and_again() {
     assert!(dialled <= count + BROKEN, "and these do not crowd: {dialled}");
 }
 
-/// Listeners whose attempts fail.
+/// The number of listeners whose reconnection attempts always fail.
 const BROKEN: usize = 100;
 
 #[test]

@@ -1,4 +1,4 @@
-//! How an agent stops.
+//! Graceful shutdown of an agent.
 
 use crate::kit::{OK, Rig, SERVER, SERVICE, settings};
 use pico_core::Machine as _;

@@ -1,4 +1,4 @@
-//! One more tunnel to the same node, while large bodies keep the first one busy.
+//! The agent opens an extra tunnel to the same node while large bodies keep the first tunnel busy.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const FAR: Duration = Duration::from_millis(20);
 
-/// An agent at a node so far away.
+/// Creates an agent with one tunnel whose RTT is `round_trip`.
 fn at(round_trip: Duration) -> (Rig, Node) {
     let mut rig = Rig::new(settings(&["a"]));
     let mut node = rig.reach(1);
@@ -21,7 +21,7 @@ fn at(round_trip: Duration) -> (Rig, Node) {
     (rig, node)
 }
 
-/// Has the service send more than a megabyte of an answer that has no end yet.
+/// Starts a download: the service sends more than 1 MB of a response and leaves it unfinished.
 fn download(rig: &mut Rig, node: &mut Node) -> ConnId {
     node.call(rig, "GET", &[], true);
     let local = rig.dialed(SERVICE);
@@ -38,7 +38,7 @@ fn more(rig: &mut Rig, node: &mut Node, local: ConnId) {
     }
 }
 
-/// Has a second tunnel to the same node come online.
+/// Brings a second tunnel to the same node online.
 fn extra(rig: &mut Rig) -> Node {
     rig.redial();
     let mut extra = rig.reach(1);
@@ -64,7 +64,8 @@ fn a_large_body_over_a_long_way_leaves_a_second_tunnel_to_small_calls() {
     kit::answered(&mut rig, &mut other, service, call);
     rig.notes.retain(|note| !matches!(note, Note::Request(_)));
     assert_eq!(rig.take_notes(), [], "the listener is online as before");
-    // It stays for a minute, and for as long as the body moves, and is left without a word then.
+    // The extra tunnel stays open for at least a minute, and for as long as the download makes
+    // progress. The agent then closes it without reporting an event.
     rig.pass([&mut node, &mut other], 55);
     assert!(!other.peer_drains);
     more(&mut rig, &mut node, local);
@@ -171,7 +172,7 @@ fn an_agent_that_always_comes_to_the_same_of_two_nodes_has_a_second_tunnel_there
     let call = other.call(&mut rig, "GET", &[], true);
     let slow = rig.dialed(SERVICE);
     rig.connect(slow);
-    // It stays for as long as somebody is served by it.
+    // The extra tunnel stays open while it has a call in flight.
     rig.pass([&mut node, &mut other], 200);
     assert!(!other.peer_drains);
     other.say(
@@ -181,7 +182,7 @@ fn an_agent_that_always_comes_to_the_same_of_two_nodes_has_a_second_tunnel_there
     );
     rig.pass([&mut node, &mut other], 61);
     assert!(other.peer_drains);
-    // There may be another node by now.
+    // The agent resumes its search for a second node, which may be reachable by now.
     rig.redial();
     rig.reach(2).pump(&mut rig);
     rig.notes.retain(|note| !matches!(note, Note::Request(_)));

@@ -1,4 +1,5 @@
-//! Connections to services that have few workers, each of which stays with one, or that end them.
+//! Connection pooling for services that dedicate one of a few workers to each connection, and for
+//! services that close connections unannounced.
 
 use crate::kit::{Node, Rig, SERVICE, answered, pooled, settings};
 use pico_core::host::Input;
@@ -11,7 +12,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_millis(300);
 const SOON: Duration = Duration::from_millis(20);
 
-/// A call that gets a connection of its own.
+/// Sends a POST that opens a new connection to the service.
 fn post(rig: &mut Rig, node: &mut Node) -> (ConnId, StreamId) {
     let call = node.call(rig, "POST", &[], true);
     let new = rig.dialed(SERVICE);
@@ -19,7 +20,8 @@ fn post(rig: &mut Rig, node: &mut Node) -> (ConnId, StreamId) {
     (new, call)
 }
 
-/// So many connections that are idle for a minute, and so many that have had no answer.
+/// Opens `IDLE` connections that may stay idle for a minute, and `NEW` connections that still await
+/// their first response.
 fn lasting<const IDLE: usize, const NEW: usize>(
     rig: &mut Rig,
     node: &mut Node,
@@ -46,7 +48,8 @@ fn start() -> (Rig, Node) {
 fn an_idle_connection_makes_way_for_a_new_one() {
     let (mut rig, mut node, idle) = pooled();
     let call = node.call(&mut rig, "POST", &[], true);
-    // Under TLS it is not even connected.
+    // Leave the dial pending: with TLS, a connection in the service's backlog cannot even complete
+    // its handshake.
     let new = rig.dialed(SERVICE);
     rig.wait(PATIENCE / 2);
     assert!(!rig.closed.contains(&idle));
@@ -54,7 +57,8 @@ fn an_idle_connection_makes_way_for_a_new_one() {
     assert!(rig.closed.contains(&idle));
     rig.connect(new);
     answered(&mut rig, &mut node, new, call);
-    // It has shown meanwhile that connections last.
+    // The evicted connection has proved that the service keeps connections alive, so a POST may now
+    // reuse an idle one.
     rig.text(new);
     node.call(&mut rig, "POST", &[], true);
     assert!(rig.text(new).starts_with("POST "));
@@ -65,7 +69,8 @@ fn it_does_so_when_an_answer_is_later_than_the_last_and_soon_once_that_has_helpe
     let (mut rig, mut node) = start();
     let mut busy = post(&mut rig, &mut node).0;
     rig.receive(busy, b"HTTP/1.1 102 \r\n\r\n");
-    // Milliseconds: how long the next one waits, and how long its answer takes then.
+    // Each pair is in milliseconds: the expected wait before an idle connection is evicted, and the
+    // time that the response takes after the eviction.
     for (wait, takes) in [(300, 40), (70, 400), (520, 900), (645, 0)] {
         let new = post(&mut rig, &mut node).0;
         answer(&mut rig, &mut node, busy);
@@ -140,7 +145,7 @@ fn it_does_so_though_it_is_used_now_and_then_and_another_was_taken_for_a_long_ca
     }
 }
 
-/// Of 400 requests in ten seconds, the first of which takes 350 ms.
+/// Sends 400 requests in ten seconds, after an initial request that takes 350 ms.
 #[test]
 fn a_service_that_is_only_slow_keeps_its_connections() {
     for ticks in [2, 13, 15, 20, 24] {

@@ -1,4 +1,5 @@
-//! An agent whose tunnels come up and go down again at once must not storm the server.
+//! An agent whose tunnels close right after they open must back off instead of flooding the server
+//! with reconnections.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -6,10 +7,11 @@ use crate::kit::{self, Rig, SERVER, settings};
 use pico_core::{Instant, rpc};
 use std::time::Duration;
 
-/// How many times its tunnel comes up in vain.
+/// The number of times that the tunnel opens and immediately closes.
 const TIMES: usize = 9;
 
-/// The longest of the last waits of agents with many seeds, where `end` takes each tunnel away.
+/// Returns the longest final backoff across many seeds. `end` terminates each tunnel as soon as it
+/// is online.
 fn longest_wait(end: impl Fn(&mut Rig, &mut kit::Node)) -> Duration {
     let last = |seed| {
         let mut rig = Rig::seeded(settings(&["a"]), seed);

@@ -1,4 +1,4 @@
-//! How an agent forwards calls: the pool, bodies, truncation, aborts, upgrades.
+//! How an agent forwards calls: connection pooling, bodies, truncation, aborts and upgrades.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -50,7 +50,8 @@ fn a_connection_whose_keys_will_be_used_up_serves_one_more_call() {
     assert!(rig.closed.contains(&local));
 }
 
-/// RFC 4559, section 6: NTLM and Negotiate sign in a connection, and not only a request.
+/// NTLM and Negotiate authenticate the whole connection, not just one request (RFC 4559, section
+/// 6).
 #[test]
 fn a_connection_on_which_somebody_signed_in_is_lent_to_nobody() {
     for (field, lent) in [
@@ -63,7 +64,7 @@ fn a_connection_on_which_somebody_signed_in_is_lent_to_nobody() {
         (("Authorization", "Bearer ntlm"), true),
         (("X-Authorization", "NTLM TlRMTVNTUAAB"), true),
     ] {
-        // On a new connection, and on one that has served others.
+        // Test both a new connection and one that has already served other requests.
         for used in [false, true] {
             let (mut rig, mut node, mut local) = pooled();
             if !used {
@@ -128,7 +129,7 @@ fn idle_connections_close_in_time() {
     }
 }
 
-/// RFC 9112, section 9.5. A service that is reset logs it as a fault of its client.
+/// See RFC 9112, section 9.5. A service logs a connection reset as an error of its client.
 #[test]
 fn a_connection_to_a_service_that_is_done_with_ends_by_fin() {
     for (field, wait) in
@@ -383,7 +384,7 @@ fn interim_responses_that_nobody_takes_are_left_out() {
     }
     let waits = rig.agent.outbox(node.conn).unwrap().len();
     assert!(waits < 300_000, "{waits} bytes wait");
-    // Somebody may wait for the first of these.
+    // The first `100 Continue` must be forwarded, because the client may be waiting for it.
     for _ in 0..9 {
         rig.receive(local, b"HTTP/1.1 100 Continue\r\n\r\n");
     }

@@ -1,5 +1,5 @@
-//! An agent in hand: its actions are carried out by the test, and the node at the other end of a
-//! tunnel is the tunnel machine itself.
+//! A test harness for an agent. The test performs the agent's I/O, and a bare tunnel state machine
+//! plays the node at the other end of each tunnel.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 #![allow(dead_code, reason = "each test file uses a part of it")]
 #![allow(unreachable_pub, reason = "a module of tests has no outside")]
@@ -18,8 +18,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The port of the server in tests, and of the service.
+/// The server's port in these tests.
 pub const SERVER: u16 = 8002;
+/// The service's port in these tests.
 pub const SERVICE: u16 = 3000;
 
 pub struct Rig {
@@ -28,14 +29,14 @@ pub struct Rig {
     pub notes: Vec<Note>,
     pub dials: VecDeque<(ConnId, SocketAddr)>,
     pub asks: VecDeque<(AskId, String)>,
-    /// What was written on each connection and not looked at.
+    /// The bytes that the agent wrote to each connection and that the test has not read yet.
     pub out: BTreeMap<ConnId, Vec<u8>>,
     pub closed: Vec<ConnId>,
     pub finished: Vec<ConnId>,
     pub done: bool,
-    /// Connections whose sockets take nothing.
+    /// Connections whose sockets accept no writes.
     pub stuck: Vec<ConnId>,
-    /// All that it asked for, and when.
+    /// A log of all of the agent's actions, with timestamps.
     pub trace: Vec<String>,
 }
 
@@ -79,7 +80,7 @@ impl Rig {
         rig
     }
 
-    /// Carries out what the agent asks for.
+    /// Performs the agent's pending actions.
     pub fn settle(&mut self) {
         while let Some(action) = self.agent.poll() {
             assert!(!self.done, "{action:?} after the end");
@@ -103,7 +104,7 @@ impl Rig {
         }
     }
 
-    /// Lets the socket take all that waits.
+    /// Writes a connection's whole outbox to its socket, unless the socket is stuck.
     pub fn write(&mut self, conn: ConnId) {
         if self.stuck.contains(&conn) {
             return;
@@ -143,7 +144,7 @@ impl Rig {
         self.input(Input::Letter(Letter::Drain));
     }
 
-    /// Lets time pass, with a tick whenever the agent wants one.
+    /// Advances time by `span`, and ticks the agent at each of its deadlines.
     pub fn wait(&mut self, span: Duration) {
         let end = self.now + span;
         while let Some(at) = self.agent.deadline().filter(|at| *at <= end) {
@@ -154,7 +155,7 @@ impl Rig {
         self.now = end;
     }
 
-    /// Lets so many seconds pass, while the nodes answer.
+    /// Advances time by `secs` seconds, while `nodes` keep responding on their tunnels.
     pub fn pass<const N: usize>(&mut self, mut nodes: [&mut Node; N], secs: u64) {
         for _ in 0..secs {
             self.wait(Duration::from_secs(1));
@@ -164,7 +165,7 @@ impl Rig {
         }
     }
 
-    /// Lets time pass until something is dialled.
+    /// Advances time until the agent dials.
     pub fn redial(&mut self) {
         while self.dials.is_empty() {
             self.now = self.agent.deadline().expect("an agent that is down waits to dial");
@@ -173,14 +174,14 @@ impl Rig {
         }
     }
 
-    /// The next connection that is being dialled, to this port.
+    /// Takes the oldest pending dial to `port`, and returns its connection.
     pub fn dialed(&mut self, port: u16) -> ConnId {
         let at = self.dials.iter().position(|(_, to)| to.port() == port);
         let at = at.unwrap_or_else(|| panic!("nobody dials {port}: {:?}", self.dials));
         self.dials.remove(at).unwrap().0
     }
 
-    /// The text written on a connection since the last time.
+    /// Returns the text that the agent wrote to a connection since the previous call.
     pub fn text(&mut self, conn: ConnId) -> String {
         String::from_utf8_lossy(&self.out.remove(&conn).unwrap_or_default()).into_owned()
     }
@@ -189,7 +190,7 @@ impl Rig {
         std::mem::take(&mut self.notes)
     }
 
-    /// Has the next dial to the server come up as a tunnel.
+    /// Completes the next dial to the server, and brings the tunnel online.
     pub fn online(&mut self) -> Node {
         let mut node = self.reach(0);
         node.pump(self);
@@ -198,14 +199,15 @@ impl Rig {
         node
     }
 
-    /// Has the next dial to the server lead to this run of a node, or to one that is alone if that is 0.
+    /// Connects the next dial to the server to a node with instance ID `boot`. An ID of 0 stands
+    /// for a standalone node, which sends no ID.
     pub fn reach(&mut self, boot: u64) -> Node {
         let conn = self.dialed(SERVER);
         self.connect(conn);
         Node::accept(self, conn, boot)
     }
 
-    /// Has the next dial to the server be answered with this.
+    /// Completes the next dial to the server, and answers the handshake with `response`.
     pub fn answer(&mut self, response: &str) -> ConnId {
         let conn = self.dialed(SERVER);
         self.connect(conn);
@@ -225,7 +227,7 @@ pub struct Node {
     fin: Fin,
 }
 
-/// Which FINs have passed on a tunnel's connection.
+/// The state of the FIN exchange on a tunnel's connection, as seen by the node.
 #[derive(Default)]
 struct Fin {
     wanted: bool,
@@ -269,7 +271,7 @@ impl Node {
         Self { conn, tunnel, said, drained, peer_drains, closed, fin }
     }
 
-    /// Carries bytes both ways until nothing moves.
+    /// Transfers bytes in both directions until neither side has more to send.
     pub fn pump(&mut self, rig: &mut Rig) {
         loop {
             let heard = rig.out.remove(&self.conn).filter(|bytes| !bytes.is_empty());
@@ -284,7 +286,7 @@ impl Node {
         }
     }
 
-    /// Does so over a way on which a round trip takes so long.
+    /// Like `pump`, but simulates an RTT of `round_trip`.
     pub fn pump_far(&mut self, rig: &mut Rig, round_trip: Duration) {
         self.turn(rig);
         rig.wait(round_trip);
@@ -345,7 +347,7 @@ impl Node {
         self.pump(rig);
     }
 
-    /// Calls the agent.
+    /// Sends a request with a `Host` header to the agent, and returns its stream.
     pub fn call(
         &mut self,
         rig: &mut Rig,
@@ -357,7 +359,7 @@ impl Node {
         self.call_bare(rig, method, &with_host, end)
     }
 
-    /// The same, without `Host`.
+    /// Like `call`, but does not add a `Host` header.
     pub fn call_bare(
         &mut self,
         rig: &mut Rig,
@@ -379,7 +381,8 @@ impl Node {
         self.rpc(rig, rpc::Input::Say { stream, word });
     }
 
-    /// Every word of a call but credit since the last time, short.
+    /// Returns a short text for each event that a stream received since the previous call, except
+    /// flow-control credit. A trailing `.` marks the end of the stream.
     pub fn heard(&mut self, stream: StreamId) -> Vec<String> {
         let mine = std::mem::take(&mut self.said);
         let (mine, rest): (Vec<_>, Vec<_>) = mine.into_iter().partition(|(s, _)| *s == stream);
@@ -405,17 +408,17 @@ pub fn data(bytes: &[u8], end: bool) -> Word {
     Word::Data { bytes: BytesMut::from(bytes), end }
 }
 
-/// What a service answers.
+/// A minimal successful response from a service.
 pub const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi";
 
-/// An agent that is online, and its node.
+/// Creates an online agent, and returns it with the node's end of its tunnel.
 pub fn up() -> (Rig, Node) {
     let mut rig = Rig::new(settings(&["a"]));
     let node = rig.online();
     (rig, node)
 }
 
-/// An agent with one idle connection to its service.
+/// Creates an online agent with one idle connection to its service.
 pub fn pooled() -> (Rig, Node, ConnId) {
     let (mut rig, mut node) = up();
     let call = node.call(&mut rig, "GET", &[], true);
@@ -428,7 +431,7 @@ pub fn pooled() -> (Rig, Node, ConnId) {
     (rig, node, local)
 }
 
-/// Has the service answer `call`.
+/// Sends `OK` from the service, and asserts that the node receives it as the response to `call`.
 pub fn answered(rig: &mut Rig, node: &mut Node, local: ConnId, call: StreamId) {
     rig.receive(local, OK);
     node.pump(rig);

@@ -1,4 +1,5 @@
-//! Whatever node, service and network do, an agent keeps its laws and comes to its end.
+//! Whatever the node, the service and the network do, an agent is deterministic, ignores spurious
+//! ticks and completes its shutdown.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -11,7 +12,7 @@ use pico_core::rpc::{self, Reset, Word};
 use proptest::prelude::*;
 use std::time::Duration;
 
-/// What a service, or somebody on its port, may say.
+/// Byte sequences that a service, or another program on its port, might send.
 const PIECES: [&[u8]; 12] = [
     b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello",
     b"HTTP/1.1 204 No Content\r\n\r\n",
@@ -27,7 +28,7 @@ const PIECES: [&[u8]; 12] = [
     b"\x82\xff\x00 nonsense",
 ];
 
-/// One thing that happens, and to which of those it may happen to.
+/// A random step: the kind of event, and a number that selects its target and parameters.
 type Step = (u8, u16);
 
 struct World {
@@ -35,7 +36,7 @@ struct World {
     nodes: Vec<Node>,
     locals: Vec<ConnId>,
     calls: Vec<(usize, StreamId, bool)>,
-    /// Whether ticks come that nobody asked for, some of them from the past.
+    /// Whether to inject spurious ticks, some with timestamps in the past.
     restless: bool,
 }
 
@@ -103,7 +104,8 @@ impl World {
         assert!(self.rig.agent.deadline().is_none_or(|at| at > now), "time goes on");
     }
 
-    /// Has the next dial succeed. A server that is not `fluent` is somebody else.
+    /// Completes the next dial. If `fluent` is false, the peer on the server's port is not a Pico
+    /// node.
     fn connect(&mut self, fluent: bool) {
         let Some((conn, to)) = self.rig.dials.pop_front() else { return };
         self.rig.connect(conn);
@@ -163,7 +165,7 @@ impl World {
         }
     }
 
-    /// Drains it, and says all that it did.
+    /// Drains the agent, asserts that it exits, and returns the log of its actions.
     fn end(mut self) -> Vec<String> {
         self.free();
         self.rig.drain();

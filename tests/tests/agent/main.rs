@@ -1,4 +1,5 @@
-//! An agent, with the node at the other end of its tunnels in the hand of a test.
+//! Tests of the agent state machine, in which the test plays the node at the other end of each
+//! tunnel.
 
 mod attempts;
 mod dials;

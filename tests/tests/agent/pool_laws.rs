@@ -1,5 +1,5 @@
-//! However few workers a service has, and whichever endpoints it is asked by, the agent's idle
-//! connections do not keep them from their work.
+//! The agent's idle connections never block a service's workers for long, however few workers the
+//! service has and however many endpoints share it.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -11,19 +11,19 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 const STEP: Duration = Duration::from_millis(10);
-/// The behavior that `spec/agent.md` specifies.
+/// The longest time that `spec/agent.md` lets a new connection wait while a service worker is idle.
 const PATIENCE: Duration = Duration::from_millis(950);
 
-/// A service, each of whose workers stays with a connection until that is closed.
+/// A simulated service in which each worker serves one connection until that connection closes.
 struct Service {
     workers: usize,
-    /// Connections that no worker has taken yet.
+    /// Connections that no worker has accepted yet.
     backlog: VecDeque<ConnId>,
-    /// Those that one has, and when its answer is ready.
+    /// Accepted connections, each with the time when its pending response will be ready.
     taken: BTreeMap<ConnId, Option<Instant>>,
-    /// By which endpoint each was asked first.
+    /// The endpoint of the first request on each connection.
     endpoints: BTreeMap<ConnId, String>,
-    /// For how long a connection has waited while a worker had nothing to do.
+    /// How long a connection has waited in the backlog while a worker was idle.
     wasted: Duration,
     answered: usize,
 }
@@ -73,7 +73,7 @@ fn pass(span: Duration, rig: &mut Rig, nodes: &mut [Node], service: &mut Service
     }
 }
 
-/// Milliseconds, of a pause or an answer.
+/// Generates a duration in milliseconds, for a pause between calls or a response time.
 fn span() -> impl Strategy<Value = u64> {
     prop_oneof![Just(0), 0..100_u64, 0..1_500_u64]
 }

@@ -1,5 +1,5 @@
-//! An agent shows its user and password to a proxy as seldom as it can: many wrong ones in a row
-//! lock the user out.
+//! An agent sends its credentials to an HTTP proxy as rarely as possible, because repeated failed
+//! logins can lock the account.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -10,16 +10,16 @@ use pico_core::id::ConnId;
 use pico_core::note::{Note, ProxyError, Why};
 use std::time::Duration;
 
-/// What a proxy answers who does not know the user and the password.
+/// The error for a proxy that rejects the credentials.
 const UNAUTHORIZED: Fault = Fault::Proxy(ProxyError::Status(401));
 
-/// An agent of these endpoints behind a proxy of this name.
+/// Returns the settings of an agent that serves `endpoints` through the proxy host `proxy`.
 fn behind(proxy: &str, endpoints: &[&str]) -> Settings {
     let proxy = Proxy { host: proxy.into(), port: 3128, wire: Wire::Profile(0) };
     Settings { proxy: Some(proxy), ..settings(endpoints) }
 }
 
-/// The one connection that is being dialled.
+/// Asserts that exactly one dial is pending, and returns its connection.
 fn only(rig: &mut Rig) -> ConnId {
     assert_eq!(rig.dials.len(), 1, "{:?}", rig.dials);
     rig.dials.pop_front().unwrap().0
@@ -61,7 +61,8 @@ fn who_is_let_through_shows_that_the_others_may_come() {
     let first = only(&mut rig);
     let_through(&mut rig, first);
     assert_eq!(rig.dials.len(), 2);
-    // After a loss one of them asks first: the password may be another by now.
+    // After all tunnels are lost, only one listener reconnects at first, because the password may
+    // have changed.
     while let Some((conn, _)) = rig.dials.pop_front() {
         let_through(&mut rig, conn);
     }

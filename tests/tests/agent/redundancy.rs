@@ -1,4 +1,4 @@
-//! How an agent holds tunnels to several nodes for one endpoint.
+//! An agent keeps tunnels to several nodes for each endpoint.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -8,7 +8,8 @@ use pico_core::note::{Note, Why};
 use pico_core::rpc;
 use std::time::Duration;
 
-/// An agent at a node that has told it of another one, which it is dialling by now.
+/// Creates an agent that is connected to one node of a two-node cluster and is dialing its second
+/// tunnel.
 fn at_one_of_two() -> (Rig, Node) {
     let mut rig = Rig::new(settings(&["a"]));
     let mut first = rig.reach(1);
@@ -21,7 +22,7 @@ fn at_one_of_two() -> (Rig, Node) {
     (rig, first)
 }
 
-/// Lets so many seconds pass, while the node answers.
+/// Advances time by `secs` seconds, while `node` keeps responding on its tunnel.
 fn pass(rig: &mut Rig, node: &mut Node, secs: u64) {
     for _ in 0..secs {
         rig.wait(Duration::from_secs(1));
@@ -29,7 +30,7 @@ fn pass(rig: &mut Rig, node: &mut Node, secs: u64) {
     }
 }
 
-/// An agent at two nodes.
+/// Creates an agent with tunnels to two nodes.
 fn at_two() -> (Rig, Node, Node) {
     let (mut rig, first) = at_one_of_two();
     let mut second = rig.reach(2);
@@ -139,7 +140,7 @@ fn who_is_asked_to_leave_one_of_two_nodes_does_so_soon_though_there_is_no_third(
     assert!(second.heard(call).is_empty());
 }
 
-/// An agent that dials the first of two addresses.
+/// Creates an agent whose server has two addresses, and which is dialing the first.
 fn dialling_one_of_two(tunnels: usize) -> Rig {
     let mut settings = settings(&["a"]);
     settings.server.host = "pico.test".into();

@@ -1,4 +1,4 @@
-//! How an agent registers: dials, refusals, back-off, drains.
+//! How an agent registers its endpoints: dialing, rejections, backoff and draining nodes.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -269,7 +269,7 @@ fn moving() -> Note {
     Note::Moving { endpoint: "a".into(), service: place(SERVICE), node: "node".into() }
 }
 
-/// A port of this machine, as people are told of it.
+/// Formats a loopback address as it appears in the agent's events.
 fn place(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
@@ -344,7 +344,7 @@ fn a_wait_that_one_address_asked_for_is_kept_though_another_cannot_be_dialled() 
         rig.input(Input::Resolved { ask, result });
         rig.answer("HTTP/1.1 503 No\r\nRetry-After: 4\r\nContent-Length: 0\r\n\r\n");
         fail(&mut rig);
-        // A dial that nobody answers is over by then.
+        // An unanswered dial times out within 5 s.
         rig.wait(Duration::from_secs(5));
         let notes = rig.take_notes();
         let [Note::Offline { why: Why::Fault(_), retry, .. }] = notes[..] else {

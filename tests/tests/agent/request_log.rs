@@ -1,4 +1,4 @@
-//! What an agent logs of its calls.
+//! The agent's request log.
 
 use crate::kit::{Node, Rig, SERVICE, answered, data, settings};
 use pico_core::id::{ConnId, StreamId};
@@ -7,7 +7,8 @@ use pico_core::rpc::{Reset, Word};
 use pico_core::{Limits, Reason};
 use std::time::Duration;
 
-/// An agent that logs requests and takes larger heads than its node, and a POST that has reached its service.
+/// Creates an agent that logs requests and has higher header limits than its node, and sends a POST
+/// through it to the service.
 fn logged_post() -> (Rig, Node, ConnId, StreamId) {
     let mut settings = settings(&["a"]);
     settings.log_requests = true;

@@ -1,5 +1,5 @@
-//! What an agent does when a service cannot be reached or breaks off: second tries, other
-//! addresses, and when neither is allowed.
+//! How an agent handles an unreachable service or a broken connection: when it retries, when it
+//! tries other addresses, and when it may do neither.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -118,7 +118,7 @@ fn only_an_end_that_was_not_announced_keeps_posts_from_the_pool() {
     }
 }
 
-/// What a reused connection has seen of a request when it breaks.
+/// How far a request has progressed when its reused connection breaks.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Moment {
     Unsent,
@@ -143,7 +143,7 @@ fn a_call_is_tried_again_only_if_it_cannot_run_twice() {
 fn second_try(method: &str, moment: Moment, body: usize, again: bool) {
     let what = format!("{method} {moment:?} {body}");
     let (mut rig, mut node, first) = pooled();
-    // Connections of this service have been seen to last.
+    // Show the agent that this service keeps connections alive, so that any method may reuse one.
     rig.wait(Duration::from_millis(600));
     let call = node.call(&mut rig, "GET", &[], true);
     answered(&mut rig, &mut node, first, call);
@@ -181,7 +181,7 @@ fn second_try(method: &str, moment: Moment, body: usize, again: bool) {
     assert_eq!(rig.agent.calls(), 0, "{what}");
 }
 
-/// The body of a request that is chunked or has none.
+/// Returns the decoded body of a request that is either chunked or has no body.
 fn dechunked(text: &str) -> Vec<u8> {
     let (_, mut rest) = text.split_once("\r\n\r\n").unwrap();
     let mut body = Vec::new();

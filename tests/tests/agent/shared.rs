@@ -1,5 +1,5 @@
-//! Services that are spoken with by HTTP/2: calls share connections, and one that fails takes no
-//! other with it.
+//! HTTP/2 connections to services: calls share a connection, and the failure of one call does not
+//! affect the others.
 
 use crate::kit::{Node, Rig, SERVICE, answered, settings, up};
 use bytes::BytesMut;
@@ -16,24 +16,24 @@ use pico_core::{Limits, Machine as _, Reason, Seed};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A service, which answers when it is told to.
+/// An HTTP/2 service that responds only when the test calls `answer`.
 struct Service {
     conn: ConnId,
     http: server::Machine,
-    /// Requests that it has not answered.
+    /// The requests that the service has not answered yet, oldest first.
     asked: Vec<StreamId>,
     given_up: usize,
 }
 
 impl Service {
-    /// Accepts the connection that is being dialled, and takes so many requests at once.
+    /// Accepts the agent's pending dial, with a limit of `streams` concurrent requests.
     fn accept(rig: &mut Rig, streams: usize) -> Self {
         let conn = rig.dialed(SERVICE);
         rig.connect(conn);
         Self::greet(rig, conn, streams)
     }
 
-    /// Looks at a connection at last.
+    /// Starts serving HTTP/2 on a connection that is already established.
     fn greet(rig: &mut Rig, conn: ConnId, streams: usize) -> Self {
         let limits = Arc::new(Limits { streams, ..Limits::default() });
         let http = server::Machine::new(rig.now, limits, Seed::from_u64(1));
@@ -42,7 +42,7 @@ impl Service {
         new
     }
 
-    /// Carries bytes both ways until nothing moves.
+    /// Transfers bytes in both directions until neither side has more to send.
     fn pump(&mut self, rig: &mut Rig) {
         loop {
             let heard = rig.out.remove(&self.conn).filter(|bytes| !bytes.is_empty());
@@ -71,7 +71,7 @@ impl Service {
         }
     }
 
-    /// Answers what it was asked first.
+    /// Responds to the oldest unanswered request.
     fn answer(&mut self, rig: &mut Rig) {
         let stream = self.asked.remove(0);
         let head = ResponseHead::new(StatusCode::OK, b"OK", Fields::new());
@@ -94,7 +94,7 @@ fn each_hears(node: &mut Node, calls: &[id::StreamId], word: &str) {
 fn calls_by_grpc_share_connections_and_all_else_goes_by_http_1() {
     let (mut rig, mut node) = up();
     let calls: Vec<_> = (0..3).map(|_| call(&mut rig, &mut node)).collect();
-    // However many wait, one connection at a time is made.
+    // The agent opens one connection at a time, however many calls are waiting.
     let mut first = Service::accept(&mut rig, 2);
     assert_eq!(first.asked.len(), 2, "the service has refused one");
     let mut second = Service::accept(&mut rig, 2);
@@ -147,7 +147,7 @@ fn a_call_that_is_given_up_takes_no_other_with_it() {
     let (mut rig, mut node) = up();
     let calls: Vec<_> = (0..4).map(|_| call(&mut rig, &mut node)).collect();
     let cancel = || Word::Reset(Reset { reason: Reason::Canceled, started: true });
-    // The first is the one for which the connection is made, the second waits for it.
+    // The first call triggered the dial, and the second is waiting for the same connection.
     let dialed = rig.dialed(SERVICE);
     node.say(&mut rig, calls[0], cancel());
     node.say(&mut rig, calls[1], cancel());
@@ -172,7 +172,8 @@ fn whoever_waits_for_a_service_that_is_gone_hears_of_it_at_once() {
     node.pump(&mut rig);
     each_hears(&mut node, &calls, "ServiceUnreachable false");
     assert!(rig.dials.is_empty(), "nobody else has to find out");
-    // It is back, and breaks off under one that it has not seen and one that it has.
+    // The service is back. Its connection then breaks with two calls in flight, of which the
+    // service has received only one.
     let seen = call(&mut rig, &mut node);
     let service = Service::accept(&mut rig, 100);
     rig.stuck.push(service.conn);
@@ -186,7 +187,7 @@ fn whoever_waits_for_a_service_that_is_gone_hears_of_it_at_once() {
     assert_eq!(node.heard(unseen), ["200."]);
 }
 
-/// Has the agent find out that its service says nothing, while the node is there.
+/// Advances time until the agent considers its service unresponsive, and keeps the tunnel alive.
 fn fall_silent(rig: &mut Rig, node: &mut Node) {
     rig.wait(Limits::default().silence_timeout * 2);
     node.pump(rig);
@@ -210,7 +211,7 @@ fn a_service_that_vanished_gets_no_further_calls() {
     node.pump(&mut rig);
     each_hears(&mut node, &[one, two, three], "200.");
     assert_eq!(node.heard(lost), [""; 0], "nobody knows whether it is answered");
-    // Its system has given up.
+    // The operating system finally reports the old connection as broken.
     rig.lose(old.conn);
     node.pump(&mut rig);
     assert_eq!(node.heard(lost), ["BadResponse true"]);
@@ -223,7 +224,8 @@ fn a_busy_service_loses_no_call() {
     let mut busy = Service::accept(&mut rig, 100);
     let two = call(&mut rig, &mut node);
     fall_silent(&mut rig, &mut node);
-    // Its system takes connections, at which it does not look: one at a time is tried.
+    // The service's kernel accepts connections, but the service does not read them. The agent tries
+    // one new connection at a time.
     let three = call(&mut rig, &mut node);
     let first = rig.dialed(SERVICE);
     rig.connect(first);
@@ -236,7 +238,7 @@ fn a_busy_service_loses_no_call() {
     let second = rig.dialed(SERVICE);
     rig.connect(second);
     assert!(rig.dials.is_empty());
-    // It has time again, and answers all where it was asked.
+    // The service recovers, and answers all calls on the original connection.
     busy.pump(&mut rig);
     assert_eq!(busy.asked.len(), 4);
     (0..4).for_each(|_| busy.answer(&mut rig));
@@ -248,7 +250,7 @@ fn a_busy_service_loses_no_call() {
     busy.answer(&mut rig);
     node.pump(&mut rig);
     assert_eq!((node.heard(five), late.asked.len()), (vec!["200.".into()], 0));
-    // It takes no further connection, and goes on meanwhile.
+    // Second scenario: the service refuses the new connection, but has resumed work on the old one.
     let (mut rig, mut node) = up();
     let one = call(&mut rig, &mut node);
     let mut busy = Service::accept(&mut rig, 100);
@@ -334,7 +336,7 @@ fn whoever_takes_connections_for_a_service_that_is_gone_is_tried_twice() {
     each_hears(&mut node, &calls, "ServiceUnreachable false");
     assert!(rig.dials.is_empty());
     assert_eq!(node.heard(one), [""; 0]);
-    // The next one finds out for himself.
+    // A later call makes its own connection attempt.
     let later = call(&mut rig, &mut node);
     let mut back = Service::accept(&mut rig, 100);
     back.answer(&mut rig);

@@ -1,4 +1,5 @@
-//! When an agent opens a shortcut, and when it leaves it (`spec/shortcuts.md`).
+//! When an agent opens and closes a shortcut, which is an additional tunnel to the node where
+//! clients connect (`spec/shortcuts.md`).
 
 use crate::kit::{Node, Rig, SERVER, SERVICE, answered, settings};
 use pico_core::agent::Settings;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 const FIRST: Boot = Boot(1);
 
-/// An agent at the holder, which has offered a shortcut.
+/// Creates an agent whose node has just offered it a shortcut to the node `FIRST`.
 fn offered(settings: Settings) -> (Rig, Node) {
     let mut rig = Rig::new(settings);
     let mut holder = rig.reach(2);
@@ -19,7 +20,8 @@ fn offered(settings: Settings) -> (Rig, Node) {
     (rig, holder)
 }
 
-/// The same, once that is open.
+/// Creates an agent with an open shortcut, and returns it with the node ends of its regular tunnel
+/// and of the shortcut.
 fn opened() -> (Rig, Node, Node) {
     let (mut rig, holder) = offered(settings(&["a"]));
     let mut first = rig.reach(FIRST.0);

@@ -1,4 +1,4 @@
-//! What an agent does whose token is refused, and who may get another.
+//! How an agent with a renewable token reacts when the server rejects the token.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -10,7 +10,7 @@ use pico_core::host::Input;
 use pico_core::note::{Note, Why};
 use pico_core::tunnel;
 
-/// An agent of these endpoints whose token may change.
+/// Creates an agent for `endpoints` whose token can be replaced at run time.
 fn rig(endpoints: &[&str]) -> Rig {
     let mut settings = settings(endpoints);
     settings.token = Some("old".into());
@@ -31,7 +31,7 @@ fn take(rig: &mut Rig, token: &'static str) {
     rig.input(Input::Letter(Letter::Token(Token(token))));
 }
 
-/// Has the next dial to the server connect, and says which token is shown there.
+/// Completes the next dial to the server, and returns the token that the agent presents.
 fn shown(rig: &mut Rig) -> String {
     let conn = rig.dialed(SERVER);
     rig.connect(conn);
@@ -40,7 +40,7 @@ fn shown(rig: &mut Rig) -> String {
     rest.lines().next().unwrap().to_owned()
 }
 
-/// Lets the agent do what is due now.
+/// Fires the agent's timers that are already due.
 fn tick(rig: &mut Rig) {
     rig.agent.tick(rig.now);
     rig.settle();
@@ -50,7 +50,7 @@ fn tick(rig: &mut Rig) {
 fn whoever_was_refused_for_a_token_shows_another_at_once() {
     for (status, code) in [(401, "unauthenticated"), (403, "forbidden")] {
         let mut rig = rig(&["a", "b"]);
-        // Long enough for its waits to be long, too.
+        // Reject enough attempts for the backoff to become long.
         for _ in 0..20 {
             rig.redial();
             rig.answer(&answer(status, code));
