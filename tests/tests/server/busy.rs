@@ -1,4 +1,4 @@
-//! Tunnels that have as many calls as they may: further ones wait for their turn.
+//! When a tunnel reaches its limit of concurrent calls, further calls wait in a queue.
 
 use crate::kit::{Agent, At, Rig};
 use pico_core::Limits;
@@ -10,7 +10,7 @@ use std::time::Duration;
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 const MOST: usize = 2;
 
-/// A node that makes so many calls at once on a tunnel.
+/// Creates a node that allows `MOST` concurrent calls per tunnel.
 fn narrow() -> Rig {
     let limits = Arc::new(Limits { streams: MOST, ..Limits::default() });
     Rig::with(1, Settings { limits, ..Settings::default() })
@@ -57,7 +57,8 @@ fn a_call_that_has_waited_for_long_is_refused() {
 fn where_another_agent_has_room_a_call_does_not_wait_for_long() {
     let mut rig = narrow();
     let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
-    // The first is asked whether it is still there, now that there is a second.
+    // When the second tunnel registers, the node pings the first to check that it is alive. Answer
+    // that ping.
     agents[0].pump(&mut rig);
     let clients: Vec<_> = (0..=2 * MOST).map(|_| rig.ask(0, GET)).collect();
     let late = clients[2 * MOST];
@@ -66,7 +67,7 @@ fn where_another_agent_has_room_a_call_does_not_wait_for_long() {
     }
     let called = agents.each_ref().map(|agent| agent.called.len());
     assert_eq!(called, [MOST; 2]);
-    // Whichever it waits for, it is the other that gets room.
+    // Free one slot on each tunnel in turn, because the waiting call may be queued on either.
     for agent in &mut agents {
         let (stream, _) = agent.called.pop_front().expect("one that came first");
         agent.respond(&mut rig, stream, &[], true);

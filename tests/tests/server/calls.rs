@@ -1,5 +1,5 @@
-//! What a node does with a client's request: where it goes, when it goes once more, and what is
-//! left of it when somebody vanishes.
+//! How a node handles a client's request: routing, retries, and cleanup when the client or the
+//! agent disappears.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -17,14 +17,14 @@ const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 const POST: &str =
     "POST /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nContent-Length: 2\r\n\r\nhi";
 
-/// The status of the response that a client has got since the last time, 0 if none.
+/// Returns the status of the response that a client received since the last read, or 0 if none.
 fn status(rig: &mut Rig, client: At) -> u16 {
     let text = rig.text(client);
     let code = text.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3));
     code.map_or(0, |code| code.parse().unwrap())
 }
 
-/// Which of two agents was called, and how.
+/// Returns the index of the agent that received the next call, and the call's stream.
 fn called(rig: &mut Rig, agents: &mut [Agent; 2]) -> (usize, StreamId) {
     for agent in agents.iter_mut() {
         agent.pump(rig);
@@ -33,7 +33,7 @@ fn called(rig: &mut Rig, agents: &mut [Agent; 2]) -> (usize, StreamId) {
     (at, agents[at].called.pop_front().unwrap().0)
 }
 
-/// A frame of HTTP/2.
+/// Encodes an HTTP/2 frame.
 fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
     let len = u8::try_from(payload.len()).unwrap();
     [&[0, 0, len, kind, flags, 0, 0, 0, stream], payload].concat()
@@ -41,7 +41,7 @@ fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
 
 #[test]
 fn a_request_that_is_given_up_at_once_reaches_nobody() {
-    // GET, `http`, `/`, an authority and an endpoint, as HPACK has them.
+    // HPACK encoding of GET, `http`, `/`, an authority and an endpoint header.
     let head = b"\x82\x86\x84\x01\x01x\x00\x0fx-pico-endpoint\x01a";
     let (settings, reset) = (frame(4, 0, 0, &[]), frame(3, 0, 1, &[0, 0, 0, 8]));
     let mut rig = Rig::new(1);
@@ -138,7 +138,7 @@ fn others_go_by_another_tunnel_than_a_large_body_whichever_worker_they_come_to()
         agents[busy].say(&mut rig, stream, data(&vec![0; 60_000], false));
         rig.text(client);
     }
-    // So many small ones are under way there.
+    // Small calls avoid the tunnel with the large body, even as they pile up on the other tunnel.
     for worker in [0, 1, 0, 1, 0, 1, 1] {
         rig.ask(worker, GET);
         assert_eq!(called(&mut rig, &mut agents).0, 1 - busy);
@@ -336,7 +336,8 @@ fn a_call_that_crosses_the_end_of_its_tunnel_goes_elsewhere() {
     let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     rig.ask(1, POST);
     let (busy, _) = called(&mut rig, &mut agents);
-    // The other one has less to do. That its tunnel is gone is news when the call arrives.
+    // The next call picks the idle agent. That agent's tunnel has just broken, but the client's
+    // worker has not been notified yet.
     let late = rig.accept(1, Port::Proxy);
     rig.lose_while(agents[1 - busy].at, late, POST.as_bytes());
     let (stream, _) = agents[busy].called(&mut rig);

@@ -1,4 +1,4 @@
-//! Requests that offer an upgrade, with a body in chunks.
+//! Upgrade requests that have a chunked body.
 
 use crate::kit::words::body;
 use crate::kit::{Agent, Rig};
@@ -8,7 +8,9 @@ use pico_core::rpc::Word;
 const HEAD: &str = "POST /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nConnection: upgrade\r\n\
                     Upgrade: raw\r\nTransfer-Encoding: chunked\r\n\r\n";
 
-/// The length with which the offer arrives, if it does, and what is said behind its head.
+/// Sends an upgrade request with the body `chunks`. Returns the `Content-Length` that the agent
+/// receives, which is present only if the upgrade offer was kept, and the stream events that follow
+/// the headers.
 fn arrives(chunks: &[&str]) -> (Option<String>, Vec<Word>) {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");

@@ -1,4 +1,4 @@
-//! Consultations of other nodes on the gossip port, and what a drain makes of them.
+//! Gossip sync requests from other nodes on the gossip port, including during a drain.
 
 #![allow(
     clippy::unwrap_used,
@@ -37,7 +37,7 @@ fn packet(from: u64, messages: &[Message]) -> BytesMut {
     bytes
 }
 
-/// The head of a consultation and what it asks.
+/// Returns the HTTP head and the body of a sync request.
 fn question() -> (String, Vec<u8>) {
     let body = packet(9, &[Message::Ping { seq: 1, target: Boot(1) }]).to_vec();
     let length = body.len();
@@ -55,7 +55,7 @@ fn consult(rig: &mut Rig) -> (At, String) {
     (at, text)
 }
 
-/// The first half of a consultation.
+/// Sends the head and the start of the body of a sync request, and leaves it unfinished.
 fn begin(rig: &mut Rig) -> At {
     let (at, (head, body)) = (rig.accept(0, Port::Gossip), question());
     rig.receive(at, head.as_bytes());
@@ -81,7 +81,7 @@ fn a_node_that_drains_is_consulted_until_it_has_left() {
     rig.receive(link, LINK.as_bytes());
     let text = rig.text(link);
     assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"draining\""), "{text}");
-    // Who says nothing holds nothing up.
+    // A connection that sends nothing does not delay the shutdown.
     rig.accept(0, Port::Gossip);
     agent.respond(&mut rig, stream, &[], true);
     assert!(rig.text(client).starts_with("HTTP/1.1 200 "));
@@ -91,7 +91,7 @@ fn a_node_that_drains_is_consulted_until_it_has_left() {
     assert!(rig.is_done());
 }
 
-/// Another node says that it is there.
+/// Delivers a datagram in which another node announces itself as alive.
 fn meet(rig: &mut Rig, boot: u64, id: &str, there: SocketAddr) {
     let member = Member {
         boot: Boot(boot),
@@ -106,7 +106,7 @@ fn meet(rig: &mut Rig, boot: u64, id: &str, there: SocketAddr) {
     rig.datagram(there, packet(boot, &[Message::Member(member)]));
 }
 
-/// It answers every Ping that was sent there.
+/// Acknowledges every ping that the node has sent to the address `there`.
 fn acknowledge(rig: &mut Rig, boot: u64, there: SocketAddr) {
     let all = rig.datagrams.iter().filter(|(to, _)| *to == there);
     let acks = all.flat_map(|(_, bytes)| {
@@ -128,7 +128,8 @@ fn a_node_that_leaves_is_consulted_until_others_know_it() {
     meet(&mut rig, 7, "other", there);
     let (slow, silent) = (begin(&mut rig), rig.accept(0, Port::Gossip));
     rig.drain();
-    // It has no clients and closes its tunnels. What it says of that gets lost.
+    // The node has no clients, so it closes its tunnels and announces its departure. The
+    // announcement is lost.
     rig.pass(Duration::from_millis(100));
     assert!(rig.unlistened.contains(&(0, Port::Proxy)) && !rig.is_done());
     assert!(!rig.unlistened.iter().any(|(_, port)| *port == Port::Gossip), "it is a member");
@@ -157,7 +158,7 @@ fn consultations_are_so_many_at_once_and_no_more() {
     let open: Vec<At> = (0..3).map(|_| begin(&mut rig)).collect();
     let (_, text) = consult(&mut rig);
     assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"overloaded\""), "{text}");
-    // A link is no consultation.
+    // A link does not count toward the limit on sync requests.
     let link = rig.accept(0, Port::Gossip);
     rig.receive(link, LINK.as_bytes());
     assert!(rig.text(link).starts_with("HTTP/1.1 101 "));

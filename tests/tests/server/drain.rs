@@ -1,4 +1,4 @@
-//! How a node stops: in good order, in time, and without losing what is under way.
+//! Graceful shutdown of a node: it happens in order, ends on time, and loses no request in flight.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -16,12 +16,12 @@ fn delay() -> Duration {
     Settings::default().drain_delay
 }
 
-/// A little before so much has passed.
+/// Returns `span` minus one millisecond.
 fn just_before(span: Duration) -> Duration {
     span.saturating_sub(Duration::from_millis(1))
 }
 
-/// Lets time pass while an agent answers its pings.
+/// Advances time by `span`, while the agent answers pings.
 fn pass(rig: &mut Rig, agent: &mut Agent, span: Duration) {
     let step = Limits::default().heartbeat / 2;
     let mut left = span;
@@ -138,7 +138,7 @@ fn who_was_waiting_to_be_accepted_is_served() {
 
 #[test]
 fn what_does_not_end_is_cut_when_patience_is_over() {
-    // Shorter than a service may take to answer.
+    // Use a grace period that is shorter than the response timeout.
     let patience = Limits::default().response_timeout / 2;
     let mut rig = Rig::with(2, Settings { grace_period: patience, ..Settings::default() });
     let mut agent = Agent::online(&mut rig, 0, "a");
@@ -200,7 +200,7 @@ fn from_the_beginning_of_a_drain_clients_are_told_to_ask_again_elsewhere() {
     let text = rig.text(asking);
     assert!(text.starts_with("HTTP/1.1 200 ") && text.contains("Connection: close\r\n"), "{text}");
     assert!(!rig.finished.contains(&idle), "who is idle has not heard of it");
-    // It is still served, and told.
+    // The idle client's next request is still served, with `Connection: close`.
     rig.receive(idle, GET.as_bytes());
     let (stream, _) = agent.called(&mut rig);
     agent.respond(&mut rig, stream, &[], true);
@@ -216,7 +216,7 @@ fn a_client_of_http_2_is_sent_away_in_a_pause_or_after_a_while() {
         let mut agent = Agent::online(&mut rig, 0, "a");
         rig.drain();
         let client = rig.accept(0, Port::Proxy);
-        // Empty settings, and GET http://a.b/ on the first stream.
+        // An empty SETTINGS frame, then `GET http://a.b/` on stream 1.
         let frames = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x01\x05\0\0\0\x01\x82\x86\x84\x01\x03a.b";
         rig.receive(client, &[PREFACE, frames].concat());
         let (stream, _) = agent.called(&mut rig);

@@ -1,4 +1,4 @@
-//! A worker that has as many connections as it may: who makes room, and who is always let in.
+//! A worker at its connection limit: which connections it evicts, and which it always admits.
 
 use crate::kit::{Agent, At, Rig, data};
 use pico_core::host::Port;
@@ -13,7 +13,7 @@ const UPLOAD: &str =
     "PUT /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nContent-Length: 9\r\n\r\n";
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A node with an agent, and room for so many clients.
+/// Creates a node with one agent and capacity for `clients` client connections.
 fn node(clients: usize) -> (Rig, Agent) {
     let limits = Arc::new(Limits { connections: clients + 1, ..Limits::default() });
     let mut rig = Rig::with(1, Settings { limits, ..Settings::default() });
@@ -21,7 +21,8 @@ fn node(clients: usize) -> (Rig, Agent) {
     (rig, agent)
 }
 
-/// Another client asks, and waits for its service. Returns which of these has gone for it.
+/// Connects a new client whose request stays unanswered. Returns the connections among `others`
+/// that were evicted to admit it.
 fn newcomer(rig: &mut Rig, agent: &mut Agent, others: &[At]) -> Vec<At> {
     let before = rig.closed.clone();
     rig.ask(0, GET);

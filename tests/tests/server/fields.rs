@@ -1,4 +1,4 @@
-//! What a node adds to the heads that pass it and what it takes away, in its own time of day.
+//! The headers that a node adds to and removes from requests and responses, including `Date`.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -9,7 +9,7 @@ use pico_core::server::Settings;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
-/// Tells each worker what time of day it is.
+/// Sets the wall-clock time of every worker, in Unix seconds.
 fn wall(rig: &mut Rig, seconds: u64) {
     for worker in 0..rig.workers.len() {
         rig.input(worker, Input::Wall(Wall::from_unix(seconds)));

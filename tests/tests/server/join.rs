@@ -1,5 +1,5 @@
-//! A node that looks for others: at which names it looks and when, and what it says if nobody is
-//! there.
+//! A node that is joining a cluster: when it resolves its seed names, and what it reports if it
+//! finds no other node.
 
 #![allow(
     clippy::unwrap_used,
@@ -21,15 +21,15 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A node, and what it asked for.
+/// A node's control plane, with a record of its actions.
 struct Rig {
     node: Node,
     now: Instant,
-    /// Names that are looked up, and since when.
+    /// Pending DNS lookups, each with its start time.
     asked: Vec<(Instant, AskId, String)>,
-    /// Connections that were asked for.
+    /// The connections that the node has dialed.
     dialed: Vec<(ConnId, SocketAddr)>,
-    /// Where datagrams went.
+    /// The destinations of the datagrams that the node has sent.
     sent: Vec<SocketAddr>,
     notes: Vec<(Instant, Note)>,
     parted: bool,
@@ -85,7 +85,7 @@ impl Rig {
         self.drain();
     }
 
-    /// Answers what is looked up now.
+    /// Completes all pending DNS lookups with the results of `found`.
     fn resolve(&mut self, found: impl Fn(&str) -> Result<Vec<SocketAddr>, Fault>) {
         for (_, ask, host) in std::mem::take(&mut self.asked) {
             self.hear(Input::Resolved { ask, result: found(&host) });
@@ -102,7 +102,8 @@ impl Rig {
         self.now = until;
     }
 
-    /// Why it says that it is alone, and when it did, in seconds.
+    /// Returns the node's `Alone` events, each as the time in seconds, the seed, and the reason why
+    /// joining through that seed failed.
     fn laments(&self) -> Vec<(u64, &str, &Missing)> {
         self.notes.iter().filter_map(|(at, note)| lament(*at, note)).collect()
     }
@@ -205,7 +206,7 @@ fn a_node_whose_list_names_it_alone_has_nothing_to_warn_of() {
     assert_eq!(notes, [&Note::Joined { nodes: 1, complete: true }]);
 }
 
-/// A node of another cluster answers a consultation.
+/// Answers a sync request as a node of a different cluster.
 fn answer_as_stranger(rig: &mut Rig, conn: ConnId, peer: SocketAddr) {
     rig.hear(Input::Connected { conn, peer });
     let count = rig.node.outbox(conn).map_or(0, |outbox| outbox.pieces().map(<[u8]>::len).sum());

@@ -1,4 +1,4 @@
-//! How a link opens, or does not (`spec/link.md`).
+//! The handshake that opens a link between two nodes, and its failures (`spec/link.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -24,7 +24,7 @@ fn rig(own: Boot) -> Rig {
     Rig::with(1, Settings { boot: own, ..Settings::default() })
 }
 
-/// What a node with this boot answers to a request on this port.
+/// Returns the response of a node with instance ID `own` to `request` on `port`.
 fn answer(own: Boot, port: Port, request: &str) -> String {
     let mut rig = rig(own);
     let at = rig.accept(0, port);
@@ -89,7 +89,8 @@ fn a_node_that_drains_takes_links_until_it_stops_taking_clients() {
     assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"draining\""), "{text}");
 }
 
-/// A node whose client waits for a link that has just been connected, and what it asked there.
+/// Creates a cluster in which a client waits for a link whose TCP connection has just opened.
+/// Returns the cluster, the client, the link's connection and the handshake request.
 fn dialing() -> (Cluster, (usize, At), At, String) {
     let mut c = Cluster::new(&[1, 1]);
     c.route(0, "a", 1);
@@ -101,7 +102,7 @@ fn dialing() -> (Cluster, (usize, At), At, String) {
     (c, client, at, asked)
 }
 
-/// The link that is dialled for the second try, and what is asked there.
+/// Completes the dial for the retry, and returns its connection and handshake request.
 fn dialing_again(c: &mut Cluster) -> (At, String) {
     c.settle();
     let [_, (_, at)] = c.waiting[..] else { panic!("{:?}", c.waiting) };
@@ -110,7 +111,8 @@ fn dialing_again(c: &mut Cluster) -> (At, String) {
     (at, asked)
 }
 
-/// What agrees to that, but for the boot.
+/// Builds a 101 response to the handshake request `asked`, without the instance ID header and the
+/// final empty line.
 fn agreed(asked: &str) -> String {
     let mut fields = Fields::new();
     for (name, value) in asked.lines().filter_map(|line| line.split_once(": ")) {
@@ -231,7 +233,7 @@ fn a_node_that_is_far_away_has_as_long_as_it_is_far() {
     let get = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
     let client = c.ask(0, 0, get);
     let (_, at) = c.waiting[0];
-    // A round trip, after which its system has answered.
+    // The TCP connection takes one round trip.
     let trip = limit * 4 / 10;
     c.pass(trip);
     c.nodes[0].dialed(at, true);
@@ -249,7 +251,7 @@ fn a_node_that_is_far_away_has_as_long_as_it_is_far() {
     let why = Some(Why::Reason(Reason::NodeTimeout));
     let told: Vec<&Note> = c.nodes[0].notes.iter().filter(told).collect();
     assert_eq!(told, [&Note::LinkDown { node: "n1".into(), why }]);
-    // One that has not answered is not waited for so long.
+    // The retry's dial is never answered, so it gets only the normal `link_timeout`.
     c.pass(limit);
     assert!(c.text(client).contains("\"no_upstream\""));
     c.rest();

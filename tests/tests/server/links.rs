@@ -1,5 +1,5 @@
-//! Requests whose upstream is at another node: they go there over a link, one hop and no more,
-//! and are as if they had been asked for there.
+//! Requests whose upstream is on another node. They cross exactly one link, and otherwise behave
+//! like local requests.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -136,7 +136,7 @@ fn a_callee_that_has_had_enough_is_believed_behind_the_end_of_its_answer() {
     let length = 2 * window;
     c.respond(agent, stream, &[("Content-Length", &length.to_string())], false);
     c.say(agent, stream, data(&vec![b'x'; window], false));
-    // The link takes no more than the first window, so that the rest waits at the relay.
+    // The link accepts only the first flow-control window, so the rest waits at the agent's node.
     c.say(agent, stream, data(&vec![b'x'; window], true));
     let enough = Reset { reason: Reason::Closed, started: true };
     c.say(agent, stream, Word::Reset(enough));

@@ -1,4 +1,4 @@
-//! What a packet that is lost while a link is dialled costs those who wait for the link.
+//! How packet loss while a link is being dialed affects the requests that wait for the link.
 
 use pico_core::note::Note;
 use pico_core::{Instant, Limits};
@@ -9,9 +9,9 @@ use pico_sim::run::Run;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Two nodes, of which one has the only agent, and clients that ask both. When they begin, the
-/// nodes' streams to each other lose every packet for so long; the judges are not told, and so
-/// they want each request answered.
+/// Simulates two nodes with clients on both and an agent on only one. When the clients start, all
+/// TCP packets between the nodes are dropped for `lasts`. The fault is hidden from the simulator's
+/// checks, so they expect every request to succeed.
 fn played(lasts: Duration) -> Run {
     let shape =
         Shape { nodes: 2, agents: 1, tunnels: 1, endpoints: 1, clients: 4, ..Shape::default() };
@@ -39,7 +39,7 @@ fn records(run: &Run) -> Vec<&Record> {
     clients.flat_map(|seat| run.world.host::<Client>(seat).records()).collect()
 }
 
-/// How long the slowest one took.
+/// Returns the duration of the slowest request.
 fn slowest(run: &Run) -> Duration {
     let took = |record: &&Record| record.ended.since(record.began);
     records(run).iter().map(took).max().expect("there are requests")
@@ -47,7 +47,7 @@ fn slowest(run: &Run) -> Duration {
 
 #[test]
 fn a_lost_syn_costs_a_request_whose_endpoint_one_node_alone_serves_a_second_and_not_its_answer() {
-    // TCP would send it again when the link is given up, and not before.
+    // TCP would not retransmit the SYN until the moment when the link times out.
     let limit = Limits::default().link_timeout;
     let run = played(limit * 9 / 10);
     assert!(run.broken().is_none(), "{}", run.broken().expect("it broke"));
@@ -64,7 +64,7 @@ fn a_node_that_cannot_be_dialled_for_long_costs_an_error_after_the_second_try() 
     let run = played(limit * 5);
     let broken = run.broken().expect("the judges were told that nothing goes wrong");
     assert!(broken.detail.contains("got the error 502"), "{broken}");
-    // The first of them came at once, and the dials end one behind the other.
+    // The first request starts at once, and fails after two consecutive dials have timed out.
     let after = broken.at.since(Instant::ZERO + run.case.warm_up.0);
     assert!(after >= limit * 2 && after < limit * 5 / 2, "{after:?}");
 }
@@ -88,7 +88,7 @@ fn links_under_keys_open_between_nodes_that_are_far_apart() {
         kinds: BTreeSet::new(),
         ..Load::default()
     };
-    // Of the round trip of 400 ms a link takes three.
+    // Opening a link takes three round trips of 400 ms each.
     let link = Link { latency: Span::millis(200), ..Link::default() };
     let case = Case {
         shape,

@@ -1,4 +1,4 @@
-//! What becomes of requests for another node when it cannot be reached, breaks off or leaves.
+//! Requests for another node that is unreachable, loses its link or leaves the cluster.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -26,7 +26,7 @@ fn a_node_that_cannot_be_dialled_is_passed_over_at_once_and_avoided_for_a_while(
     }
     assert_eq!(c.nodes[0].lost, [boot(1)]);
     assert_eq!(c.dials, 2, "each node once");
-    // 1, 2, 4, 8 and then 8 s, each of which ends with another attempt.
+    // The backoff doubles from 1 s up to 8 s. The node dials again after each period.
     for span in [1, 2, 4, 8, 8] {
         let before = c.dials;
         c.pass(Duration::from_millis(span * 1000 - 1));
@@ -141,7 +141,7 @@ fn a_link_that_breaks_as_soon_as_it_is_there_is_avoided_longer_each_time() {
         assert_eq!(c.dials, before + 1, "{span}");
         cut(&mut c);
     }
-    // One that has stood for a while is as good as any.
+    // A link that stays up for a while resets the backoff.
     c.pass(Duration::from_secs(8));
     c.asks(80, GET);
     c.pass(Duration::from_secs(8));
@@ -306,7 +306,7 @@ fn an_agent_that_dies_at_the_other_node_leaves_its_requests_to_the_next_one_ther
     let mut c = Cluster::new(&[1, 1, 1]);
     let agents = [c.agent(1, 0, "a"), c.agent(1, 0, "a")];
     c.route_with(0, "a", 1, 2);
-    // Somebody else who is said to serve it is not well.
+    // A third node also has a route for the endpoint, but it is suspected of having failed.
     c.shut.insert(2);
     c.route(0, "a", 2);
     c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
@@ -330,7 +330,8 @@ fn a_forwarded_call_that_crosses_the_end_of_its_tunnel_goes_to_the_next_one_of_t
     let busy = *agents.iter().find(|agent| !c.idle(**agent)).unwrap();
     let idle = *agents.iter().find(|agent| **agent != busy).unwrap();
     c.called(busy);
-    // The other one has less to do. That its tunnel is gone is news when the call arrives.
+    // The next call picks the idle agent. That agent's tunnel has just broken, but the link's
+    // worker has not been notified yet.
     c.blocked.insert(0);
     let client = c.ask(0, 0, POST);
     let [(_, here), (_, there)] = c.links[0];
@@ -357,7 +358,7 @@ fn a_call_that_comes_in_the_turn_in_which_a_dial_fails_goes_elsewhere_too() {
     let late = c.nodes[0].accept(0, Port::Proxy);
     let agent = c.agent(2, 0, "a");
     let (_, dialled) = c.waiting[0];
-    // It has less to do at the node that is being dialled than at any other.
+    // Mark the other node as suspect, so that the late call picks the node that is being dialed.
     c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
     c.nodes[0].lose_while(dialled, late, POST.as_bytes());
     for _ in [first, (0, late)] {
@@ -404,7 +405,7 @@ fn another_node_at_the_address_of_one_is_not_taken_for_it() {
     let mut c = Cluster::new(&[1, 1, 1]);
     c.agent(1, 0, "a");
     let agent = c.agent(2, 0, "a");
-    // Its address is said to be that of another run of it.
+    // Make the peer table list a different instance ID for node 1's address.
     c.know(0, |peers| {
         let old = peers.remove(&boot(1)).unwrap();
         peers.insert(boot(8), old);
@@ -474,7 +475,7 @@ fn a_node_that_has_said_that_it_leaves_is_asked_in_vain_by_no_request() {
     c.called(leaving);
     c.nodes[1].drain();
     c.pass(Settings::default().drain_delay);
-    // Gossip has yet to say so.
+    // Gossip has not yet reported that node 1 is leaving, so both nodes appear healthy.
     c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Alive);
     c.asks(20, POST);
     assert!(c.idle(leaving) && !c.idle(staying));

@@ -1,4 +1,4 @@
-//! A node and its links to others, with agents and clients in the hand of a test.
+//! Tests of a node and its links to other nodes, in which the test plays the agents and clients.
 
 mod busy;
 mod calls;

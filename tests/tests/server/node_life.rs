@@ -1,4 +1,4 @@
-//! The control plane of a node, from its first look-up to its last word.
+//! The life cycle of a node's control plane, from its first DNS lookup to its shutdown.
 
 use core::time::Duration;
 use pico_core::gossip::{self, NodeId, Pace};
@@ -33,7 +33,7 @@ fn behind_its_last_word_a_node_says_nothing() {
     drain(&mut node);
     tell(&mut node, Letter::Drain);
     tell(&mut node, Letter::Quiet(WorkerId(0)));
-    // What was news before the end is none behind it.
+    // A route change that is still unpublished at shutdown must not be published after `Done`.
     node.handle(Instant::ZERO, Input::Letter(a_tunnel()));
     let last = tell(&mut node, Letter::Parted(0));
     assert!(matches!(last.last(), Some(Action::Done)), "{last:?}");
@@ -82,7 +82,7 @@ fn the_last_word_of_a_node_is_heard_where_no_datagram_passes() {
     };
     let run = Run::play(case, Trace::default());
     assert!(run.broken().is_none(), "{}", run.broken().expect("it broke"));
-    // By each of the others.
+    // Each of the other four nodes must report that the node left gracefully.
     let gone = |note: &Note| matches!(note, Note::NodeGone { node, .. } if node == "node-1");
     let told: Vec<_> = run.world.notes().iter().filter(|(.., note)| gone(note)).collect();
     assert_eq!(told.len(), 4, "{told:?}");

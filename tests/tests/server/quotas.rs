@@ -1,4 +1,5 @@
-//! How much one address, token or endpoint may have of a node, whichever worker it comes to.
+//! Quotas and rate limits per address, token and endpoint, which apply across all workers of a
+//! node.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -11,7 +12,7 @@ use pico_core::server::Settings;
 use std::time::Duration;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
-/// What asks for a tunnel.
+/// A handshake request that registers a tunnel for the endpoint `a`.
 const REGISTER: &str = "GET /pico/v1/listener/a HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\n\
      Connection: upgrade\r\nSec-WebSocket-Version: 13\r\n\
      Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\r\n";
@@ -21,7 +22,7 @@ fn bounded(most: &[(Quota, u32)]) -> Settings {
     Settings { quotas, agents_at_proxy: true, ..Settings::default() }
 }
 
-/// The status of the only answer.
+/// Asserts that a connection received exactly one response, and returns its status.
 fn status(rig: &mut Rig, at: At) -> u16 {
     let text = rig.text(at);
     assert_eq!(text.matches("HTTP/1.1 ").count(), 1, "{text}");
@@ -29,7 +30,7 @@ fn status(rig: &mut Rig, at: At) -> u16 {
     text[9..12].parse().unwrap()
 }
 
-/// The quotas that people were told of.
+/// Returns the keys of the quotas that the node has reported as exceeded.
 fn told(rig: &Rig) -> Vec<&'static str> {
     let quota = |note: &Note| {
         if let Note::Exceeded { quota, .. } = note { Some(*quota) } else { None }
@@ -112,7 +113,8 @@ fn requests_beyond_a_quota_reach_no_service() {
     }
 }
 
-/// Who has refused requests, as their lines in the log say.
+/// Returns the `refused_by` values in the request log, which name the limit that rejected each
+/// request.
 fn refused_by(rig: &Rig) -> Vec<&str> {
     let requests = rig.notes.iter().filter_map(|note| {
         let Note::Request(request) = note else { return None };
@@ -121,7 +123,7 @@ fn refused_by(rig: &Rig) -> Vec<&str> {
     requests.filter_map(|request| request.refused_by.as_deref()).collect()
 }
 
-/// What goes nowhere costs work, too.
+/// Requests that are never forwarded also cost CPU time, so they count toward the rate limit.
 #[test]
 fn all_that_an_address_asks_for_counts() {
     let registration = REGISTER.replace("Upgrade: websocket\r\n", "");
@@ -178,7 +180,7 @@ fn an_endpoint_has_so_many_tunnels_and_a_new_one_when_one_has_gone() {
     assert_eq!(told(&rig), [Quota::EndpointTunnels.key()]);
 }
 
-/// It has lost its network, and the heartbeat has yet to give its tunnels up.
+/// The agent has lost its network, and its old tunnels have not reached the heartbeat timeout yet.
 #[test]
 fn an_agent_gets_in_again_whose_tunnels_are_dead() {
     for most in [
@@ -192,7 +194,7 @@ fn an_agent_gets_in_again_whose_tunnels_are_dead() {
         assert_eq!(rig.text(new), "");
         rig.pass(Duration::from_secs(1));
         assert_eq!(status(&mut rig, new), 101);
-        // It was only slow: then there are too many for others.
+        // The old tunnel was only slow. Once it responds, it counts toward the quota again.
         old.pump(&mut rig);
         rig.lose(new);
         let more = rig.accept(1, Port::Upstream);

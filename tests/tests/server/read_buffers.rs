@@ -1,4 +1,5 @@
-//! A few bytes from a tunnel that have to wait hold nothing of the buffer that they were read into.
+//! A few bytes that arrive on a tunnel and have to be queued must not keep the whole read buffer
+//! allocated.
 
 use crate::kit::words::{GET, fields};
 use crate::kit::{Agent, Rig, boot, data};
@@ -12,7 +13,8 @@ use pico_core::{Machine as _, rpc, tunnel};
 
 const BUFFER: usize = 64 * 1024;
 
-/// Has a peer say a few bytes of a body. Returns whether the node lets go of what they came in.
+/// Sends a few body bytes from `peer`. Returns whether the node releases the read buffer that
+/// contained them.
 fn lets_go(rig: &mut Rig, peer: &mut Agent, stream: StreamId) -> bool {
     let say = rpc::Input::Say { stream, word: data(b"abc", false) };
     peer.tunnel.handle(rig.now, tunnel::Input::Rpc(say));

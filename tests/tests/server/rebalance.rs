@@ -1,4 +1,4 @@
-//! A node that holds more agents than its share has some of them move.
+//! A node with more than its share of tunnels asks some agents to move to other nodes.
 
 use pico_core::note::Note;
 use pico_core::server::Node;
@@ -13,7 +13,7 @@ fn returning_node() -> Case {
     scenario::find(Path::new("returning-node")).expect("it is in the table")
 }
 
-/// How many tunnels each node holds.
+/// Returns the number of tunnels on each node.
 fn held(run: &Run) -> Vec<usize> {
     let nodes = run.cast.alive().filter(|life| life.member.role == Role::Node);
     let mut nodes: Vec<_> = nodes.collect();
@@ -37,7 +37,8 @@ fn a_node_that_comes_back_gets_its_share_of_the_agents() {
     let all: usize = held.iter().sum();
     assert!((tunnels..tunnels + 12).contains(&all), "those that move are at two: {held:?}");
     let share = tunnels / 3;
-    // A fifth above its share is what a node may hold, and weights are coarse.
+    // A node may exceed its share by 20%. Allow a little more, because gossiped weights are
+    // rounded.
     assert!(held.iter().all(|held| (share / 2..=share * 5 / 4).contains(held)), "{held:?}");
     let who = |note: &Note| matches!(note, Note::Rebalancing { .. });
     let said: BTreeSet<_> = run

@@ -1,4 +1,4 @@
-//! The port that sends clients to `https://`: the table of `spec/tls.md`, and a drain.
+//! The port that redirects clients to `https://`: the table in `spec/tls.md`, and draining.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Rig;
@@ -10,7 +10,8 @@ fn rig(port: u16) -> Rig {
     Rig::with(1, Settings { redirect: Some(port), ..Settings::default() })
 }
 
-/// The head of the answer to a request, whose connection is over.
+/// Sends a request, asserts that the node closes the connection, and returns the response head in
+/// lowercase.
 fn ask(rig: &mut Rig, request: &str) -> String {
     let client = rig.accept(0, Port::Redirect);
     rig.receive(client, request.as_bytes());
@@ -27,7 +28,7 @@ fn each_request_is_sent_where_the_specification_says() {
     for row in rows {
         let [asked, host, status, location] = &row[..] else { panic!("{row:?}") };
         let host = if host.is_empty() { String::new() } else { format!("host: {host}\r\n") };
-        // Without a host, only this version is read.
+        // Only HTTP/1.0 allows a request without `Host`.
         let version = if host.is_empty() { "HTTP/1.0" } else { "HTTP/1.1" };
         let answer = ask(&mut rig, &format!("{asked} {version}\r\n{host}\r\n"));
         assert!(answer.contains(&format!(" {status} ")), "{asked}: {answer}");

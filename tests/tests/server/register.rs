@@ -1,4 +1,4 @@
-//! Agents that come by the port for clients.
+//! Agents that register on the proxy port.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -39,7 +39,7 @@ fn an_agent_is_served_by_the_port_for_clients_like_by_its_own() {
     assert_eq!(rig.workers[0].tally().ports.upstream.open, 0);
 }
 
-/// What asks for a tunnel.
+/// The headers of a tunnel's WebSocket handshake.
 const TUNNEL: &str = "Upgrade: websocket\r\nConnection: upgrade\r\nSec-WebSocket-Version: 13\r\n\
      Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n";
 
@@ -65,7 +65,7 @@ fn an_agent_that_has_gone_at_once_is_gone() {
     for port in [Port::Upstream, Port::Proxy] {
         let mut rig = Rig::with(1, shared());
         let agent = rig.accept(0, port);
-        // Both are heard of before the worker is asked for anything.
+        // The worker receives both the handshake and the EOF before it is polled.
         let bytes = BytesMut::from(register(TUNNEL).as_bytes());
         rig.workers[0].handle(rig.now, Input::Received { conn: agent.1, bytes });
         rig.eof(agent);

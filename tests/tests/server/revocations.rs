@@ -1,4 +1,4 @@
-//! What a node knows of what operators have ended, and for how long.
+//! Which token revocations a node stores, and for how long.
 
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::host::{Action, Address, Input, Port};
@@ -10,7 +10,8 @@ fn ended(until: u32) -> Revocation {
     Revocation { of: Revoked::Subject, name: RevokedName::new("ci"), at: 1, until }
 }
 
-/// How many revocations the verifier is told of, each time that it is told.
+/// Feeds a fixed series of revocations to a node that requires tokens on the ports in `tokens`.
+/// Returns the length of each revocation list that the node sends to the verifier.
 fn told(tokens: Vec<Port>) -> Vec<usize> {
     let settings = Settings { tokens, ..Settings::default() };
     let mut node = Node::new(Instant::ZERO, 1, Arc::new(settings));
@@ -21,7 +22,7 @@ fn told(tokens: Vec<Port>) -> Vec<usize> {
         Input::Letter(Letter::Revoked(ended(20))),
         Input::Letter(Letter::Revoked(ended(20))),
         Input::Letter(Letter::Revoked(ended(30))),
-        // A clock that jumps brings nothing back.
+        // The clock jumps past all expiry times. An expired revocation is not added again.
         Input::Wall(Wall::from_unix(40)),
         Input::Letter(Letter::Revoked(ended(30))),
         Input::Letter(Letter::Revoked(ended(50))),
@@ -51,7 +52,8 @@ fn when_there_are_too_many_those_that_are_over_make_room() {
         node.handle(Instant::ZERO, Input::Letter(Letter::Revoked(ended(until))));
     };
     (11..=4_106).for_each(&mut revoke);
-    // This one finds no room, and the next one that of ten.
+    // The list is full, so this revocation is rejected. The next one fits, because ten entries have
+    // expired by then.
     revoke(5_000);
     node.handle(Instant::ZERO, Input::Wall(Wall::from_unix(20)));
     node.handle(Instant::ZERO, Input::Letter(Letter::Revoked(ended(5_000))));

@@ -1,4 +1,4 @@
-//! What a worker does when some of its agents should move.
+//! How a worker asks some of its agents to move to other nodes.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,6 @@
-//! Shortcuts (`spec/shortcuts.md`): clients ask the first node, and the second holds the tunnel.
+//! Shortcuts, which are additional tunnels from an agent to the node where clients connect
+//! (`spec/shortcuts.md`). In these tests, clients connect to node 0 (the entry node), and node 1
+//! (the owning node) holds the agent's regular tunnel.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -20,14 +22,15 @@ fn settings() -> Settings {
     Settings { shortcut_requests: 3, agents_at_proxy: true, ..Settings::default() }
 }
 
-/// Three nodes, and an agent at the holder.
+/// Creates three nodes, with an agent connected to node 1. Returns the cluster and the agent's
+/// index.
 fn cluster() -> (Cluster, usize) {
     let mut c = Cluster::with(&[2, 2, 1], &settings());
     let tunnel = c.agent(1, 1, "a");
     (c, tunnel)
 }
 
-/// The same, where one node is set up otherwise.
+/// Like `cluster`, but `node` uses the settings `other`.
 fn cluster_with(node: usize, other: &Settings) -> (Cluster, usize) {
     let of = |at| if at == node { other.clone() } else { settings() };
     let rig = |at| Rig::with(2, Settings { boot: boot(at), ..of(at) });
@@ -36,7 +39,8 @@ fn cluster_with(node: usize, other: &Settings) -> (Cluster, usize) {
     (c, tunnel)
 }
 
-/// A shortcut whose agent has reached this node: direct at the first, and spliced at the holder.
+/// Opens a shortcut by connecting to `node`, and returns its index among the agents. The shortcut
+/// is direct if `node` is 0, and is spliced through to node 0 if `node` is 1.
 fn shortcut(c: &mut Cluster, node: usize) -> usize {
     let agent = Agent::shortcut(&mut c.nodes[node], 1, SPLICE);
     c.agents.push((node, agent));
@@ -44,7 +48,7 @@ fn shortcut(c: &mut Cluster, node: usize) -> usize {
     c.agents.len() - 1
 }
 
-/// Asks a node for one, with more right behind the handshake.
+/// Sends a shortcut handshake to a node, immediately followed by the bytes in `behind`.
 fn handshake(c: &mut Cluster, node: usize, port: Port, field: &str, behind: &str) -> At {
     let at = c.nodes[node].accept(0, port);
     let text = format!(
@@ -68,7 +72,8 @@ fn serves(c: &mut Cluster, agent: usize) {
     answers(c, agent, client);
 }
 
-/// Has the first node hear its letters again. Says how those calls had failed that were to wait for news.
+/// Delivers the messages withheld from node 0's control plane. Returns the last failure of each
+/// call that asked to wait for a route update.
 fn end_waits(c: &mut Cluster) -> Vec<Failure> {
     let mut failures = Vec::new();
     c.nodes[0].deaf.clear();
@@ -154,11 +159,13 @@ fn calls_take_it_until_it_is_left_and_none_is_lost_by_that() {
         serves(&mut c, shortcut);
         assert_eq!(c.relayed(1), 0);
         assert_eq!(c.nodes[0].node.routes().get(&"a".parse().unwrap()).len(), 1, "no upstream");
-        // The link is better than a node that may be dead.
+        // The link to the owning node must be preferred to another node that is suspected of having
+        // failed.
         c.agent(2, 0, "a");
         c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
         let before = c.ask(0, 0, POST);
-        // The node does not hear of it, so its workers go on choosing the shortcut.
+        // The control plane misses the shortcut's drain, so the workers keep selecting the
+        // shortcut.
         c.nodes[0].deaf.insert(2);
         c.agents[shortcut].1.tell(&mut c.nodes[node], rpc::Input::Drain);
         c.settle();
@@ -287,7 +294,7 @@ fn what_is_lost_on_one_waits_for_news_before_it_goes_to_the_holder() {
         c.nodes[0].deaf.insert(2);
         c.cut(0);
         assert!(c.idle(tunnel), "{weight}, {beside_a_suspect}");
-        // Where it knows of another, a node has only such calls wait.
+        // If another upstream exists, the control plane holds a call only if it is marked as stale.
         assert_eq!(end_waits(&mut c) == [Failure::Stale], beside_a_suspect);
         answers(&mut c, tunnel, client);
     }

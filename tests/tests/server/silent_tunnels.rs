@@ -1,5 +1,5 @@
-//! Tunnels that may be dead, because their endpoint has a new one: no call goes into them before they
-//! have shown that they are there.
+//! When an endpoint gets a new tunnel, its older tunnels may be dead. They receive no calls until
+//! they have answered a ping.
 
 use crate::kit::words::{POST, status};
 use crate::kit::{Agent, Cluster, Rig};
@@ -8,8 +8,9 @@ use pico_core::id::Boot;
 use pico_core::server::Settings;
 use std::time::Duration;
 
-/// Two nodes, of which the first knows only of a tunnel at the second, whose agent is returned. That
-/// has just been asked whether it is there, for another that has come and gone.
+/// Creates a cluster in which node 0's only route leads to a tunnel on node 1, and returns it with
+/// that tunnel's agent. The tunnel has an unanswered ping, because a second tunnel for its endpoint
+/// has just opened and closed.
 fn suspected() -> (Cluster, Agent) {
     let mut c = Cluster::new(&[1, 1, 1]);
     let old = Agent::online(&mut c.nodes[1], 0, "a");
@@ -66,7 +67,7 @@ fn the_driver_is_told_the_shortest_round_trip_of_tunnels_and_of_nothing_else() {
     let mut rig = Rig::with(1, Settings { boot: Boot(1), ..Settings::default() });
     let mut agent = Agent::online(&mut rig, 0, "web");
     let (link, client) = (Agent::link(&mut rig, 0, Boot(7)), rig.accept(0, Port::Proxy));
-    // The next ping is answered after a second.
+    // The agent answers the next ping after one second, which must not raise the minimum RTT.
     rig.pass(Duration::from_secs(10));
     rig.pass(Duration::from_secs(1));
     agent.pump(&mut rig);

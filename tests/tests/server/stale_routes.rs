@@ -1,4 +1,4 @@
-//! Requests with a body, for an endpoint that some of its known nodes serve no more.
+//! Requests with a body, when some routes lead to nodes that no longer serve the endpoint.
 
 use crate::kit::words::{GET, POST, status};
 use crate::kit::{Agent, Cluster, Rig};
@@ -11,7 +11,7 @@ use std::time::Duration;
 #[test]
 fn a_call_that_was_refused_may_still_be_lost_once() {
     let mut c = Cluster::new(&[1, 1, 1, 1]);
-    // The first serves no more, and the second cannot be reached.
+    // Node 1 no longer serves the endpoint, and node 2 is unreachable.
     c.route(0, "a", 1);
     c.route(0, "a", 2);
     c.shut.insert(2);
@@ -48,7 +48,7 @@ fn a_call_that_has_waited_for_news_does_not_go_back_to_who_has_refused_it() {
     rig.deaf.insert(1);
     agent.say(&mut rig, stream, Word::Reset(Reset { reason: Reason::Paused, started: false }));
     let Some(Letter::Seek(mut call)) = rig.unheard.pop() else { panic!("the node is asked") };
-    // So a node gives it back that was catching up.
+    // A control plane that was catching up with gossip returns the call with `tried` cleared.
     call.tried = None;
     rig.input(0, Input::Letter(Letter::Sought(call)));
     assert!(rig.text(client).starts_with("HTTP/1.1 503 "));

@@ -1,4 +1,4 @@
-//! What a node tells operators, and how it gathers it from its workers (`spec/admin.md`).
+//! A node's status API and metrics, and how it collects them from its workers (`spec/admin.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -23,7 +23,7 @@ fn rig(workers: u16) -> Rig {
     )
 }
 
-/// What the admin port of a worker answers: the head, and the body behind it.
+/// Sends a request to `port` on a worker, and returns the head and the body of the response.
 fn ask_at(rig: &mut Rig, worker: usize, port: Port, request: &str) -> (String, String) {
     let at = rig.accept(worker, port);
     rig.receive(at, format!("{request}\r\nHost: n\r\n\r\n").as_bytes());
@@ -35,7 +35,7 @@ fn get(rig: &mut Rig, path: &str) -> (String, String) {
     ask_at(rig, 0, Port::Admin, &format!("GET {path} HTTP/1.1"))
 }
 
-/// The answer, which is a good one.
+/// Fetches `path`, asserts that the response is a 200 with JSON, and returns the parsed body.
 fn json(rig: &mut Rig, path: &str) -> Value {
     let (head, body) = get(rig, path);
     assert!(head.starts_with("HTTP/1.1 200 OK"), "{path}: {head}\n{body}");
@@ -43,7 +43,7 @@ fn json(rig: &mut Rig, path: &str) -> Value {
     serde_json::from_str(&body).unwrap()
 }
 
-/// The stable code of the answer, which is a refusal with this status.
+/// Fetches `path`, asserts that the response has `status`, and returns its error code.
 fn refused(rig: &mut Rig, path: &str, status: u16) -> String {
     let (head, body) = get(rig, path);
     assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{path}: {head}");
@@ -51,7 +51,7 @@ fn refused(rig: &mut Rig, path: &str, status: u16) -> String {
     body["code"].as_str().unwrap().to_owned()
 }
 
-/// The samples of a scrape, by what stands before their value.
+/// Scrapes `/metrics`, and returns the values by metric name and labels.
 fn scrape(rig: &mut Rig) -> BTreeMap<String, u64> {
     let (head, body) = get(rig, "/metrics");
     assert!(head.contains("content-type: text/plain; version=0.0.4"), "{head}");
@@ -95,7 +95,8 @@ fn what_all_workers_counted_adds_up_wherever_it_is_asked() {
     assert_eq!(seen["pico_requests_failed_total{code=\"canceled\"}"], 1);
 }
 
-/// Bytes of the answer to a request for an endpoint that nobody serves: its ID is as long as all.
+/// Returns the body length of a `no_upstream` error response. The length is constant, because all
+/// generated request IDs are equally long.
 fn rig_body() -> u64 {
     let mut rig = rig(1);
     let client = rig.ask(0, "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: none\r\n\r\n");
@@ -277,7 +278,7 @@ fn a_second_try_and_used_up_credit_are_counted() {
     agents[first].reset(&mut rig, stream, false);
     let (second, stream) = called(&mut rig, &mut agents);
     assert_ne!(first, second);
-    // As much as the agent takes at first, and then the rest.
+    // Send exactly the agent's initial flow-control window, and then the rest.
     rig.receive(client, &"x".repeat(65_536).into_bytes());
     agents[second].pump(&mut rig);
     agents[second].say(&mut rig, stream, Word::Credit(65_536));
@@ -303,11 +304,11 @@ fn a_flood_of_strangers_is_a_line_for_each_port_and_reason_and_what_is_not_told_
                 rig.eof(at);
             }
         }
-        // Nobody hides behind that who is refused for another reason.
+        // The flood must not suppress the log event for a rejection with a different reason.
         let at = rig.accept(0, Port::Upstream);
         rig.receive(at, b"nonsense\r\n\r\n");
         rig.eof(at);
-        // So many are answered, and the others closed.
+        // The node still responds on this many connections, and closes any further ones at once.
         let busy: Vec<_> = (0..132).map(|_| rig.ask(0, "GET ")).collect();
         for _ in 0..6 {
             rig.accept(0, Port::Proxy);

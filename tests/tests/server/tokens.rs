@@ -1,4 +1,4 @@
-//! What becomes of a call when the token by which it was let in ends.
+//! What happens to a call in flight when its token expires or is revoked.
 
 use crate::kit::{Agent, Rig, data};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};

@@ -15,10 +15,11 @@ use std::sync::Arc;
 pub struct Agent {
     pub at: At,
     pub tunnel: tunnel::Machine<u64>,
-    /// Calls that came, oldest first.
+    /// The calls that the agent has received, oldest first.
     pub called: VecDeque<(StreamId, RequestHead)>,
     pub said: Vec<(StreamId, Word)>,
-    /// To which nodes it should have a shortcut, or no longer.
+    /// The shortcut offers received: a node's instance ID, and whether the agent should open or
+    /// close a direct tunnel to that node.
     pub offers: Vec<(Boot, bool)>,
     pub peer_drains: bool,
     pub closed: Option<Reason>,
@@ -26,23 +27,23 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// An agent connects, and serves `endpoint`.
+    /// Connects an agent to the upstream port and registers `endpoint`.
     pub fn online(rig: &mut Rig, worker: usize, endpoint: &str) -> Self {
         Self::open(rig, worker, Port::Upstream, &format!("/pico/v1/listener/{endpoint}"), None)
     }
 
-    /// The same by the port for clients.
+    /// Like `online`, but connects to the proxy port.
     pub fn online_at_proxy(rig: &mut Rig, worker: usize, endpoint: &str) -> Self {
         Self::open(rig, worker, Port::Proxy, &format!("/pico/v1/listener/{endpoint}"), None)
     }
 
-    /// Another node dials a link.
+    /// Opens a link to the node under test, acting as the node with instance ID `boot`.
     pub fn link(rig: &mut Rig, worker: usize, boot: Boot) -> Self {
         let field = ("X-Pico-Node", &*format!("{:016x}", boot.0));
         Self::open(rig, worker, Port::Gossip, "/pico/v1/node", Some(field))
     }
 
-    /// An agent of `a` asks so for a shortcut.
+    /// Opens a shortcut tunnel for the endpoint `a`, with `field` as the `X-Pico-Shortcut` header.
     pub fn shortcut(rig: &mut Rig, worker: usize, field: &str) -> Self {
         let field = Some(("X-Pico-Shortcut", field));
         Self::open(rig, worker, Port::Upstream, "/pico/v1/listener/a", field)
@@ -84,7 +85,7 @@ impl Agent {
         agent
     }
 
-    /// Carries bytes both ways until nothing moves.
+    /// Transfers bytes in both directions until neither side has more to send.
     pub fn pump(&mut self, rig: &mut Rig) {
         loop {
             let heard = rig.bytes(self.at);
@@ -104,7 +105,7 @@ impl Agent {
         }
     }
 
-    /// Takes what the tunnel asks for. Returns whether bytes went to the node.
+    /// Processes the tunnel's actions and flushes its outbox. Returns whether any bytes were sent.
     fn turn(&mut self, rig: &mut Rig) -> bool {
         while let Some(action) = self.tunnel.poll() {
             match action {
@@ -132,7 +133,7 @@ impl Agent {
         true
     }
 
-    /// The next call that came.
+    /// Takes the oldest call that the agent has received. Panics if there is none.
     pub fn called(&mut self, rig: &mut Rig) -> (StreamId, RequestHead) {
         self.pump(rig);
         self.called.pop_front().expect("a call")
@@ -147,7 +148,7 @@ impl Agent {
         self.tell(rig, rpc::Input::Say { stream, word });
     }
 
-    /// Begins to answer a call.
+    /// Sends the head of a 200 response to a call.
     pub fn respond(&mut self, rig: &mut Rig, stream: StreamId, fields: &[(&str, &str)], end: bool) {
         let mut list = Fields::new();
         for (name, value) in fields {
@@ -169,7 +170,7 @@ impl Agent {
         self.say(rig, stream, Word::Response { head, end: false });
     }
 
-    /// Calls, which only a node does.
+    /// Sends a request to the node under test. This is valid only on a link.
     pub fn call(&mut self, rig: &mut Rig, fields: &[(&str, &str)]) -> StreamId {
         let head = RequestHead::new(Method::GET, b"/", list(fields));
         let stream = self.tunnel.next_stream();
@@ -182,7 +183,8 @@ impl Agent {
         self.say(rig, stream, Word::Reset(Reset { reason, started }));
     }
 
-    /// Every word of a call since the last time, credit too.
+    /// Returns the events that a stream received since the previous call, including flow-control
+    /// credit.
     pub fn heard(&mut self, rig: &mut Rig, stream: StreamId) -> Vec<Word> {
         self.pump(rig);
         let said = std::mem::take(&mut self.said);

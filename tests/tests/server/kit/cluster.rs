@@ -1,4 +1,4 @@
-//! Several nodes, whose links are carried by the test.
+//! A test harness for several nodes, in which the test transfers the bytes on their links.
 
 use super::{Agent, At, Rig};
 use pico_core::head::RequestHead;
@@ -14,21 +14,21 @@ use std::time::Duration;
 
 pub struct Cluster {
     pub nodes: Vec<Rig>,
-    /// Agents, and at which node each is.
+    /// The agents, each with the index of its node.
     pub agents: Vec<(usize, Agent)>,
-    /// The worker of each node that accepts what is dialled.
+    /// For each node, the worker that accepts incoming links.
     pub doors: Vec<usize>,
-    /// Nodes at which nobody listens.
+    /// Nodes that refuse connections.
     pub shut: BTreeSet<usize>,
-    /// Nodes that do not even say so.
+    /// Nodes that leave connection attempts unanswered.
     pub mute: BTreeSet<usize>,
-    /// Both ends of each link, the dialler's first: node and connection.
+    /// Both ends of each link, as node index and connection. The dialing end comes first.
     pub links: Vec<[(usize, At); 2]>,
-    /// Links that carry nothing for now.
+    /// Links that currently deliver no bytes.
     pub blocked: BTreeSet<usize>,
-    /// Connections that were asked for of a node that is mute.
+    /// Pending dials to the nodes in `mute`.
     pub waiting: Vec<(usize, At)>,
-    /// How often anybody was dialled.
+    /// The total number of dials by all nodes.
     pub dials: usize,
     ended: BTreeSet<(usize, At)>,
     peers: Vec<Peers>,
@@ -43,7 +43,7 @@ fn address(node: usize) -> SocketAddr {
 }
 
 impl Cluster {
-    /// Nodes with so many workers each, that know each other.
+    /// Creates a cluster with one node for each entry of `workers`, which gives its worker count.
     pub fn new(workers: &[u16]) -> Self {
         Self::with(workers, &Settings::default())
     }
@@ -56,7 +56,7 @@ impl Cluster {
         Self::of(workers.iter().enumerate().map(rig).collect())
     }
 
-    /// These nodes, that know each other.
+    /// Forms a cluster from `nodes`, in which every node has all the others as live peers.
     pub fn of(nodes: Vec<Rig>) -> Self {
         let all = 0..nodes.len();
         let peer = |at: usize| Peer {
@@ -84,7 +84,7 @@ impl Cluster {
         cluster
     }
 
-    /// Changes what a node knows of the others.
+    /// Modifies a node's peer table.
     pub fn know(&mut self, node: usize, change: impl FnOnce(&mut Peers)) {
         change(&mut self.peers[node]);
         self.introduce(node);
@@ -99,7 +99,7 @@ impl Cluster {
         }
     }
 
-    /// A node hears that another serves an endpoint.
+    /// Adds a route at `node`, according to which the node `to` serves `endpoint`.
     pub fn route(&mut self, node: usize, endpoint: &str, to: usize) {
         self.route_to(node, endpoint, boot(to));
     }
@@ -108,7 +108,7 @@ impl Cluster {
         self.put(node, endpoint, to, 1);
     }
 
-    /// A node hears that another serves an endpoint by so many upstreams.
+    /// Like `route`, but the node `to` has `weight` upstreams for the endpoint.
     pub fn route_with(&mut self, node: usize, endpoint: &str, to: usize, weight: u32) {
         self.put(node, endpoint, boot(to), weight);
     }
@@ -119,14 +119,15 @@ impl Cluster {
         self.nodes[node].write_to(Address::Node, Letter::Changed(change));
     }
 
-    /// An agent comes online at a worker of a node, of which the others do not hear.
+    /// Connects an agent to a node without adding routes at the other nodes. Returns the agent's
+    /// index.
     pub fn online(&mut self, node: usize, worker: usize, endpoint: &str) -> usize {
         let agent = Agent::online(&mut self.nodes[node], worker, endpoint);
         self.agents.push((node, agent));
         self.agents.len() - 1
     }
 
-    /// An agent comes online at a worker of a node, of which the others hear.
+    /// Connects an agent to a node and adds routes at all other nodes. Returns the agent's index.
     pub fn agent(&mut self, node: usize, worker: usize, endpoint: &str) -> usize {
         let agent = self.online(node, worker, endpoint);
         for other in (0..self.nodes.len()).filter(|other| *other != node) {
@@ -135,7 +136,7 @@ impl Cluster {
         agent
     }
 
-    /// Carries everything until nothing moves.
+    /// Completes dials and transfers bytes until the cluster is idle.
     pub fn settle(&mut self) {
         loop {
             for (node, agent) in &mut self.agents {
@@ -147,7 +148,7 @@ impl Cluster {
         }
     }
 
-    /// The connection that a node dials at last reaches another.
+    /// Completes the pending dial `at` of `node` by connecting it to the node `other`.
     pub fn join(&mut self, node: usize, at: At, other: usize) {
         let far = self.nodes[other].accept(self.doors[other], Port::Gossip);
         self.links.push([(node, at), (other, far)]);
@@ -203,7 +204,7 @@ impl Cluster {
         moved
     }
 
-    /// A link breaks at both ends.
+    /// Resets a link at both ends.
     pub fn cut(&mut self, link: usize) {
         for (node, at) in self.links[link] {
             if !self.nodes[node].closed.contains(&at) {
@@ -213,7 +214,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// A node is gone: whoever is linked with it sees a reset, and nobody reaches it any more.
+    /// Kills a node: its peers see their links reset, and new connections to it are refused.
     pub fn kill(&mut self, node: usize) {
         self.shut.insert(node);
         for (link, ends) in self.links.clone().into_iter().enumerate() {
@@ -226,7 +227,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// Lets time pass, and everybody wake when they want to.
+    /// Advances time by `span`, and ticks the nodes at each of their deadlines.
     pub fn pass(&mut self, span: Duration) {
         let until = self.nodes[0].now + span;
         for _ in 0..10_000 {
@@ -242,14 +243,14 @@ impl Cluster {
         panic!("time does not pass");
     }
 
-    /// A client of a worker of a node asks.
+    /// Connects a new client to the given node and worker, and sends `request`.
     pub fn ask(&mut self, node: usize, worker: usize, request: &str) -> (usize, At) {
         let client = self.nodes[node].ask(worker, request);
         self.settle();
         (node, client)
     }
 
-    /// So many clients of the first worker of the first node ask.
+    /// Sends `request` from `count` new clients to the first worker of the first node.
     pub fn asks(&mut self, count: usize, request: &str) {
         for _ in 0..count {
             self.ask(0, 0, request);
@@ -261,12 +262,12 @@ impl Cluster {
         self.settle();
     }
 
-    /// What a client has got since the last time.
+    /// Returns the text that a client received since the previous call.
     pub fn text(&mut self, (node, client): (usize, At)) -> String {
         self.nodes[node].text(client)
     }
 
-    /// The next call that came to an agent.
+    /// Takes the oldest call that an agent has received. Panics if there is none.
     pub fn called(&mut self, agent: usize) -> (StreamId, RequestHead) {
         self.settle();
         self.agents[agent].1.called.pop_front().expect("a call")
@@ -301,7 +302,7 @@ impl Cluster {
         agent.heard(&mut self.nodes[*node], stream)
     }
 
-    /// Holds that nothing is under way anywhere, and that what was counted adds up.
+    /// Asserts that no node has a call in flight, and that the counters of relayed calls add up.
     pub fn rest(&self) {
         for node in &self.nodes {
             assert_eq!(node.calls(), 0, "calls under way");
@@ -313,7 +314,7 @@ impl Cluster {
         }
     }
 
-    /// Calls that other nodes forwarded to this one so far.
+    /// Returns the number of calls that other nodes have forwarded to `node`.
     pub fn relayed(&self, node: usize) -> u64 {
         self.nodes[node].workers.iter().map(Worker::relayed).map(|counts| counts.begun).sum()
     }

@@ -1,5 +1,5 @@
-//! A node in hand: its workers and their letters are carried by the test, and the agent at the
-//! other end of a tunnel is the tunnel machine itself.
+//! A test harness for a node. The test performs the I/O and delivers the messages between the
+//! workers and the control plane. A bare tunnel state machine plays each agent.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 #![allow(dead_code, unused_imports, reason = "each test file uses a part of it")]
 #![allow(unreachable_pub, reason = "a module of tests has no outside")]
@@ -25,10 +25,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// When all nodes start.
+/// The start time of every node.
 const START: Instant = Instant::from_nanos(1);
 
-/// A connection of some worker.
+/// A connection, identified by its worker's index and its ID.
 pub type At = (usize, ConnId);
 
 pub struct Rig {
@@ -36,32 +36,33 @@ pub struct Rig {
     pub node: Node,
     pub workers: Vec<Worker>,
     ids: Vec<ConnIds>,
-    /// What was written on each connection and not looked at.
+    /// The bytes that the node wrote to each connection and that the test has not read yet.
     out: BTreeMap<At, Vec<u8>>,
-    /// Connections whose sockets take nothing.
+    /// Connections whose sockets accept no writes.
     stuck: BTreeSet<At>,
     pub closed: BTreeSet<At>,
     pub finished: BTreeSet<At>,
     pub notes: Vec<Note>,
-    /// Whether those who wait to be accepted are still waiting: no listener is closed yet.
+    /// Simulates a non-empty accept queue: while this is set, listeners do not finish closing.
     pub crowded: bool,
     unlistening: Vec<(usize, Port)>,
-    /// Listeners that were closed.
+    /// The listeners that have been closed.
     pub unlistened: Vec<(usize, Port)>,
-    /// Connections that were asked for and are not there.
+    /// Dials that have not completed yet.
     pub dials: Vec<(At, SocketAddr)>,
     /// Datagrams that the node sent.
     pub datagrams: Vec<(SocketAddr, Bytes)>,
-    /// What workers told the node of their links.
+    /// The peers for which a worker has reported a lost link to the control plane.
     pub lost: Vec<Boot>,
-    /// What every token allows, where ports ask for one.
+    /// The grant that every token receives on ports that require one. `None` rejects all tokens.
     pub grant: Option<Grant>,
-    /// Workers, and behind them the node, that hear no letters.
+    /// The indexes of the workers whose messages are withheld. The index after the last worker
+    /// stands for the control plane.
     pub deaf: BTreeSet<usize>,
-    /// What those have not heard.
+    /// The messages withheld from the recipients in `deaf`.
     pub unheard: Vec<Letter>,
     letters: VecDeque<(Address, Letter)>,
-    /// Which workers, and behind them the node, have said that they are done.
+    /// Whether each worker has finished shutting down. The last entry is for the control plane.
     pub done: Vec<bool>,
 }
 
@@ -75,7 +76,7 @@ impl Rig {
         Self::of(workers, settings, node)
     }
 
-    /// A node that is a member of a cluster of which it knows nobody.
+    /// Creates a node that has gossip enabled but no peers yet.
     pub fn among(workers: u16, settings: Settings) -> Self {
         let gossip = gossip::Settings {
             keys: gossip::Ring::default(),
@@ -124,19 +125,19 @@ impl Rig {
         rig
     }
 
-    /// Somebody connects.
+    /// Accepts a connection on `port`.
     pub fn accept(&mut self, worker: usize, port: Port) -> At {
         self.accept_from(worker, port, "192.0.2.7:5")
     }
 
-    /// Somebody connects from there.
+    /// Accepts a connection on `port` from the address `peer`.
     pub fn accept_from(&mut self, worker: usize, port: Port, peer: &str) -> At {
         let (conn, peer) = (self.ids[worker].issue(), peer.parse().unwrap());
         self.input(worker, Input::Accepted { conn, port, peer });
         (worker, conn)
     }
 
-    /// A client connects and asks.
+    /// Connects a new client to the proxy port and sends `request`.
     pub fn ask(&mut self, worker: usize, request: &str) -> At {
         let client = self.accept(worker, Port::Proxy);
         self.receive(client, request.as_bytes());
@@ -157,14 +158,16 @@ impl Rig {
         self.input(at.0, Input::Lost { conn: at.1, fault: Fault::Reset });
     }
 
-    /// A connection breaks, and before anybody else has heard of it bytes arrive on another.
+    /// Breaks the connection `lost`, then delivers `bytes` on the connection `at` before any
+    /// message about the loss is delivered.
     pub fn lose_while(&mut self, lost: At, at: At, bytes: &[u8]) {
         self.closed.insert(lost);
         self.workers[lost.0].handle(self.now, Input::Lost { conn: lost.1, fault: Fault::Reset });
         self.receive(at, bytes);
     }
 
-    /// Bytes arrive on each of these, and in the same turn a connection breaks.
+    /// Delivers `bytes` on each connection in `all`, and breaks the connection `lost` in the same
+    /// turn of the event loop.
     pub fn lose_behind(&mut self, all: &[At], bytes: &[u8], lost: At) {
         for &(worker, conn) in all {
             self.workers[worker].handle(self.now, Input::Received { conn, bytes: bytes.into() });
@@ -172,25 +175,25 @@ impl Rig {
         self.lose(lost);
     }
 
-    /// The shell tells the node to stop.
+    /// Starts a graceful shutdown.
     pub fn drain(&mut self) {
         self.letters.push_back((Address::Node, Letter::Drain));
         self.settle();
     }
 
-    /// A datagram comes to the node.
+    /// Delivers a datagram to the control plane.
     pub fn datagram(&mut self, from: SocketAddr, bytes: BytesMut) {
         self.node.handle(self.now, Input::Datagram { from, bytes });
         self.settle();
     }
 
-    /// Somebody writes to the node or a worker.
+    /// Delivers a message to the control plane or to a worker.
     pub fn write_to(&mut self, to: Address, letter: Letter) {
         self.letters.push_back((to, letter));
         self.settle();
     }
 
-    /// What was dialled is there, or nobody is.
+    /// Completes a dial, which succeeds if `there` is true and is refused otherwise.
     pub fn dialed(&mut self, (worker, conn): At, there: bool) {
         let peer = "192.0.2.8:8004".parse().unwrap();
         self.input(
@@ -203,18 +206,18 @@ impl Rig {
         );
     }
 
-    /// Whether the socket would be read.
+    /// Returns whether a connection has read capacity.
     pub fn has_room(&self, (worker, conn): At) -> bool {
         self.workers[worker].room(conn) > 0
     }
 
-    /// When anybody wants to be woken.
+    /// Returns the earliest deadline of the workers and the control plane.
     pub fn deadline(&self) -> Option<Instant> {
         let workers = self.workers.iter().filter_map(pico_core::Machine::deadline);
         workers.chain(self.node.deadline()).min()
     }
 
-    /// It is so late.
+    /// Sets the time to `now`, and ticks the workers and the control plane.
     pub fn tick(&mut self, now: Instant) {
         self.now = now;
         self.workers.iter_mut().for_each(|worker| worker.tick(now));
@@ -222,12 +225,12 @@ impl Rig {
         self.settle();
     }
 
-    /// The socket takes nothing for now.
+    /// Makes a socket stop accepting writes.
     pub fn stall(&mut self, at: At) {
         self.stuck.insert(at);
     }
 
-    /// The socket takes so many bytes and then nothing again.
+    /// Lets a socket accept up to `count` bytes, and then stalls it.
     pub fn take(&mut self, at: At, count: usize) {
         self.stuck.remove(&at);
         self.write(at, count);
@@ -235,7 +238,7 @@ impl Rig {
         self.settle();
     }
 
-    /// Those who were waiting have been accepted: listeners that were to be closed are.
+    /// Empties the simulated accept queue, so that closing listeners finish closing.
     pub fn disperse(&mut self) {
         self.crowded = false;
         for (worker, port) in std::mem::take(&mut self.unlistening) {
@@ -243,7 +246,7 @@ impl Rig {
         }
     }
 
-    /// The text written on a connection since the last time.
+    /// Returns the text that the node wrote to a connection since the previous call.
     pub fn text(&mut self, at: At) -> String {
         String::from_utf8_lossy(&self.bytes(at)).into_owned()
     }
@@ -252,7 +255,7 @@ impl Rig {
         self.out.remove(&at).unwrap_or_default()
     }
 
-    /// Calls under way, as their workers see it.
+    /// Returns the number of calls in flight on all workers.
     pub fn calls(&self) -> u64 {
         self.workers.iter().map(Worker::calls).sum()
     }
@@ -261,7 +264,7 @@ impl Rig {
         self.done.iter().all(|done| *done)
     }
 
-    /// Lets time pass, and everybody wake when they want to.
+    /// Advances time by `span`, and ticks the node at each of its deadlines.
     pub fn pass(&mut self, span: Duration) {
         let until = self.now + span;
         for _ in 0..10_000 {
@@ -279,7 +282,7 @@ impl Rig {
         self.settle();
     }
 
-    /// Carries out what everybody asks for until nobody asks for anything.
+    /// Performs actions and delivers messages until none are left.
     fn settle(&mut self) {
         loop {
             for at in 0..self.workers.len() {
@@ -311,7 +314,7 @@ impl Rig {
         }
     }
 
-    /// Answers in the verifier's stead.
+    /// Answers a token verification request in place of the verifier thread.
     fn verify(&mut self, letter: Letter) {
         if let Letter::Verify { worker, port, token, .. } = letter {
             let found = self.grant.clone().map(Arc::new).ok_or(Reason::Unauthenticated);
@@ -348,7 +351,7 @@ impl Rig {
         }
     }
 
-    /// Lets the socket take up to `most` of what waits.
+    /// Writes up to `most` bytes of a connection's outbox, unless its socket is stalled.
     fn write(&mut self, at: At, most: usize) {
         let worker = &mut self.workers[at.0];
         let Some(outbox) = worker.outbox(at.1).filter(|_| !self.stuck.contains(&at)) else {

@@ -1,4 +1,4 @@
-//! What clients ask, and what is said of calls.
+//! Sample requests, and helpers for inspecting responses and stream events.
 
 use super::{At, Cluster};
 use pico_core::head::Fields;
@@ -9,14 +9,14 @@ pub const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n"
 pub const POST: &str =
     "POST /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nContent-Length: 2\r\n\r\nhi";
 
-/// The status of the response that a client has got since the last time, 0 if none.
+/// Returns the status of the response that a client received since the last read, or 0 if none.
 pub fn status(c: &mut Cluster, client: (usize, At)) -> u16 {
     let text = c.text(client);
     let code = text.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3));
     code.map_or(0, |code| code.parse().unwrap())
 }
 
-/// Which of two agents was called, and how.
+/// Returns whichever of two agents received the next call, and the call's stream.
 pub fn called(c: &mut Cluster, agents: [usize; 2]) -> (usize, StreamId) {
     let at = agents.into_iter().find(|agent| !c.idle(*agent)).expect("one is called");
     (at, c.called(at).0)
@@ -30,7 +30,7 @@ pub fn fields(list: &[(&str, &str)]) -> Fields {
     fields
 }
 
-/// The body bytes in some words.
+/// Concatenates the body bytes in a list of stream events.
 pub fn body(words: &[Word]) -> Vec<u8> {
     let pieces = words.iter().map(|word| match word {
         Word::Data { bytes, .. } => &bytes[..],
@@ -43,12 +43,12 @@ pub fn body(words: &[Word]) -> Vec<u8> {
     pieces.collect::<Vec<_>>().concat()
 }
 
-/// The credit in some words.
+/// Sums the flow-control credit in a list of stream events.
 pub fn credit(words: &[Word]) -> usize {
     words.iter().map(|word| if let Word::Credit(count) = word { *count } else { 0 }).sum()
 }
 
-/// How many bytes of a body of nothing but `x` are in what a client got.
+/// Counts the `x` bytes in a response, which measures a body that consists only of `x`.
 pub fn xs(bytes: &[u8]) -> usize {
     bytes.split(|byte| *byte == b'x').count() - 1
 }
