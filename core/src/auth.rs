@@ -70,7 +70,7 @@ impl fmt::Debug for Token {
 pub struct Grant {
     /// The endpoints that the token grants access to.
     pub endpoints: Vec<EndpointPattern>,
-    /// Endpoints that match `endpoints` but for which the token has been revoked.
+    /// The endpoints for which the token has been revoked, although its patterns match them.
     pub revoked: Vec<RevokedName>,
     /// The token's ID (`jti` claim), which can be used to revoke it.
     pub id: Option<RevokedName>,
@@ -84,7 +84,7 @@ pub struct Grant {
     pub leeway: Duration,
     /// How long before expiry to warn that the token is about to expire.
     pub notice: Duration,
-    /// The subject's name as the issuer wrote it, or empty if the token has none.
+    /// The token's `sub` claim for display, possibly truncated, or empty if the token has none.
     pub name: String,
 }
 

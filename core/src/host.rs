@@ -61,8 +61,8 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     /// Prefetches the state of `conn` into the CPU cache. Called by
     /// [`prefetch::ahead`](crate::prefetch::ahead) shortly before the connection is processed.
     ///
-    /// A `depth` of 0 prefetches the connection's table entry. A greater `depth` prefetches the
-    /// data that many pointer dereferences from the entry.
+    /// `depth` is the number of pointers to follow from the connection's table entry. At 0, the
+    /// entry itself is prefetched.
     fn prefetch(&self, _conn: ConnId, _depth: usize) {}
 }
 
@@ -87,8 +87,8 @@ pub enum Input<L> {
         /// The DER-encoded client certificate, if the listener requested one.
         certificate: Option<Bytes>,
     },
-    /// An [`Action::Dial`] succeeded: the TCP connection is established. Output is held until the
-    /// handshake of the connection's [`Wire`] completes.
+    /// An [`Action::Dial`] succeeded: the TCP connection is established. The driver sends no output
+    /// until any handshake that the transport ([`Wire`]) needs, such as TLS, has completed.
     Connected {
         /// The connection that was established.
         conn: ConnId,
@@ -162,7 +162,7 @@ pub enum Input<L> {
         bytes: BytesMut,
     },
     /// The current wall-clock time. The driver sends it before any other input, and then in the
-    /// first turn of each second. Without it, the host adds no dates to its output.
+    /// first event loop iteration of each second. Without it, the host adds no dates to its output.
     Wall(Wall),
     /// A message from another state machine in this process.
     Letter(L),
@@ -206,7 +206,8 @@ pub enum Action<L> {
         /// A host name or an IP address. A name that starts with `_` is a service name, and is
         /// resolved to hosts and ports through its SRV records (RFC 2782).
         host: String,
-        /// The port of the resulting addresses, or 0 for an SRV lookup.
+        /// The port to combine with each resolved IP address. It is 0 for an SRV lookup, whose
+        /// records supply the ports.
         port: u16,
     },
     /// The connection's outbox is no longer empty. The driver keeps writing until the outbox is
@@ -243,14 +244,15 @@ pub enum Action<L> {
     Done,
 }
 
-/// The read and write interest that was last reported to the driver for one connection.
+/// Tracks whether the driver has been asked to write to, or resume reading from, one connection.
 ///
 /// A host keeps one `Interest` per connection and calls [`tell`](Self::tell) whenever the
 /// connection's state may have changed, so that each change is reported exactly once.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Interest {
-    /// The value of `Outbox::emptied` when the current write was requested, or `None` if the driver
-    /// is not writing.
+    /// How many times the outbox had become empty when the driver was last asked to write, or
+    /// `None` if the driver is not writing. A different count means that the driver has stopped and
+    /// needs a new request.
     writing: Option<u32>,
     paused: bool,
 }
@@ -283,9 +285,9 @@ pub type Told = Interest;
 
 /// Queues [`Action::Close`] for a connection. `cut` indicates that unsent data is being discarded.
 ///
-/// In that case, any FIN requested in the same turn is canceled. The driver assumes that a
-/// connection without an outbox has been fully written, so it would send the FIN immediately and
-/// the truncated data would look complete to the peer.
+/// In that case, any FIN that is still queued for the connection is canceled. The driver assumes
+/// that a connection without an outbox has been fully written, so it would send the FIN immediately
+/// and the truncated data would look complete to the peer.
 pub(crate) fn close<L>(conn: ConnId, cut: bool, actions: &mut VecDeque<Action<L>>) {
     if cut {
         actions.retain(|action| !matches!(action, Action::Finish(finished) if *finished == conn));
@@ -293,8 +295,9 @@ pub(crate) fn close<L>(conn: ConnId, cut: bool, actions: &mut VecDeque<Action<L>
     actions.push_back(Action::Close(conn));
 }
 
-/// Cancels pending FINs at the front of `actions` for connections that a later input aborted
-/// (`was_cut`). This covers the interval before [`close`] is called for them.
+/// Drops FIN requests from the front of the action queue if their connection has since been
+/// aborted, as reported by `was_cut`. [`close`] also cancels them, but the driver may poll the
+/// queue before that is called.
 pub(crate) fn retract_finish<L>(
     actions: &mut VecDeque<Action<L>>,
     was_cut: impl Fn(ConnId) -> bool,
@@ -305,11 +308,12 @@ pub(crate) fn retract_finish<L>(
     {}
 }
 
-/// Returns `true` if a host should process the connections that have received input (`fed`) without
-/// waiting to be polled.
+/// Returns `true` if a host should process its pending connections now instead of waiting to be
+/// polled. `fed` is the number of connections that have received input, and `actions` is the number
+/// of queued actions.
 ///
-/// That is the case once they fill the CPU cache, unless so many `actions` are queued that the
-/// linear scan in [`close`] would be slow.
+/// Processing starts once the connections' state fills the CPU cache, unless so many actions are
+/// queued that the linear scan in [`close`] would be slow.
 pub(crate) const fn goes_on_early(fed: usize, actions: usize) -> bool {
     fed >= CACHED && actions < 32 * CACHED
 }
@@ -340,8 +344,8 @@ pub enum Wire {
     Plain,
     /// A connection to another node, encrypted with the cluster keys if any are configured.
     Cluster,
-    /// The driver's transport profile with this index, which uses TLS, a proxy, or both. Output is
-    /// held until [`Input::Negotiated`].
+    /// A transport that uses TLS, a proxy, or both, identified by its index in the driver's
+    /// configuration. The driver sends no output until [`Input::Negotiated`].
     Profile(u32),
 }
 

@@ -15,7 +15,8 @@ pub struct ConnId {
 }
 
 impl ConnId {
-    /// Returns the serial number. Accepted and dialed connections are numbered separately, from 1.
+    /// Returns the connection's serial number. Accepted and dialed connections are numbered
+    /// separately, from 1.
     pub const fn number(self) -> u64 {
         self.serial
     }
@@ -71,7 +72,7 @@ impl ConnIds {
 /// Iteration is deterministic: accepted connections first, then dialed ones, each in slot order.
 #[derive(Clone, Debug)]
 pub struct ConnMap<T> {
-    /// The slots of accepted connections and of dialed connections, in that order.
+    /// Two slot tables: the first for accepted connections, and the second for dialed connections.
     sides: [alloc::vec::Vec<Option<(ConnId, T)>>; 2],
     len: usize,
 }
@@ -129,14 +130,14 @@ impl<T> ConnMap<T> {
         }
     }
 
-    /// Prefetches the slot of `id` into the CPU cache.
+    /// Prefetches the map entry of the connection `id` into the CPU cache.
     #[inline]
     pub fn prefetch_slot(&self, id: ConnId) {
         self.slot(id).into_iter().for_each(prefetch::value);
     }
 
-    /// Prefetches the slot of `id` if `depth` is 0, and otherwise the data `depth` pointer
-    /// dereferences from the slot.
+    /// Prefetches a connection's state into the CPU cache. `depth` is the number of pointers to
+    /// follow from its map entry.
     #[inline]
     pub(crate) fn prefetch(&self, id: ConnId, depth: usize)
     where

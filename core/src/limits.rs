@@ -10,7 +10,8 @@ pub struct Limits {
     /// Maximum size in bytes of a request or response head (start line and headers), and of a
     /// trailer section.
     pub head_bytes: usize,
-    /// Maximum number of headers in a message, and of fields in a trailer section.
+    /// Maximum number of headers in an HTTP message. The same limit applies separately to its
+    /// trailers.
     pub head_fields: usize,
     /// Maximum size in bytes of a chunk-size line, including extensions (RFC 9112, section 7.1.1).
     pub chunk_line_bytes: usize,
@@ -63,8 +64,8 @@ pub struct Limits {
     pub stall_timeout: Duration,
     /// Maximum time to wait for a client or service to read more data.
     pub write_timeout: Duration,
-    /// Time without any data from an HTTP/2 service after a request before the agent probes the
-    /// connection. The service has the same time again to acknowledge the probe.
+    /// Time that an HTTP/2 service may stay silent after a request before the agent probes the
+    /// connection. The service then has the same amount of time to acknowledge the probe.
     pub silence_timeout: Duration,
     /// Maximum time to wait for a tunnel's peer to read more data.
     pub tunnel_write_timeout: Duration,
@@ -76,27 +77,28 @@ pub struct Limits {
     pub handshake_timeout: Duration,
     /// Maximum time to connect to one address.
     pub dial_timeout: Duration,
-    /// Time after which a registration attempt no longer counts toward `dials`, so that an
-    /// unresponsive server does not delay registration with responsive ones.
+    /// Time after which an agent's connection attempt no longer counts toward the limit on
+    /// concurrent attempts (`dials`), so that an unresponsive server does not delay registration
+    /// with responsive ones.
     pub slow_dial: Duration,
-    /// Maximum time to establish a link to another node, from connecting until its HELLO. Calls
-    /// wait for the link during this time.
+    /// Maximum time to establish a link to another node, from connecting until that node's HELLO
+    /// frame arrives. Calls wait for the link during this time.
     pub link_timeout: Duration,
     /// Maximum time for another node's gossip sync request, from the request head to the end of the
     /// response. The default is longer than the requesting node waits.
     pub consult_timeout: Duration,
-    /// Initial time for which a worker avoids a node after a link failure. The time doubles with
-    /// each failure.
+    /// Initial time for which a worker stops sending calls to a node after the link to it fails.
+    /// The time doubles with each failure.
     pub avoid_min: Duration,
-    /// Maximum time for which a worker avoids a node. A link that stays up this long resets the
-    /// backoff.
+    /// Maximum time for which a worker stops sending calls to a node after link failures. A link
+    /// that stays up this long resets the backoff.
     pub avoid_max: Duration,
     /// Maximum time to collect the data for an admin response from the node and its workers.
     pub status_timeout: Duration,
     /// Maximum time for an admin request that is forwarded to another node, including connecting.
     pub status_remote_timeout: Duration,
-    /// Maximum time to wait for a silent peer after sending it the last data, and for a close
-    /// handshake.
+    /// Maximum time to wait for the peer to close a connection after the last data was sent to it.
+    /// Also limits the WebSocket closing handshake.
     pub linger_timeout: Duration,
     /// Maximum time to read and discard the rest of a request after an early response, so that the
     /// client can finish sending and then read the response.

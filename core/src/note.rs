@@ -56,7 +56,7 @@ pub enum Note {
         /// since the last report.
         suppressed: u64,
     },
-    /// An agent was rejected after it named the endpoint that it tried to serve.
+    /// The node rejected an agent's request to serve a specific endpoint.
     AgentRefused {
         /// The endpoint ID.
         endpoint: String,
@@ -121,7 +121,8 @@ pub enum Note {
         /// The delay before the next connection attempt.
         retry: Duration,
     },
-    /// A listener that is already online opened an additional tunnel, to another node.
+    /// An agent opened an additional tunnel, to another node, for an endpoint that is already
+    /// online.
     TunnelUp {
         /// The endpoint ID.
         endpoint: String,
@@ -132,8 +133,8 @@ pub enum Note {
         /// The tunnel's round-trip time.
         rtt: Duration,
     },
-    /// One of a listener's tunnels was lost or could not be opened, but another tunnel keeps the
-    /// listener online.
+    /// One of an agent's tunnels was lost or could not be opened, but another tunnel keeps the
+    /// endpoint online.
     TunnelDown {
         /// The endpoint ID.
         endpoint: String,
@@ -194,7 +195,8 @@ pub enum Note {
         quota: &'static str,
         /// The address, token subject or endpoint that exceeded the quota.
         owner: String,
-        /// The number of events for this quota that were suppressed since the last report.
+        /// The number of times that this quota was exceeded without being logged since the last
+        /// report.
         suppressed: u64,
     },
     /// An operator revoked tokens or tunnels.
@@ -271,7 +273,8 @@ pub enum Note {
         peer: SocketAddr,
         /// How the authentication failed.
         why: Distrust,
-        /// The number of such failures, from any peer, that were suppressed since the last report.
+        /// The number of cluster key authentication failures, from any peer, that were not logged
+        /// since the last report.
         suppressed: u64,
     },
     /// The TLS handshake or session on an inbound connection failed.
@@ -320,7 +323,7 @@ pub enum Missing {
     /// The address did not respond.
     #[error("no response from this address: {0}{hint}", hint = hint(*.0))]
     Silent(Fault),
-    /// The address belongs to a node of another cluster, which has this name.
+    /// The seed address belongs to a node of another cluster. The field holds that cluster's name.
     #[error("this address belongs to another cluster, with cluster.name {0:?}")]
     Stranger(String),
     /// The address responded, but not as a node of this cluster.
@@ -329,7 +332,7 @@ pub enum Missing {
          check that cluster.keys and cluster.name match"
     )]
     Other,
-    /// The address is this node's own.
+    /// The seed address is this node's own address.
     #[error("this is the node's own address")]
     Oneself,
 }
@@ -474,8 +477,10 @@ pub struct Request {
     pub first: Option<Duration>,
     /// The time from the end of the request headers to the end of the response.
     pub took: Duration,
-    /// The target of the last attempt: a local tunnel or another node. Always `None` on an agent.
+    /// Where the last attempt sent the request: to a tunnel on this node, or to another node.
+    /// Always `None` on an agent.
     pub upstream: Option<Place>,
-    /// The name of the node in `upstream`, if the target is a node that is still known.
+    /// The name of the node to which the request was forwarded, if it was forwarded and that node
+    /// is still known.
     pub node: Option<String>,
 }

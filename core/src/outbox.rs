@@ -15,13 +15,15 @@ use core::sync::atomic::{AtomicUsize, Ordering};
 pub struct Outbox {
     /// Completed segments, oldest first. No segment is empty.
     segments: VecDeque<BytesMut>,
-    /// The buffer that coalesces small writes. Its bytes follow all segments.
+    /// The tail: a buffer that coalesces small writes. Its bytes are sent after all completed
+    /// segments.
     tail: BytesMut,
     len: usize,
     /// The number of times that the outbox has become empty.
     emptied: u32,
-    /// Number of bytes at the front that must not be modified. Drivers set it through a shared
-    /// reference; a `Cell` would keep every machine from being `Sync`.
+    /// The number of bytes at the front that the driver may already have sent, and that must
+    /// therefore not be modified. It is atomic because drivers set it through a shared reference,
+    /// and a `Cell` would keep every state machine from being `Sync`.
     committed: AtomicUsize,
 }
 
@@ -67,15 +69,19 @@ pub(crate) fn enqueue(queue: &mut VecDeque<BytesMut>, piece: BytesMut) {
     queue.push_back(if copied { BytesMut::from(&piece[..]) } else { piece });
 }
 
-/// Once a queue has `SLICES_MAX` pieces, further pieces shorter than `SLICE_MIN` bytes are copied.
+/// The number of queued body pieces from which medium-sized pieces are copied too, because the
+/// reader may have stalled.
 const SLICES_MAX: usize = 8;
+/// In a long queue, body pieces shorter than this many bytes are copied, so that they do not keep
+/// their read buffers alive.
 const SLICE_MIN: usize = 8 * 1024;
 
-/// The size at which the tail becomes a segment and a new tail starts, so that growing the tail
-/// never copies much.
+/// The size at which the buffer that coalesces small writes (the tail) is completed and a new one
+/// is started, so that growing the buffer never copies much.
 const TAIL_MAX: usize = 16 * 1024;
 
-/// The initial capacity of the tail: a typical message head plus the largest body that is copied.
+/// The initial capacity of the buffer that coalesces small writes: a typical message head plus the
+/// largest body that is copied.
 const TAIL_MIN: usize = 512 + COPY_MAX;
 
 impl Outbox {
@@ -109,15 +115,17 @@ impl Outbox {
         });
     }
 
-    /// Allocates exactly `count` bytes for an unallocated tail, when no further writes are expected
-    /// soon. Across many connections, this is cheaper than the default capacity.
+    /// Allocates exactly `count` bytes for the small-write buffer, if it has no memory yet. Use
+    /// this when no further writes are expected soon: across many connections, it is cheaper than
+    /// the default capacity.
     pub(crate) fn reserve(&mut self, count: usize) {
         if self.tail.capacity() == 0 {
             self.tail = BytesMut::with_capacity(count);
         }
     }
 
-    /// Calls `write` to append about `count` bytes to the tail.
+    /// Calls `write` to append about `count` bytes directly to the buffer that coalesces small
+    /// writes.
     #[inline]
     pub(crate) fn write(&mut self, count: usize, write: impl FnOnce(&mut BytesMut)) {
         if self.tail.len().saturating_add(count) > self.tail.capacity().min(TAIL_MAX) {
@@ -138,9 +146,9 @@ impl Outbox {
         enqueue(&mut self.segments, bytes);
     }
 
-    /// Marks the first `count` bytes as encrypted by the driver, which reports them as sent once
-    /// the socket accepts the ciphertext. Until then the bytes must not change, and a request among
-    /// them counts as started.
+    /// Marks the first `count` bytes as committed: the driver has encrypted them, and reports them
+    /// as sent once the socket accepts the ciphertext. Committed bytes must not change, and a
+    /// request among them counts as possibly received by the peer.
     pub fn commit(&self, count: usize) {
         self.committed.store(count, Ordering::Relaxed);
     }
@@ -150,8 +158,9 @@ impl Outbox {
         self.committed.load(Ordering::Relaxed)
     }
 
-    /// Lets `change` rewrite the last `count` bytes, passing it the tail and their offset in it.
-    /// Returns `false` instead if any of those bytes is sent, committed or outside the tail.
+    /// Lets the closure `change` rewrite the last `count` queued bytes. The closure receives the
+    /// small-write buffer and the offset of those bytes in it. Returns `false` without calling it
+    /// if any of the bytes may have been sent or is outside that buffer.
     pub(crate) fn amend(
         &mut self,
         count: usize,
@@ -174,7 +183,7 @@ impl Outbox {
         }
     }
 
-    /// Removes and returns the oldest segment.
+    /// Removes and returns the first contiguous run of queued bytes.
     pub fn take(&mut self) -> Option<BytesMut> {
         let segment = match self.segments.pop_front() {
             Some(segment) => segment,
@@ -185,7 +194,7 @@ impl Outbox {
         Some(segment)
     }
 
-    /// Removes and returns up to `most` bytes of the oldest segment.
+    /// Removes and returns up to `most` bytes from the first contiguous run of queued bytes.
     pub(crate) fn take_some(&mut self, most: usize) -> Option<BytesMut> {
         let front = self.segments.front_mut().unwrap_or(&mut self.tail);
         if front.len() <= most {
@@ -224,8 +233,8 @@ impl Outbox {
         } else if self.tail.capacity() == 0 {
             self.tail = BytesMut::with_capacity(more.max(TAIL_MIN));
         } else if len >= TAIL_MIN {
-            // The tail receives many writes, so grow it to full size at once to avoid repeated
-            // copying.
+            // The buffer is receiving many small writes, so grow it to full size at once to avoid
+            // repeated copying.
             self.tail.reserve(TAIL_MAX - len);
         }
     }

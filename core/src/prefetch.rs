@@ -24,10 +24,10 @@ pub fn ahead(host: &impl Host, mut upcoming: impl Iterator<Item = ConnId>) {
     }
 }
 
-/// A value with heap-allocated parts that every request accesses.
+/// A value that can prefetch its frequently used heap allocations into the CPU cache.
 pub(crate) trait Prefetch {
-    /// Prefetches the data behind this value's own pointers if `depth` is 0, behind that data's
-    /// pointers if `depth` is 1, and so on.
+    /// Prefetches this value's heap data. A `depth` of 0 selects the data that the value points to
+    /// directly, and each increment follows one more pointer.
     fn prefetch(&self, depth: usize);
 }
 

@@ -13,8 +13,8 @@ use alloc::vec::Vec;
 /// search.
 #[derive(Debug)]
 pub(crate) struct StreamMap<T> {
-    /// A removed stream leaves a tombstone until tombstones make up more than three quarters of the
-    /// vector.
+    /// The streams, sorted by ID. A removed stream leaves a tombstone (`None`), and the vector is
+    /// compacted once more than three quarters of it are tombstones.
     entries: Vec<(StreamId, Option<T>)>,
     len: usize,
 }
@@ -101,8 +101,8 @@ impl<T> Default for StreamMap<T> {
 }
 
 impl<T> StreamMap<Box<T>> {
-    /// Prefetches the stream two positions after `id`, because responses mostly arrive in stream
-    /// order.
+    /// Prefetches the entry two positions after the stream `id` into the CPU cache. It is likely to
+    /// be needed soon, because responses mostly arrive in stream order.
     pub(crate) fn prefetch_behind(&self, id: StreamId) {
         if let Some((_, Some(later))) = self.index_of(id).and_then(|at| self.entries.get(at + 2)) {
             prefetch::value(&**later);

@@ -45,7 +45,8 @@ fn clients(fields: &Fields) -> Vec<Option<IpAddr>> {
 }
 
 impl Agent {
-    /// Replaces the Basic authentication users `old` with `new` in every listener's access rule.
+    /// Replaces the list of HTTP Basic authentication users `old` with the list `new`, in every
+    /// access rule that uses it.
     pub(super) fn replace_users(&mut self, old: &Users, new: &Users) {
         for rule in self.listeners.iter_mut().filter_map(|listener| listener.rule.as_mut()) {
             if let Access::Basic(users) = &mut rule.access

@@ -15,15 +15,17 @@ use core::time::Duration;
 /// Tracks the new connections to one service that have not received a response yet.
 #[derive(Default, Debug)]
 pub(super) struct Backlog {
-    /// Connections that may be waiting for a service worker, each with the time it was dialed.
+    /// New connections that the service may not have accepted yet because all its workers are
+    /// occupied, each with the time it was dialed.
     waiting: BTreeMap<ConnId, Instant>,
-    /// Connections for which an idle connection has been closed, each with the time it was dialed
-    /// and the time of that close.
+    /// New connections that the agent tried to unblock by closing an idle connection. Each entry
+    /// holds the time of the dial and the time of that close.
     freed: BTreeMap<ConnId, (Instant, Instant)>,
-    /// The service's recent peak response latency, which decays to a quarter with each faster
-    /// response.
+    /// An estimate of the service's recent peak response latency. Each response sets it to that
+    /// response's latency or to a quarter of the previous estimate, whichever is greater.
     latency: Duration,
-    /// Until this time, the service is assumed to have few workers.
+    /// Until this time, the agent assumes that the service has few workers, and so evicts idle
+    /// connections sooner.
     few_workers_until: Instant,
 }
 
@@ -38,8 +40,8 @@ impl Backlog {
         if let Some(dialled) = self.waiting.remove(&conn) {
             self.record_latency(now.since(dialled));
         } else if let Some((dialled, freed)) = self.freed.remove(&conn) {
-            // The service may have been working on the request all along, so this is only a lower
-            // bound on its latency.
+            // The service may have been working on the request before the idle connection was
+            // closed, so the time since that close is only a lower bound on its latency.
             let least = now.since(freed);
             self.latency = least.min(LATENCY_MAX).max(self.latency);
             if now >= self.few_workers_until
@@ -51,13 +53,14 @@ impl Backlog {
         }
     }
 
-    /// Records the latency of a response that did not wait for a service worker.
+    /// Updates the service's latency estimate with a response that was not delayed in the service's
+    /// `listen` backlog.
     pub(super) fn record_latency(&mut self, span: Duration) {
         self.latency = span.min(LATENCY_MAX).max(self.latency / 4);
     }
 
-    /// Records that an idle connection was closed, which frees a service worker for the connection
-    /// that has waited longest.
+    /// Records that an idle connection was closed. This frees one of the service's workers, which
+    /// is assumed to accept the new connection that has waited longest.
     pub(super) fn record_idle_close(&mut self, now: Instant) {
         if let Some((next, dialled)) = self.waiting.pop_first() {
             self.freed.insert(next, (dialled, now));
@@ -78,15 +81,18 @@ impl Backlog {
     }
 }
 
-/// How overdue a response must be before an idle connection is evicted. This exceeds `SLOW_CLOSE`,
-/// so the evicted connection has shown by then that the service keeps connections alive.
-/// `FEW_WORKERS_MARGIN` applies instead to a service with few workers.
+/// How much longer than the service's usual latency a new connection must wait before the agent
+/// evicts an idle connection to unblock it. The value exceeds `SLOW_CLOSE`, so an idle connection
+/// that is still open by then proves that the service supports keep-alive.
 const MARGIN: Duration = Duration::from_millis(300);
+/// The shorter wait, beyond the usual latency, before evicting an idle connection of a service that
+/// appears to have few workers.
 const FEW_WORKERS_MARGIN: Duration = Duration::from_millis(20);
-/// A response within `PROMPT_RESPONSE` of an eviction marks the service as having few workers for
-/// `FEW_WORKERS_TTL`.
+/// If a blocked connection gets its response within this time after an idle connection is evicted,
+/// the agent concludes that the service has few workers.
 const PROMPT_RESPONSE: Duration = Duration::from_millis(100);
+/// How long the agent keeps assuming that a service has few workers after it observed this.
 const FEW_WORKERS_TTL: Duration = Duration::from_mins(1);
-/// The cap on the latency estimate. Compared with slower responses, opening a new connection is
-/// cheap and waiting is expensive.
+/// The upper bound on the estimate of a service's latency. For a slower service, waiting longer to
+/// evict an idle connection would cost more than reopening that connection.
 const LATENCY_MAX: Duration = Duration::from_millis(500);

@@ -6,10 +6,11 @@ use crate::limits::Limits;
 use crate::seed::Dice;
 use core::time::Duration;
 
-/// How a listener is being served while one of its registrations is disconnected.
+/// Whether a listener that needs to reconnect a tunnel still has an online tunnel, only a draining
+/// one, or none. This determines the reconnect delay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Served {
-    /// Another registration is online.
+    /// Another of the listener's tunnels is online.
     ByOther,
     /// Only a draining tunnel serves the listener, until that tunnel closes.
     ByDraining,
@@ -35,7 +36,8 @@ impl Registration {
         served: Served,
     ) -> Duration {
         if served == Served::ByDraining {
-            // Failures during a drain should not cause long delays after the old tunnel has closed.
+            // Cap the failure count, so that attempts that fail while the old tunnel drains do not
+            // cause a long backoff after it has closed.
             self.failures = self.failures.min(4);
         }
         let times = 1_u32.checked_shl(self.failures).unwrap_or(u32::MAX);
@@ -61,8 +63,8 @@ impl Registration {
 /// server chose that delay, and the next attempt may reach another node that has capacity.
 const RETRY_AFTER_FACTOR_MAX: u32 = 4;
 
-/// The maximum delay while moving away from a draining node. With the default `drain-delay` of five
-/// seconds, it allows at least three more attempts.
+/// The maximum reconnect delay while the listener's only tunnel is to a draining node. With the
+/// default `drain-delay` of five seconds, it allows at least three more attempts.
 const MOVING_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The period over which agents that are still online spread their connection attempts after a node

@@ -20,13 +20,13 @@ use crate::varint::{narrow, wide};
 use alloc::boxed::Box;
 use bytes::BytesMut;
 
-/// Identifies a call across all tunnels of an agent. Tunnels use it as the tag of the call's
-/// stream.
+/// Identifies a call across all tunnels of an agent. A tunnel returns this ID with each of the
+/// call's stream events.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct CallId(ConnId);
 
-/// The table of calls in flight. It reuses the slot map for connections, so a lookup is an index
-/// operation.
+/// The table of calls in flight. It uses the same slot map type as the connection table, so a
+/// lookup is an index operation.
 #[derive(Debug)]
 pub(super) struct Calls {
     ids: ConnIds,
@@ -40,7 +40,7 @@ pub(super) struct Call {
     pub(super) tunnel: ConnId,
     /// The call's stream on that tunnel.
     pub(super) stream: StreamId,
-    /// The index of the call's listener.
+    /// The index of the listener (an endpoint and its service) that the call is for.
     pub(super) listener: usize,
     /// Whether the request is idempotent, non-idempotent or an upgrade.
     pub(super) kind: RequestKind,
@@ -57,11 +57,14 @@ pub(super) struct Call {
     pub(super) credit: usize,
     /// Whether an earlier attempt may have reached the service.
     pub(super) started: bool,
-    /// The number of request bytes for which credit has been returned to the caller.
+    /// The number of request body bytes for which the agent has returned flow-control credit to the
+    /// server.
     pub(super) taken: usize,
-    /// The number of resent request bytes for which an earlier attempt already returned credit.
+    /// During a retry, the number of request body bytes for which no credit must be returned,
+    /// because an earlier attempt already returned it.
     pub(super) skip: usize,
-    /// Body bytes transferred, in both directions, since the call last marked its tunnel as busy.
+    /// Body bytes transferred in both directions. Each time the count reaches `BUSY_BYTES`, it
+    /// restarts and the call's tunnel is marked as busy with a large body.
     pub(super) moved: u64,
     /// Whether the whole request has been received.
     pub(super) request_complete: bool,
@@ -74,7 +77,8 @@ pub(super) struct Call {
     pub(super) body: (usize, usize),
     /// The ID of the client's connection, if it uses connection-bound authentication such as NTLM.
     pub(super) client: Option<u64>,
-    /// The `Host` rewrite to reverse in the response headers.
+    /// How the request's `Host` header was rewritten, so that URLs and cookies in the response
+    /// headers can be translated back.
     pub(super) rewrite: Option<Box<HostRewrite>>,
     /// The access log record, if request logging is enabled.
     pub(super) record: Option<Box<Record>>,
@@ -98,11 +102,11 @@ pub(super) enum RequestKind {
 /// The state of a call's connection to its service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Path {
-    /// The call is waiting for a DNS lookup or a shared connection. If all cached addresses have
-    /// been tried, `stale` holds the last error.
+    /// The call is waiting for a DNS lookup or for an HTTP/2 connection. If the lookup was started
+    /// because all cached addresses failed, `stale` holds the last connection error.
     Resolving { stale: Option<crate::host::Fault> },
-    /// The call is connecting, after `tried` other addresses failed. `cached` is set if the
-    /// addresses came from the DNS cache.
+    /// The call is connecting to an address of its service. `tried` is the number of addresses that
+    /// have already failed, and `cached` is set if the addresses came from the DNS cache.
     Dialing { conn: ConnId, tried: usize, cached: bool },
     /// The call is on an open connection. `stream` is used only for HTTP/2.
     Open { conn: ConnId, stream: http2::StreamId },
@@ -154,7 +158,8 @@ impl Calls {
         Some(call)
     }
 
-    /// Prefetches the data `depth` pointer dereferences from a call's table entry.
+    /// Prefetches a call's state into the CPU cache. `depth` is the number of pointers to follow
+    /// from the call's table entry.
     pub(super) fn prefetch(&self, id: CallId, depth: usize) {
         self.calls.prefetch(id.0, depth);
     }
@@ -332,7 +337,8 @@ impl Agent {
         self.finish_if_complete(id);
     }
 
-    /// Counts transferred body bytes, and marks the call's tunnel as busy after every `BUSY_BYTES`.
+    /// Counts a call's transferred body bytes. After every `BUSY_BYTES`, marks the call's tunnel as
+    /// busy with a large body, which may make the agent open an extra tunnel.
     pub(super) fn moved(&mut self, id: CallId, count: usize) {
         let Some(call) = self.calls.get_mut(id) else { return };
         call.moved = call.moved.saturating_add(wide(count));

@@ -18,7 +18,7 @@ use alloc::collections::VecDeque;
 /// One of the agent's connections, with its scheduling and I/O state.
 #[derive(Debug)]
 pub(super) struct Conn {
-    /// The read and write interest last reported to the driver.
+    /// Tracks whether the driver was last asked to read from and write to the socket.
     interest: Interest,
     /// Whether the connection is in the agent's queue of connections to poll.
     pub(super) queued: bool,
@@ -65,7 +65,8 @@ impl Conn {
         }
     }
 
-    /// Detaches and returns the call for which this service connection is being dialed.
+    /// Returns the call for which this service connection is being dialed, and detaches that call
+    /// from the connection.
     pub(super) fn take_dialer(&mut self) -> Option<CallId> {
         match &mut self.kind {
             Kind::Uplink(_) => None,
@@ -93,8 +94,9 @@ impl Conn {
         }
     }
 
-    /// Reports changes in read and write interest to the driver. Call this after each input too,
-    /// because the driver may check the read capacity before it polls for actions.
+    /// Asks the driver to start writing or to resume reading, if either has become possible. Call
+    /// this after each input too, because the driver may check the read capacity before it polls
+    /// for actions.
     pub(super) fn tell<L>(&mut self, conn: ConnId, actions: &mut VecDeque<Action<L>>) {
         let mut interest = self.interest;
         interest.tell(conn, self.outbox(), self.room(), actions);
@@ -193,7 +195,7 @@ impl Conn {
         child.into_iter().chain(self.due()).min()
     }
 
-    /// Returns the uplink state, if this is a connection to the server.
+    /// Returns the state of the handshake or tunnel, if this is a connection to the server.
     pub(super) fn uplink(&self) -> Option<&Uplink> {
         match &self.kind {
             Kind::Uplink(uplink) => Some(uplink),
@@ -201,7 +203,7 @@ impl Conn {
         }
     }
 
-    /// Returns the uplink state mutably, if this is a connection to the server.
+    /// Returns the state of the handshake or tunnel mutably, if this is a connection to the server.
     pub(super) fn uplink_mut(&mut self) -> Option<&mut Uplink> {
         match &mut self.kind {
             Kind::Uplink(uplink) => Some(uplink),
@@ -238,7 +240,8 @@ impl Conn {
 impl Prefetch for Conn {
     #[inline]
     fn prefetch(&self, depth: usize) {
-        // Tunnels and HTTP/2 connections carry many calls each, so they stay in the CPU cache.
+        // Prefetch only HTTP/1 connections. Tunnels and HTTP/2 connections carry many calls each,
+        // so they stay in the CPU cache.
         if let Kind::Service(service) = &self.kind {
             service.prefetch(depth);
         }

@@ -40,7 +40,8 @@ impl Agent {
         }
     }
 
-    /// Retires a connection whose encryption keys are approaching their usage limit.
+    /// Stops using a connection for new calls, because its encryption keys are approaching their
+    /// usage limit. A tunnel is replaced, and a service connection closes after its calls finish.
     pub(super) fn expire(&mut self, conn: ConnId) {
         match self.conns.get_mut(conn).map(|held| &mut held.kind) {
             Some(Kind::Uplink(_)) => self.replace_tunnel(conn),

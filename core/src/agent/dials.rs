@@ -22,8 +22,8 @@ pub(super) struct Dials {
     /// The state of proxy authentication, or `None` if no proxy is configured.
     access: Option<Access>,
     under_way: usize,
-    /// The indexes of waiting registrations. Each appears at most once in `waiting` and `spare`
-    /// combined.
+    /// The indexes of the registrations that are waiting to dial. A registration is queued at most
+    /// once, either here or in `spare`.
     waiting: VecDeque<usize>,
     /// Waiting registrations whose endpoints are already online through another node. They have
     /// lower priority.
@@ -33,7 +33,8 @@ pub(super) struct Dials {
 /// Whether the proxy accepts the agent's credentials.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Access {
-    /// The credentials are untested, so only one trial attempt runs at a time.
+    /// It is not known whether the proxy accepts the credentials, so only one connection attempt
+    /// runs at a time.
     Unknown,
     Granted,
     /// The proxy rejected the credentials. No attempt is made before `until`, and `times` counts
@@ -76,16 +77,16 @@ impl Dials {
         self.access.is_some_and(|access| access != Access::Granted)
     }
 
-    /// Records that a connection reached the server. Returns `true` if this ends the trial, so that
-    /// queued registrations can dial.
+    /// Records that a connection reached the server, which proves that any proxy accepts the
+    /// credentials. Returns `true` if attempts were limited to one at a time until now.
     fn granted(&mut self) -> bool {
         let news = self.is_trial();
         self.access = self.access.map(|_| Access::Granted);
         news
     }
 
-    /// Requires a new trial attempt after a lost connection, because the proxy may have stopped
-    /// accepting the credentials.
+    /// Limits connection attempts to one at a time again after a lost connection, because the proxy
+    /// may have stopped accepting the credentials.
     pub(super) fn require_trial(&mut self) {
         if self.access == Some(Access::Granted) {
             self.access = Some(Access::Unknown);
@@ -158,8 +159,8 @@ impl Agent {
         }
     }
 
-    /// Handles a connection that reached the server. If it was the proxy trial, starts the queued
-    /// attempts.
+    /// Handles a connection that reached the server. If other attempts were waiting for it to
+    /// confirm the proxy credentials, starts them.
     pub(super) fn on_server_reached(&mut self) {
         if self.dials.granted() {
             self.start_queued_dials();
@@ -173,5 +174,6 @@ impl Agent {
     }
 }
 
-/// The number of times that the delay quadruples after consecutive proxy authentication failures.
+/// The maximum number of times that the retry delay quadruples while the proxy keeps rejecting the
+/// credentials.
 const REFUSALS_MAX: u32 = 3;

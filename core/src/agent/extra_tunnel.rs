@@ -36,8 +36,8 @@ impl Agent {
         if self.tunnels(listener).any(tried) {
             return;
         }
-        // A registration in backoff has not found another node, so it can be used for the extra
-        // tunnel.
+        // Use an inactive registration for the extra tunnel, or one that is backing off because it
+        // could not reach another node.
         let free = |one: &Registration| {
             matches!(one.stage, Stage::Inactive | Stage::Waiting(_)) && one.old.is_empty()
         };
@@ -49,8 +49,9 @@ impl Agent {
         }
     }
 
-    /// Reviews an online extra tunnel. Closes it once it has been open for `MIN_LIFETIME`, has no
-    /// calls in flight, and none of the listener's tunnels is busy.
+    /// Closes an extra tunnel that is no longer needed, or schedules another check. The tunnel must
+    /// have been open for `MIN_LIFETIME` and have no calls in flight, and none of the listener's
+    /// tunnels may be busy with a large body.
     pub(super) fn review_extra(&mut self, at: usize) {
         let now = self.clock.now();
         let Some(registration) = self.registrations.get(at) else { return };
@@ -67,8 +68,9 @@ impl Agent {
         }
     }
 
-    /// Drains an extra tunnel, unless it has become the listener's only tunnel. An extra tunnel
-    /// that is still connecting becomes a regular one, which must reach a different node.
+    /// Drains an extra tunnel (a second tunnel to the same node). If it is the listener's only
+    /// tunnel or is still connecting, it is kept as a regular tunnel instead. A regular tunnel that
+    /// is connecting must reach a node to which the listener has no tunnel yet.
     pub(super) fn drain_extra(&mut self, at: usize) {
         let alone = !self.others(at).any(Registration::is_online);
         let Some(registration) = self.registrations.get_mut(at) else { return };
@@ -97,7 +99,7 @@ impl Agent {
         self.restart_waiting(listener);
     }
 
-    /// Returns the time until which a registration's tunnel counts as busy.
+    /// Returns the time until which a registration's tunnel counts as busy with a large body.
     fn busy(&self, registration: &Registration) -> Option<Instant> {
         self.conns.get(registration.conn()?)?.uplink()?.busy
     }

@@ -9,8 +9,8 @@ use core::time::Duration;
 pub(super) struct Failure {
     pub(super) why: Why,
     pub(super) retry_after: Duration,
-    /// Whether the attempt merely reached the wrong node: one to which another registration already
-    /// has a tunnel, or one that did not grant the requested shortcut.
+    /// Whether the connection worked but reached an unsuitable node. Either the listener already
+    /// has a tunnel to that node, or the node did not grant the shortcut that the agent requested.
     pub(super) wrong_node: bool,
 }
 

@@ -8,8 +8,8 @@ use crate::http1::rules;
 use alloc::boxed::Box;
 
 /// Prepares request headers for the service: strips hop-by-hop and Pico's internal headers, and
-/// sets `Host` as the listener is configured. Returns the rewrite to reverse in the response, if
-/// any.
+/// sets `Host` as the listener is configured. If `Host` is rewritten, returns the mapping that
+/// translates the response headers back.
 pub(super) fn prepare(
     head: &mut RequestHead,
     upgrade: bool,

@@ -10,13 +10,14 @@ use alloc::vec::Vec;
 /// The mapping between the origin that the client requested and the service's own origin.
 #[derive(Debug)]
 pub(super) struct HostRewrite {
-    /// The scheme of the client's origin. `client` holds its host and port.
+    /// The scheme of the URL that the client requested.
     scheme: Vec<u8>,
+    /// The host and port of the URL that the client requested.
     client: Vec<u8>,
     /// The `Host` value that is sent to the service.
     service: String,
-    /// The service's actual port, with its colon. The service may append it to a `Host` that has no
-    /// port.
+    /// The service's port, such as `:8080`. The service may add it to the URLs in its response even
+    /// if the `Host` header has no port.
     port: Vec<u8>,
     /// Whether the request's `Origin` was absent or was rewritten to the service's origin.
     is_origin: bool,
@@ -46,7 +47,8 @@ impl HostRewrite {
         let mut rewrite = Self { scheme, client, service: host.into(), port, is_origin: false };
         let own = |url: &[u8]| {
             let (scheme, host, rest) = split_url(url)?;
-            // Use the service's own scheme, because it would treat any other as cross-origin.
+            // Use the scheme on which the service is reached, because the service would treat a URL
+            // with another scheme as cross-origin.
             let own = is(scheme, &rewrite.scheme) && is(bare(host), bare(&rewrite.client));
             let service = if tls { &b"https://"[..] } else { b"http://" };
             own.then(|| [service, rewrite.service.as_bytes(), rest].concat())
@@ -64,7 +66,8 @@ impl HostRewrite {
         Some(Box::new(rewrite))
     }
 
-    /// Reverses the rewrite in response headers that refer to the service's own origin.
+    /// Translates response headers that refer to the service's own origin back to the origin that
+    /// the client requested.
     pub(super) fn response(&self, head: &mut ResponseHead) {
         head.fields.rewrite(|name, value| {
             if is(name, b"set-cookie") {
@@ -72,7 +75,8 @@ impl HostRewrite {
             } else if is(name, b"link") {
                 Some(bracketed(value, |url| self.url(url)))
             } else if is(name, b"refresh") {
-                // Skip the delay and any `url=` prefix to find the start of the URL.
+                // A `Refresh` value looks like `5; url=...`. Skip the delay and any `url=` prefix
+                // to find the start of the URL.
                 let before = value.iter().take_while(|b| !b"hH/?".contains(b)).count();
                 let (time, url) = value.split_at_checked(before)?;
                 Some([time, &self.url(url)?].concat())
@@ -102,8 +106,8 @@ impl HostRewrite {
         is(name, own) || is_loopback(name) && is_loopback(own)
     }
 
-    /// Rewrites a cookie's `Domain` to the client's host, if it is the service's host or a parent
-    /// domain that does not cover the client's host.
+    /// Rewrites a cookie's `Domain` attribute to the host that the client requested. Applies only
+    /// if the domain matches the service's host but not the requested host.
     fn cookie(&self, value: &[u8]) -> Option<Vec<u8>> {
         let own = split_host(self.service.as_bytes()).0;
         let is_above = |domain: &[u8]| {

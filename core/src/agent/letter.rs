@@ -17,8 +17,8 @@ pub enum Letter {
     /// Replace the agent's token. Registrations whose previous token was rejected retry
     /// immediately.
     Token(Token),
-    /// Replace the first list of Basic authentication users with the second, in every rule of
-    /// [`Settings::service_rules`](super::Settings::service_rules) that uses it. Like tokens, the
-    /// lists live until the process exits.
+    /// Replace a list of HTTP Basic authentication users (the first field) with a new list (the
+    /// second), in every rule of [`Settings::service_rules`](super::Settings::service_rules) that
+    /// uses it. Like tokens, the lists live until the process exits.
     Users(&'static [Users; 2]),
 }

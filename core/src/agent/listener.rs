@@ -36,7 +36,8 @@ pub(super) struct Listener {
     pub(super) name: String,
     /// The access rule that the agent enforces for the service, if any.
     pub(super) rule: Option<Box<EndpointRule>>,
-    /// The endpoint's public URLs as sent by a node, and whether they have yet to be reported.
+    /// The endpoint's public URLs as sent by a node, and whether the agent still has to report them
+    /// to the user.
     urls: (Vec<String>, bool),
     /// The observed keep-alive behavior of the service.
     pub(super) persistence: Persistence,

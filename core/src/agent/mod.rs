@@ -86,12 +86,13 @@ pub struct Agent {
     phase: Phase,
     seed: Seed,
     dice: Dice,
-    /// The number of tunnels opened so far, used to derive a separate seed for each.
+    /// The number of tunnels opened so far, used to derive a separate random seed for each tunnel.
     tunnels: u64,
 
-    /// The name to dial for an uplink: the server's, or the proxy's if one is configured.
+    /// The DNS cache entry of the host that tunnels dial: the server, or the proxy if one is
+    /// configured.
     server: NameId,
-    /// The transport for uplinks.
+    /// The transport for connections to the server.
     wire: Wire,
     /// The proxy's host and port, if a proxy is configured.
     proxy: Option<String>,
@@ -110,11 +111,13 @@ pub struct Agent {
     paused: bool,
 
     listeners: Vec<listener::Listener>,
-    /// One registration for each tunnel that a listener can have: the first registration of every
-    /// listener, then the second of every listener, and so on.
+    /// One registration (the connection state of one tunnel) for each tunnel that a listener can
+    /// have. The list holds the first registration of every listener, then the second of every
+    /// listener, and so on.
     registrations: Vec<Registration>,
     shortcuts: Vec<shortcuts::Shortcut>,
-    /// Whether the shortcuts need to be reviewed.
+    /// Whether a state change may require opening or closing a shortcut (a direct tunnel to an
+    /// entry node).
     shortcuts_changed: bool,
     /// The number of listeners that have not stopped.
     active: usize,
@@ -134,8 +137,8 @@ pub struct Agent {
     uplinks: usize,
     /// Connections whose state machines may have pending actions.
     dirty: VecDeque<ConnId>,
-    /// New calls on the tunnel that is being polled. Their already queued stream events may not
-    /// carry a tag yet.
+    /// The calls that were just opened on the tunnel being polled. Stream events that the tunnel
+    /// had already queued for them lack the call ID, so they are matched by stream ID here.
     untagged: Vec<(StreamId, CallId)>,
     agenda: Agenda<Alarm>,
     actions: VecDeque<Action<Letter>>,
@@ -147,8 +150,8 @@ enum Phase {
     /// The agent has not been polled yet.
     Fresh,
     Running,
-    /// The agent is shutting down gracefully. Calls in flight can continue until `until`, and `cut`
-    /// counts those that were aborted.
+    /// The agent is shutting down gracefully. Calls in flight can continue until the deadline
+    /// `until`, and `cut` counts the calls that were aborted.
     Draining {
         until: Instant,
         cut: usize,
@@ -300,8 +303,8 @@ impl Agent {
         }
     }
 
-    /// Reviews the shortcuts if needed, then returns the next connection that may have pending
-    /// actions.
+    /// Returns the next connection that may have pending actions. First opens or closes shortcuts
+    /// (direct tunnels to entry nodes) if their state has changed.
     fn next_dirty(&mut self) -> Option<ConnId> {
         while core::mem::take(&mut self.shortcuts_changed) {
             self.review_shortcuts();
@@ -309,8 +312,8 @@ impl Agent {
         self.dirty.pop_front()
     }
 
-    /// Reports changes in the read and write interest of `conn` to the driver, and schedules its
-    /// deadline.
+    /// Asks the driver to start writing to or resume reading from `conn` as needed, and schedules
+    /// the connection's next deadline.
     fn settle(&mut self, conn: ConnId) {
         let Some(held) = self.conns.get_mut(conn) else { return };
         held.tell(conn, &mut self.actions);
@@ -440,7 +443,8 @@ impl Host for Agent {
     #[inline]
     fn prefetch(&self, conn: ConnId, depth: usize) {
         self.conns.prefetch(conn, depth);
-        // At this depth the connection is already in the cache, so reading its call ID is cheap.
+        // A prefetch at a smaller depth has already loaded the connection into the CPU cache, so
+        // reading its call ID is cheap.
         if depth > 1
             && let Some(call) = self.conns.get(conn).and_then(Conn::call)
         {

@@ -29,11 +29,11 @@ pub(super) struct NameId(usize);
 /// An operation that is waiting for a DNS lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Waiter {
-    /// A registration that needs the server's addresses.
+    /// A registration that needs the server's addresses to open its tunnel.
     Registration(usize),
     /// A call that needs its service's addresses.
     Call(CallId),
-    /// Shortcuts that need the server's addresses.
+    /// Shortcuts (direct tunnels to entry nodes) that need the server's addresses.
     Shortcuts,
 }
 
@@ -42,9 +42,10 @@ pub(super) enum Waiter {
 pub(super) enum Lookup {
     /// The addresses are cached and available from [`Names::address`].
     Known,
-    /// A lookup is already in progress, and the waiter has been added to it.
+    /// A DNS lookup is already in progress, and the operation will be resumed when it completes.
     Waiting,
-    /// The waiter has been recorded. The caller must start a lookup with this ID and deadline.
+    /// The name is not cached. The caller must start a DNS lookup with this ID and deadline, and
+    /// the operation will be resumed when it completes.
     Ask(AskId, Instant),
 }
 
@@ -53,7 +54,8 @@ pub(super) enum Lookup {
 pub(super) struct Answer {
     /// The operations that waited for the lookup, in arrival order.
     pub(super) waiters: Vec<Waiter>,
-    /// Whether the addresses differ from the cached ones, or the error if there are no addresses.
+    /// On success, whether the resolved addresses differ from the cached ones. An error means that
+    /// no addresses are available.
     pub(super) result: Result<bool, Fault>,
 }
 
@@ -128,7 +130,7 @@ impl Names {
         Lookup::Ask(ask, give_up)
     }
 
-    /// Removes `waiter` from the lookup of `id`.
+    /// Removes `waiter` from the operations that are waiting for the DNS lookup of the name `id`.
     pub(super) fn leave(&mut self, id: NameId, waiter: Waiter) {
         self.name_mut(id).waiters.retain(|w| *w != waiter);
     }
@@ -154,7 +156,7 @@ impl Names {
         self.all.iter_mut().find(open).map(|name| name.conclude(now, result))
     }
 
-    /// Fails the lookup of `id` if it has timed out.
+    /// Fails the DNS lookup of the name `id` if the lookup has timed out.
     pub(super) fn tick(&mut self, now: Instant, id: NameId) -> Option<Answer> {
         let name = self.name_mut(id);
         let due = name.pending.is_some_and(|(_, give_up)| give_up <= now);
@@ -183,13 +185,13 @@ impl Names {
         self.name(id).addresses.first().map(SocketAddr::is_ipv4)
     }
 
-    /// Returns the host and port of `id`, as configured.
+    /// Returns the configured host and port of the cache entry `id`.
     pub(super) fn host_port(&self, id: NameId) -> (&str, u16) {
         let name = self.name(id);
         (&name.host, name.port)
     }
 
-    /// Returns the deadline of the lookup in progress for `id`.
+    /// Returns the deadline of the DNS lookup in progress for the name `id`.
     pub(super) fn give_up(&self, id: NameId) -> Option<Instant> {
         self.name(id).pending.map(|(_, give_up)| give_up)
     }

@@ -26,8 +26,9 @@ impl Persistence {
         self.survived = self.survived.max(idle);
     }
 
-    /// Records that the service closed a connection after `idle`. `lost` is set if a request was
-    /// lost as a result. An unexpired observation of a much earlier close takes precedence.
+    /// Records that the service closed a connection that had been idle for the duration `idle`.
+    /// `lost` is set if a request was lost as a result. The close is ignored if the service
+    /// recently closed a connection after a much shorter idle time.
     pub(super) fn ended(&mut self, now: Instant, idle: Duration, lost: bool) {
         let until =
             now + if lost && !self.reuses_connections { NO_KEEP_ALIVE_TTL } else { CLOSE_TTL };
@@ -47,10 +48,13 @@ impl Persistence {
     }
 }
 
-/// How long a busy service may take to close a connection that it meant to close right after a
-/// response.
+/// The time that a heavily loaded service without keep-alive may take to close a connection after
+/// its response.
 pub(super) const SLOW_CLOSE: Duration = Duration::from_millis(250);
-/// How long the close of an idle connection is remembered. `NO_KEEP_ALIVE_TTL` applies instead if
-/// the close lost a request and the service has never responded twice on one connection.
+/// How long the agent takes into account that the service closed an idle connection, when it
+/// decides whether reuse is safe.
 const CLOSE_TTL: Duration = Duration::from_mins(1);
+/// How long a service's close of an idle connection is taken into account if the service appears
+/// not to support keep-alive: the close lost a request, and no connection has ever had two
+/// responses.
 const NO_KEEP_ALIVE_TTL: Duration = Duration::from_hours(1);

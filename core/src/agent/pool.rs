@@ -35,15 +35,15 @@ pub(super) struct Pool {
 struct Idle {
     conn: ConnId,
     listener: usize,
-    /// The client connection to which connection-bound authentication has tied this connection, if
-    /// any.
+    /// The ID of the only client connection that may use this connection, if the client used
+    /// connection-bound authentication such as NTLM.
     client: Option<u64>,
     since: Instant,
 }
 
 impl Pool {
-    /// Takes the most recently used connection with the call's listener and client, if the call can
-    /// safely reuse it.
+    /// Removes and returns the most recently used idle connection that the call can safely reuse.
+    /// The connection must belong to the call's listener and be bound to the same client, if any.
     fn take(&mut self, now: Instant, call: &Call, seen: &mut Persistence) -> Option<ConnId> {
         let mut own =
             self.idle.iter().enumerate().filter(|(_, idle)| idle.listener == call.listener);
@@ -58,19 +58,20 @@ impl Pool {
         Some(conn)
     }
 
-    /// Returns the idle connection to evict for a waiting new connection, and when to evict it.
-    /// Prefers the oldest connection that is not bound to a client.
+    /// Returns the idle connection to close so that the service can accept a waiting new one, and
+    /// when to close it. Prefers the oldest connection that is not reserved for a client by
+    /// connection-bound authentication.
     fn eviction_candidate(&self, now: Instant) -> Option<(Idle, Instant)> {
         let due = self.backlog.due(now)?;
         let free = self.idle.iter().find(|idle| idle.client.is_none()).map(|idle| (*idle, due));
-        // Evict a client-bound connection later, because its client may be partway through
-        // authentication.
+        // Delay evicting a connection that is reserved for one client, because the client may be
+        // partway through connection-bound authentication.
         let late = |idle: &Idle| (*idle, (due + BOUND_EVICTION_DELAY).max(idle.since + SLOW_CLOSE));
         free.or_else(|| self.idle.front().map(late))
     }
 
     /// Removes a connection from the pool. Returns `true` if it was idle, in which case closing it
-    /// frees a service worker.
+    /// lets the service accept another connection.
     fn remove_idle(&mut self, now: Instant, conn: ConnId) -> bool {
         let Some(place) = self.idle.iter().position(|idle| idle.conn == conn) else { return false };
         self.idle.remove(place);
@@ -80,7 +81,8 @@ impl Pool {
 }
 
 impl Agent {
-    /// Tracks a new service connection, for which an idle connection may have to be evicted.
+    /// Starts tracking a new connection to a service. If the service does not respond on it in
+    /// time, an idle connection is evicted to unblock it.
     pub(super) fn track_new_connection(&mut self, service: NameId, conn: ConnId) {
         self.pools.entry(service).or_default().backlog.dialled(self.clock.now(), conn);
         self.evict_idle(service);
@@ -160,11 +162,11 @@ impl Agent {
         let Some(local) = self.conns.get_mut(conn).and_then(Conn::service_mut) else { return };
         let call = local.call.and_then(|id| self.calls.get_mut(id));
         let end = match call {
-            // Measure up to when the connection was reused, because a service may stop reading long
-            // before it closes.
+            // Count the idle time only up to when the request was sent, because a service may stop
+            // reading long before it closes the connection.
             Some(call) => local.reused.filter(|_| call.response == Response::None),
-            // Without an idle timer the connection was not pooled: the agent gave it up, or the
-            // service announced the close.
+            // Record the close only if the connection has an idle timer. Otherwise it was never
+            // pooled, because the agent chose not to reuse it or the service announced the close.
             None => local.due.and(Some(now)),
         };
         if let Some(end) = end.filter(|end| local.idle_since <= *end)
@@ -186,8 +188,8 @@ impl Agent {
         local.idle_since = now;
         let lasts = !local.keep.is_zero() && !local.expires;
         if local.client.is_some() {
-            // Keep a client-bound connection longer: authenticating again would cost the client two
-            // more requests.
+            // Keep a connection with connection-bound authentication longer, because authenticating
+            // again would cost the client two more requests.
             local.keep = self.limits.idle_timeout;
         }
         local.due = Some(now + local.keep);

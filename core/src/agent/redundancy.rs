@@ -36,11 +36,12 @@ impl Agent {
         }
     }
 
-    /// Restarts the waiting registrations of an online listener, because a node may have become
-    /// available for them.
+    /// Restarts an online listener's attempts to open more tunnels, without waiting for their
+    /// backoff, because another node may have become available.
     pub(super) fn restart_waiting(&mut self, listener: usize) {
         if self.tunnels(listener).any(Registration::is_online) {
-            // A registration that was rejected while another was connecting can try again too.
+            // Also retry a registration that a node rejected while another registration was still
+            // connecting.
             for at in self.with_stage(listener, |stage| *stage == Stage::Ended) {
                 self.deactivate(at);
             }
@@ -49,7 +50,8 @@ impl Agent {
         }
     }
 
-    /// Starts inactive registrations of an online listener until it has one per node.
+    /// Starts connecting more tunnels for an online listener, until it has one per node or reaches
+    /// its tunnel limit.
     fn add_tunnels(&mut self, listener: usize) {
         let missing = self.nodes_for(listener).saturating_sub(self.trying(listener));
         let inactive = self.with_stage(listener, |stage| *stage == Stage::Inactive);
@@ -58,8 +60,9 @@ impl Agent {
         }
     }
 
-    /// Returns `true` if this registration, which is not online, is unnecessary: its listener is
-    /// online and has more active registrations than there are nodes.
+    /// Returns `true` if an offline registration does not need to connect. That is the case if its
+    /// listener is online and more of the listener's tunnels are online or connecting than the
+    /// cluster has nodes.
     pub(super) fn is_surplus(&self, at: usize) -> bool {
         let Some(registration) = self.registrations.get(at) else { return false };
         let listener = registration.listener;
@@ -68,8 +71,9 @@ impl Agent {
             && self.trying(listener) > self.nodes_for(listener)
     }
 
-    /// Makes this registration the only one that retries for a listener with no online tunnel. It
-    /// inherits the lowest failure count, and so the shortest backoff, of the active registrations.
+    /// Makes this registration the only one that keeps reconnecting for a listener with no online
+    /// tunnel. It takes over the lowest failure count among the listener's active registrations,
+    /// and so the shortest backoff.
     pub(super) fn try_alone(&mut self, at: usize) {
         let tries = |other: &&Registration| !other.is_inactive();
         let fewest = self.others(at).filter(tries).map(|other| other.failures).min();
@@ -79,9 +83,9 @@ impl Agent {
         self.deactivate_waiting(listener);
     }
 
-    /// Handles a slow connection attempt that has `tried` this many addresses. If it is the
-    /// listener's only attempt, starts a parallel one at the next address (Happy Eyeballs, RFC
-    /// 8305).
+    /// Handles a slow connection attempt. If it is the listener's only attempt, starts a parallel
+    /// one at the next server address (Happy Eyeballs, RFC 8305). `tried` is the number of
+    /// addresses dialed so far.
     pub(super) fn race(&mut self, at: usize, tried: usize) {
         let Some(&Registration { listener, first, failures, races: false, .. }) =
             self.registrations.get(at)
@@ -155,6 +159,7 @@ impl Agent {
     }
 }
 
-/// The maximum backoff while another registration of the listener is online. It is long because a
-/// load balancer may always lead to the same node, and the agent is notified when a node joins.
+/// The maximum reconnect delay while another of the listener's tunnels is online. It is long
+/// because retries may be futile: a load balancer may always pick the same node. The agent is
+/// notified anyway when a node joins.
 pub(super) const REDUNDANT_BACKOFF_MAX: Duration = Duration::from_mins(2);

@@ -17,7 +17,8 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// The state of one of a listener's tunnels, across reconnections.
+/// A listener's slot for one tunnel. It holds the connection and backoff state, which persists
+/// across reconnections.
 #[derive(Debug)]
 pub(super) struct Registration {
     /// The index of the registration's listener.
@@ -25,20 +26,24 @@ pub(super) struct Registration {
     /// The number of nodes available to connect to, as reported by the connected node.
     pub(super) nodes: usize,
     pub(super) stage: Stage,
-    /// Whether this is an extra tunnel, which can go to a node to which the listener already has a
-    /// busy tunnel.
+    /// Whether this is an extra tunnel: a second tunnel to the same node, opened because large
+    /// bodies keep the first one busy.
     pub(super) extra: bool,
-    /// The earliest time at which another extra tunnel can be attempted.
+    /// The earliest time at which the agent may try again to open an extra tunnel (a second tunnel
+    /// to the same node).
     pub(super) no_extra_before: Instant,
-    /// Whether this attempt is racing a slow one. It is never raced itself, or the attempts would
-    /// alternate forever without backoff.
+    /// Whether this connection attempt was started in parallel with a slow one (Happy Eyeballs).
+    /// Such an attempt never starts a parallel one itself, or the two would alternate forever
+    /// without backoff.
     pub(super) races: bool,
     /// Previous tunnels that the node or the agent is draining. Their calls in flight can still
     /// finish.
     pub(super) old: Vec<ConnId>,
-    /// The number of failed attempts since a tunnel last stayed up for `backoff_reset`.
+    /// The number of consecutive failures, which determines the backoff. It is reset once a tunnel
+    /// has stayed up for `backoff_reset`.
     pub(super) failures: u32,
-    /// The generation of the token that was rejected, if that is why the last attempt failed.
+    /// If the last attempt failed because the server rejected the token, that token's generation (a
+    /// counter that increases each time the token is replaced).
     pub(super) refused: Option<usize>,
     /// The index of the server address at which the next attempt starts.
     pub(super) first: usize,
@@ -51,17 +56,18 @@ pub(super) struct Registration {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
-    /// Inactive: other registrations are online or connecting, and there is no node for another
-    /// tunnel.
+    /// No tunnel is needed: the listener's other tunnels are online or connecting, and no further
+    /// node is available.
     Inactive,
     /// Backing off until the next attempt.
     Waiting(Instant),
     /// Waiting for the DNS lookup of the server.
     Resolving,
-    /// Waiting in the dial queue.
+    /// Waiting in the queue that limits concurrent connection attempts.
     Queued,
-    /// Connecting, from the dial to the first ping round trip. `tried` addresses have already
-    /// failed in this attempt, and `retry_after` is the longest retry delay that they requested.
+    /// Connecting, from the dial to the first ping round trip. `tried` is the number of server
+    /// addresses that have failed in this attempt, and `retry_after` is the longest `Retry-After`
+    /// delay that any of them sent.
     Trying { conn: ConnId, tried: usize, counts: Counts, retry_after: Duration },
     /// The tunnel has completed a ping round trip.
     Online { conn: ConnId, since: Instant },
@@ -98,7 +104,8 @@ impl Registration {
         }
     }
 
-    /// Records the server address that is being dialed, and resets the cluster size.
+    /// Records the server address that is being dialed, and discards the cluster size that the
+    /// previous node reported.
     pub(super) const fn dials(&mut self, to: SocketAddr) {
         self.dialed = Some(to);
         self.nodes = 1;
@@ -138,7 +145,8 @@ impl Registration {
         }
     }
 
-    /// Returns the longest retry delay requested by the addresses tried in the current attempt.
+    /// Returns the longest `Retry-After` delay that a server address has sent during the current
+    /// attempt.
     fn retry_after(&self) -> Duration {
         if let Stage::Trying { retry_after, .. } = self.stage {
             retry_after
@@ -166,8 +174,9 @@ impl Registration {
 }
 
 impl Agent {
-    /// Handles a registration's timer: starts an attempt after backoff, races a slow attempt, or
-    /// reviews an extra tunnel.
+    /// Handles a registration's timer. Depending on the stage, this starts a connection attempt
+    /// after backoff, starts a parallel attempt next to a slow one, or checks whether an extra
+    /// tunnel is still needed.
     pub(super) fn wake_registration(&mut self, at: usize) {
         let now = self.clock.now();
         let Some(registration) = self.registrations.get(at) else { return };
@@ -251,8 +260,8 @@ impl Agent {
         news
     }
 
-    /// Handles a node's request to move off the tunnel `conn`. The registration reconnects while
-    /// the old tunnel keeps serving calls.
+    /// Handles a node's request that the agent reconnect elsewhere. The old tunnel `conn` keeps
+    /// serving calls while the agent connects.
     pub(super) fn peer_drains(&mut self, at: usize, conn: ConnId, node: String) {
         let now = self.clock.now();
         self.names.invalidate(self.server);
@@ -307,15 +316,16 @@ impl Agent {
             && !self.tunnels(listener).any(Registration::serves)
             && let Some(retry) = self.tunnels(listener).filter_map(|one| one.retry(now)).min()
         {
-            // Other addresses have been dialed since this tunnel opened, so report the server's
-            // name instead.
+            // The agent has dialed other addresses since the closed tunnel was opened, so the last
+            // dialed address would be misleading. Report the server's name instead.
             self.registrations.get_mut(at).into_iter().for_each(|one| one.dialed = None);
             self.offline(at, why, retry);
         }
     }
 
-    /// Handles a rejection that retrying cannot fix. The rejection is permanent unless the listener
-    /// is online through another node, which suggests that the rejecting node is wrong.
+    /// Handles a handshake rejection that is normally permanent, and stops the registration. If the
+    /// listener is online through another node, the rejecting node is probably at fault, so the
+    /// agent retries instead.
     pub(super) fn rejected(&mut self, at: usize, conn: ConnId, status: u16, code: String) {
         let Some(registration) = self.registrations.get(at) else { return };
         if registration.conn() != Some(conn) {
@@ -334,7 +344,7 @@ impl Agent {
         self.actions.push_back(Action::Note(Note::Rejected { endpoint, service, status, code }));
     }
 
-    /// Activates an inactive registration after a random delay.
+    /// Schedules an inactive registration to start connecting after a random delay.
     pub(super) fn begin(&mut self, at: usize) {
         self.registrations.get_mut(at).into_iter().for_each(|one| {
             (one.failures, one.extra) = (0, false);
@@ -343,7 +353,7 @@ impl Agent {
         self.wait(at, wait);
     }
 
-    /// Deactivates a registration until it is needed.
+    /// Makes a registration stop connecting until the listener needs another tunnel.
     pub(super) fn deactivate(&mut self, at: usize) {
         self.stage(at, Stage::Inactive);
     }
@@ -361,7 +371,8 @@ impl Agent {
         }
     }
 
-    /// Sets a registration's stage, and starts queued attempts if that frees a dial slot.
+    /// Sets a registration's stage. If its connection attempt no longer counts toward the limit on
+    /// concurrent attempts, starts the next queued attempt.
     pub(super) fn stage(&mut self, at: usize, stage: Stage) {
         let Some(registration) = self.registrations.get_mut(at) else { return };
         let counted = registration.is_counted();
@@ -404,8 +415,8 @@ impl Agent {
         }
         let Some(registration) = self.registrations.get_mut(at) else { return };
         if registration.is_online() && served == Served::ByOther {
-            // This tunnel was online, so a node exists for it and earlier failures should not delay
-            // it much.
+            // This tunnel was just online, so the cluster has a node for it. Cap the failure count
+            // to keep the reconnect delay short.
             registration.failures = registration.failures.min(3);
         }
         let retry = if registration.refused.is_some_and(|token| token != self.token_generation) {
@@ -417,7 +428,8 @@ impl Agent {
         let retry = retry.max(self.dials.refused_for(now));
         let node = core::mem::take(&mut registration.node);
         match served {
-            // Reaching a node that already has a tunnel is not an error, so report nothing.
+            // Reaching a node to which the listener already has a tunnel is not an error, so report
+            // nothing.
             _ if failure.wrong_node => {}
             Served::ByOther => {
                 let (endpoint, service) = self.display_names(at);
@@ -431,8 +443,8 @@ impl Agent {
         self.wait(at, retry);
     }
 
-    /// Returns how a registration's listener is served, not counting the registration's current
-    /// connection.
+    /// Returns whether the listener has an online tunnel, only a draining one, or none, ignoring
+    /// this registration's current connection.
     fn served_by_others(&self, at: usize) -> Served {
         let own = self.registrations.get(at).is_some_and(|one| !one.old.is_empty());
         if self.others(at).any(Registration::is_online) {
@@ -485,6 +497,6 @@ impl Registration {
     }
 }
 
-/// The maximum number of draining tunnels per registration. If the server requests moves faster
-/// than tunnels drain, the oldest is closed.
+/// The maximum number of draining tunnels per registration. If nodes keep asking the agent to
+/// reconnect faster than its old tunnels drain, the oldest is closed.
 const DRAINING_MAX: usize = 4;

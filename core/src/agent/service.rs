@@ -35,20 +35,22 @@ pub(super) struct ServiceConnection {
     pub(super) http: Option<client::Machine>,
     /// The deadline of the connect timeout or the idle timeout.
     pub(super) due: Option<Instant>,
-    /// When the current call was assigned, if the connection has carried an earlier call.
+    /// When the connection was taken from the pool for the current call, or `None` if this is its
+    /// first call.
     pub(super) reused: Option<Instant>,
     /// Whether connection-bound authentication was used, after which the service may attribute
     /// every request on the connection to that client.
     pub(super) auth_bound: bool,
-    /// The client connection to which this connection is exclusively bound.
+    /// The ID of the only client connection that may use this connection, after connection-bound
+    /// authentication such as NTLM.
     pub(super) client: Option<u64>,
     /// Whether the encryption keys are near their usage limit, so that the connection must not be
     /// reused.
     pub(super) expires: bool,
     /// When the connection last became idle.
     pub(super) idle_since: Instant,
-    /// The idle timeout. After a request with a body it is zero, which prevents reuse, until the
-    /// response shows that the service read the body.
+    /// How long the connection may stay idle in the pool. Sending a request with a body sets this
+    /// to zero, which prevents reuse, until the response shows that the service read the body.
     pub(super) keep: Duration,
 }
 
@@ -114,7 +116,8 @@ impl Agent {
 
     /// Handles an I/O error on an HTTP/1 service connection.
     pub(super) fn local_lost(&mut self, conn: ConnId, fault: Fault) {
-        // Trust a reset only on plain TCP. With TLS it is unauthenticated and could be forged.
+        // Treat a TCP reset as coming from the service only on a plaintext connection. TLS does not
+        // authenticate resets, so an attacker could forge one.
         let is_reset = fault == Fault::Reset && self.conns.get(conn).is_some_and(Conn::is_plain);
         let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
         if let Some(http) = local.and_then(|local| local.http.as_mut()) {
@@ -270,8 +273,8 @@ impl Agent {
                 *keep = keep_alive(&head.fields, &self.limits);
             }
             if call.kind == RequestKind::Upgrade {
-                // The upgrade was declined. The request is complete unless part of its body is
-                // still outstanding.
+                // The service declined the upgrade, so no raw data follows. The request is complete
+                // once its whole body has been sent.
                 call.request_complete |= call.body.1 == 0;
                 call.kind = RequestKind::NonIdempotent;
             }
@@ -306,8 +309,8 @@ impl Agent {
     }
 
     /// Sends response headers or trailers to the server, and reports an error if they exceed the
-    /// node's size limit. The check is made here because the call may be removed before its reset
-    /// is polled.
+    /// node's size limit. The tunnel also resets the call in that case, but the call may be removed
+    /// before that reset is polled, so the error is reported here.
     pub(super) fn send_headers(&mut self, id: CallId, word: Word) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (conn, stream) = (call.tunnel, call.stream);
@@ -384,8 +387,8 @@ impl Agent {
             call.retries += 1;
             self.connect(id);
         } else if call.response < Response::Begun && reason == Reason::WriteTimeout {
-            // Send `UpstreamTimeout`, because the node would attribute `WriteTimeout` to the
-            // tunnel.
+            // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a
+            // failure of the tunnel rather than of the service.
             self.send_to_server(
                 id,
                 Word::Reset(Reset { reason: Reason::UpstreamTimeout, started }),
@@ -405,7 +408,8 @@ impl Agent {
     }
 }
 
-/// Returns the reset that stops the rest of a request after the service has responded in full.
+/// Returns the reset that asks the server to stop sending the request body, because the service has
+/// already responded in full.
 pub(super) fn stop_sending() -> Word {
     Word::Reset(Reset { reason: Reason::Closed, started: true })
 }

@@ -50,8 +50,8 @@ impl Agent {
         }
     }
 
-    /// Dials the next address of a call's service. `tried` addresses have already failed, the last
-    /// with `fault`.
+    /// Dials the next address of a call's service. `tried` is the number of addresses that have
+    /// already failed, and `fault` is the last error.
     fn dial_service(&mut self, id: CallId, tried: usize, cached: bool, fault: Fault) {
         let Some(service) = self.service_of(id) else { return };
         let Some(to) = self.names.address(service, 0, tried) else {

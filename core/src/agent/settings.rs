@@ -131,8 +131,8 @@ pub struct Proxy {
     pub host: String,
     /// The proxy's port.
     pub port: u16,
-    /// The transport that connects through the proxy and then applies [`Settings::wire`] to the
-    /// server.
+    /// The transport for tunnels through the proxy. It connects through the proxy, and then uses
+    /// the transport [`Settings::wire`] with the server.
     pub wire: Wire,
 }
 
@@ -166,11 +166,13 @@ impl Service {
 /// The HTTP version that an agent uses with a service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Protocol {
-    /// HTTP/2 over this transport for gRPC requests, which require it, and HTTP/1 for all others.
+    /// Use HTTP/2, over the given transport, for gRPC requests, which require it. Use HTTP/1 for
+    /// all other requests.
     Auto(Wire),
     /// HTTP/1 for all requests.
     Http1,
-    /// HTTP/2 over this transport, except for upgrades and connection-bound authentication.
+    /// Use HTTP/2, over the given transport, for all requests except upgrades and those with
+    /// connection-bound authentication.
     Http2(Wire),
 }
 

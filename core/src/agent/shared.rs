@@ -31,7 +31,7 @@ use alloc::vec::Vec;
 pub(super) struct Sharing {
     /// The established connections.
     conns: Vec<ConnId>,
-    /// The call on whose behalf a new connection is being dialed.
+    /// The waiting call for which a new HTTP/2 connection is being dialed, if any.
     dialer: Option<CallId>,
     /// Calls that are waiting for a connection with an available stream.
     waiting: VecDeque<CallId>,
@@ -46,8 +46,8 @@ impl Sharing {
     }
 }
 
-/// After this many consecutive connections close unused, all waiting calls fail as
-/// `ServiceUnreachable`.
+/// The number of consecutive HTTP/2 connections that may close without carrying a call. At this
+/// count, all waiting calls fail with `ServiceUnreachable`.
 const UNUSED_CLOSES_MAX: u8 = 2;
 /// The maximum number of retries of a request that the service refused unprocessed. Some services
 /// accept only a few requests per connection.
@@ -126,8 +126,9 @@ impl Agent {
                 })
             };
             let silent = open().any(|(_, http)| http.is_silent());
-            // While the service is unresponsive, wait for its preface on a new connection: the
-            // kernel accepts connections even if the service is too busy to read them.
+            // If the service has stopped responding, use a new connection only after its HTTP/2
+            // preface arrives. The kernel accepts connections even if the service is too busy to
+            // read them.
             let greets = |http: &Machine| silent && !http.is_silent() && !http.is_greeted();
             let room = open().find_map(|(conn, http)| {
                 let stream = http.next_stream()?;
@@ -145,8 +146,8 @@ impl Agent {
                 if sharing.unused_closes < UNUSED_CLOSES_MAX {
                     self.resolve_service(id);
                 } else {
-                    // Something, such as a port forwarder, accepts connections for a service that
-                    // is down.
+                    // Connections keep closing unused, so the service is probably down behind
+                    // something that still accepts them, such as a port forwarder.
                     sharing.unused_closes = 0;
                     self.unreachable_service(id, Fault::Reset);
                 }
@@ -156,8 +157,8 @@ impl Agent {
         }
     }
 
-    /// Handles a call that no longer needs a connection. If one was being dialed on its behalf, the
-    /// next waiting call takes over.
+    /// Handles a call that no longer needs an HTTP/2 connection. If a connection was being dialed
+    /// for that call, the next waiting call takes over the dial.
     pub(super) fn stop_dialing(&mut self, at: usize, id: CallId) {
         if let Some(listener) = self.listeners.get_mut(at)
             && listener.sharing.dialer == Some(id)
@@ -167,13 +168,14 @@ impl Agent {
         }
     }
 
-    /// Handles a failure to connect on behalf of a call. Returns the calls to fail: that call and
-    /// all waiting calls, except those that now fit on an existing connection.
+    /// Handles a failed attempt to open an HTTP/2 connection. Returns the calls that must fail: the
+    /// call that dialed, and all waiting calls for which no existing connection has a free stream.
     pub(super) fn on_shared_dial_failed(&mut self, at: usize, id: CallId) -> VecDeque<CallId> {
         if let Some(listener) = self.listeners.get_mut(at) {
             listener.sharing.waiting.push_front(id);
         }
-        // This does not start another dial, because `dialer` is still set.
+        // Assign waiting calls to existing connections. This cannot start another dial, because
+        // `dialer` still marks one as in progress.
         self.serve_waiting(at);
         let Some(listener) = self.listeners.get_mut(at) else { return VecDeque::new() };
         listener.sharing.dialer = None;
@@ -197,7 +199,8 @@ impl Agent {
                 listener.sharing.waiting.push_front(id);
             }
         }
-        // The connection is now shared, so the call that dialed it waits like any other.
+        // Any call can use the new connection, so the call that dialed it now waits for a stream
+        // like the others.
         if let Some(call) = dialer.and_then(|id| self.calls.get_mut(id)) {
             call.path = Path::Resolving { stale: None };
         }
@@ -289,8 +292,8 @@ impl Agent {
                 client::Action::Finish => self.actions.push_back(Action::Finish(conn)),
                 client::Action::Closed(reason) => {
                     let at = shared.listener;
-                    // A timeout before the service's preface does not count as a failure: the
-                    // service may just be busy.
+                    // Do not count a timeout as a connection that closed unused: the service may
+                    // just be slow to send its HTTP/2 preface.
                     let is_late = matches!(reason, Reason::UpstreamTimeout | Reason::IdleTimeout);
                     let is_unused = !shared.used && !is_late;
                     self.remove(conn);
@@ -316,9 +319,9 @@ impl Agent {
         }
     }
 
-    /// Starts the idle timeout of an unused connection, and assigns waiting calls to available
-    /// streams. Keeping the connection is safe, because a service that closes it reports
-    /// unprocessed requests in `GOAWAY`.
+    /// Starts the idle timeout of an HTTP/2 connection without calls, and assigns waiting calls to
+    /// available streams. Reusing an idle HTTP/2 connection is safe: if the service closes it,
+    /// `GOAWAY` identifies the requests that can be retried.
     fn settle_shared(&mut self, conn: ConnId) {
         let now = self.clock.now();
         let Some(shared) = self.conns.get_mut(conn).and_then(Conn::shared_mut) else { return };

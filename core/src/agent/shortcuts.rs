@@ -1,5 +1,5 @@
-//! Shortcuts: additional tunnels to the entry nodes that forward many calls to one of the agent's
-//! tunnels (`spec/shortcuts.md`).
+//! Shortcuts: direct tunnels from the agent to an entry node that would otherwise forward many
+//! calls through the owning node (`spec/shortcuts.md`).
 //!
 //! Shortcuts are tracked separately from registrations, so their state never affects whether a
 //! listener is online.
@@ -16,32 +16,34 @@ use crate::tunnel::shortcut::ShortcutField;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// A shortcut that a node has offered.
+/// The state of a shortcut (a direct tunnel to an entry node) that the owning node has offered.
 #[derive(Debug)]
 pub(super) struct Shortcut {
-    /// The tunnel that the shortcut substitutes for. `registration` owns that tunnel.
+    /// The regular tunnel on which the shortcut was offered. The shortcut carries calls that would
+    /// otherwise use this tunnel.
     tunnel: ConnId,
     registration: usize,
     field: ShortcutField,
-    /// The number of connection attempts made for the shortcut.
+    /// The number of connection attempts made for this shortcut to an entry node.
     dials: usize,
     stage: Stage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// Waiting for a DNS lookup of the server, because the tunnel's addresses may be days old.
+    /// Waiting for a DNS lookup of the server, because the cached addresses may be days old.
     Resolving,
     /// Waiting to dial, because only one shortcut connects at a time.
     Queued,
     /// Connecting, from the dial to the handshake response.
     Trying(ConnId),
-    /// Open until at least `until`. The shortcut is kept longer if by then it has carried
-    /// `CALLS_MIN` calls beyond the count `calls`.
+    /// The shortcut is open. At the time `until`, it is closed if it is idle and has carried fewer
+    /// than `CALLS_MIN` calls in the current period. `calls` is its total call count at the start
+    /// of that period.
     Open { conn: ConnId, until: Instant, calls: u64 },
     /// Draining: calls in flight can still finish.
     Leaving(ConnId),
-    /// Failed, and not retried before this time.
+    /// The shortcut failed, and is not retried before this time.
     Failed(Instant),
 }
 
@@ -56,8 +58,9 @@ impl Shortcut {
 }
 
 impl Agent {
-    /// Handles a shortcut offer on `tunnel`. If `wanted` is set, opens a shortcut to the entry node
-    /// `first`. Otherwise drains the existing shortcut, but only if it is spliced.
+    /// Handles a node's request to open or close a shortcut (a direct tunnel) to the entry node
+    /// `first`. If `wanted` is set, opens the shortcut. Otherwise drains the existing one, but only
+    /// if the owning node relays its bytes (a splice).
     pub(super) fn shortcut_offered(&mut self, tunnel: ConnId, first: Boot, wanted: bool) {
         let Some(uplink) = self.uplink_mut(tunnel) else { return };
         let (registration, Some(holder)) = (uplink.registration, uplink.boot) else { return };
@@ -67,8 +70,8 @@ impl Agent {
         });
         let may_have_more = self.registrations.len() > self.listeners.len();
         if let Some(Shortcut { stage: Stage::Open { conn, until, .. }, .. }) = known {
-            // Extend the shortcut's lifetime. It may be receiving no calls only because the owning
-            // node's other tunnels have no shortcuts yet.
+            // Extend the shortcut's lifetime even if it is idle. It may start receiving calls once
+            // the owning node's other tunnels have shortcuts too.
             *until = self.clock.now() + MIN_LIFETIME;
             let conn = *conn;
             if !wanted && self.uplink_mut(conn).is_some_and(|its| its.boot == Some(holder)) {
@@ -94,7 +97,8 @@ impl Agent {
         self.shortcuts_changed = true;
     }
 
-    /// Returns the shortcut header to send on `conn`, or `None` if `conn` is not a shortcut.
+    /// Returns the `x-pico-shortcut` handshake header to send on `conn`, or `None` if `conn` is a
+    /// regular tunnel.
     pub(super) fn shortcut_field(&self, conn: ConnId) -> Option<ShortcutField> {
         self.shortcuts.iter().find(|one| one.conn() == Some(conn)).map(|one| one.field)
     }
@@ -109,8 +113,8 @@ impl Agent {
     /// shortcut.
     pub(super) fn shortcut_ended(&mut self, conn: ConnId, failure: Failure) -> bool {
         let now = self.clock.now();
-        // Retry after a wrong node or a connection error: the next attempt may reach another
-        // address or node.
+        // Retry if the attempt reached a node that did not grant the shortcut, or could not
+        // connect. The next attempt may reach another address or node.
         let unreached = matches!(failure.why, Why::Fault(_)) && self.proxy.is_none();
         let known = self.move_shortcut(conn, |stage| match stage {
             Stage::Trying(_) if failure.wrong_node || unreached => Stage::Queued,
@@ -182,9 +186,9 @@ impl Agent {
         }
     }
 
-    /// Dials the server's next address for a shortcut. The agent cannot choose which node it
-    /// reaches, so it makes several attempts to reach the entry node directly before it accepts a
-    /// splice.
+    /// Dials the server's next address for a shortcut (a direct tunnel to an entry node). The agent
+    /// cannot choose which node it reaches, so it makes several attempts. After that, it also lets
+    /// the owning node relay the connection to the entry node (a splice).
     fn dial_shortcut(&mut self, shortcut: &mut Shortcut) -> Option<ConnId> {
         let nodes = self.registrations.get(shortcut.registration)?.nodes;
         let direct = 2 * nodes.clamp(2, super::TUNNELS_MAX);
@@ -197,8 +201,8 @@ impl Agent {
         Some(self.dial_uplink(shortcut.registration, to))
     }
 
-    /// Applies `next` to the stage of the shortcut on `conn`. Returns `false` if `conn` is not a
-    /// shortcut.
+    /// Changes the stage of the shortcut that uses `conn` to the one that `next` returns. Returns
+    /// `false` if `conn` is not a shortcut.
     fn move_shortcut(&mut self, conn: ConnId, next: impl FnOnce(Stage) -> Stage) -> bool {
         let found = self.shortcuts.iter_mut().find(|one| one.conn() == Some(conn));
         self.shortcuts_changed |= found.is_some();
@@ -206,9 +210,12 @@ impl Agent {
     }
 }
 
-/// The minimum lifetime of a shortcut, and the delay before a failed shortcut can be tried again.
+/// How long a shortcut (a direct tunnel to an entry node) stays open at least. This is also the
+/// delay before a failed shortcut can be tried again.
 const MIN_LIFETIME: Duration = Duration::from_mins(1);
-/// The number of calls that a shortcut must carry per `MIN_LIFETIME` period to stay open.
+/// The number of calls that a shortcut (a direct tunnel to an entry node) must carry per
+/// `MIN_LIFETIME` period to stay open.
 const CALLS_MIN: u64 = 100;
-/// The maximum number of shortcuts, in any stage.
+/// The maximum number of shortcuts (direct tunnels to entry nodes) that an agent tracks, including
+/// connecting and failed ones.
 const SHORTCUTS_MAX: usize = 32;

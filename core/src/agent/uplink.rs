@@ -24,7 +24,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-/// A connection to the server on behalf of one registration.
+/// A connection to the server that is, or will become, one of a listener's tunnels.
 #[derive(Debug)]
 pub(super) struct Uplink {
     /// The index of the registration that owns the connection.
@@ -37,12 +37,13 @@ pub(super) struct Uplink {
     pub(super) boot: Option<Boot>,
     /// The time until which the tunnel counts as busy with large bodies, or `None` if it never was.
     pub(super) busy: Option<Instant>,
-    /// The generation of the token that was presented in the handshake.
+    /// Identifies the token that was presented in the handshake, by how many times the token had
+    /// been replaced.
     token: usize,
     /// The name of the connected node.
     node: String,
-    /// Whether the agent's drain has completed, so that the tunnel closes once its last frames are
-    /// queued.
+    /// Whether the tunnel has finished draining at the agent's request. It is then closed once its
+    /// last frames are queued.
     drained: bool,
 }
 
@@ -74,22 +75,23 @@ impl Uplink {
     }
 }
 
-/// An action from an uplink's handshake or tunnel state machine.
+/// An action from the handshake or tunnel state machine of a connection to the server.
 enum Step {
     Handshake(HandshakeEvent),
     Tunnel(tunnel::Action<CallId>),
 }
 
 impl Agent {
-    /// Dials the next server address for a registration that has already tried `tried` addresses in
-    /// this attempt. Returns `None` if no address is left.
+    /// Dials the next server address for a registration. `tried` is the number of addresses already
+    /// tried in this attempt. Returns `None` if no address is left.
     pub(super) fn dial_server(&mut self, at: usize, first: usize, tried: usize) -> Option<ConnId> {
         let to = self.names.address(self.server, first, tried)?;
         self.registrations.get_mut(at).into_iter().for_each(|one| one.dials(to));
         Some(self.dial_uplink(at, to))
     }
 
-    /// Dials the server address `to` for a registration, or for a shortcut of its tunnel.
+    /// Dials the server address `to`, for either a regular tunnel or a shortcut (a direct tunnel to
+    /// an entry node).
     pub(super) fn dial_uplink(&mut self, at: usize, to: SocketAddr) -> ConnId {
         let due = self.clock.now() + self.limits.dial_timeout;
         let conn = self.ids.issue();
@@ -171,7 +173,8 @@ impl Agent {
         }
     }
 
-    /// Handles the expiry of an uplink's `due` deadline.
+    /// Handles the deadline of a connection to the server: fails a connection attempt that timed
+    /// out, or starts draining a tunnel that has been replaced.
     pub(super) fn uplink_expired(&mut self, conn: ConnId) {
         let Some(uplink) = self.conns.get_mut(conn).and_then(Conn::uplink_mut) else { return };
         uplink.due = None;
@@ -222,7 +225,8 @@ impl Agent {
         if shortcut.is_some() {
             self.shortcut_opened(conn);
         } else if boot.is_some() && !taken {
-            // An extra tunnel that reached a new node becomes a regular tunnel.
+            // If a second tunnel meant for the same node reached a new node instead, keep it as a
+            // regular tunnel.
             self.registrations.get_mut(at).into_iter().for_each(|one| one.extra = false);
         }
         self.open(conn);
@@ -238,8 +242,9 @@ impl Agent {
         uplink.stage = Stage::Open(Box::new(tunnel));
     }
 
-    /// Closes a connection whose handshake did not complete, and fails the attempt. A partially
-    /// received rejection takes precedence over `why`, because it is more informative.
+    /// Closes a connection whose handshake did not complete, and fails the attempt. If part of an
+    /// HTTP error response has arrived, that response is reported instead of the error `why`,
+    /// because it is more informative.
     fn fail_handshake(&mut self, conn: ConnId, why: Why) {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let at = uplink.registration;
@@ -262,8 +267,8 @@ impl Agent {
             return;
         }
         let code = refusal.code();
-        // Only a node's rejection is permanent. Any other comes from a proxy in front of it and may
-        // be transient.
+        // A rejection is permanent only if it comes from a Pico node. One from a proxy in front of
+        // the node may be transient.
         let lasts = Refusal::lasts(status) && is_from_node(&code, &refusal.body);
         // If the agent has been online before, `bad_request` is not permanent: this one node may
         // have switched to TLS.
@@ -302,8 +307,9 @@ impl Agent {
                     self.handle_stream_event(call, word);
                 }
             }
-            // On a shortcut these events only confirm that it is up. Their contents are taken from
-            // the registration's own tunnel.
+            // On a shortcut (a direct tunnel to an entry node), a pong, cluster size or URL list
+            // only confirms that the connection works. The agent takes those values from its
+            // regular tunnel.
             rpc::Action::RoundTrip(_) | rpc::Action::Nodes(_) | rpc::Action::Urls(_)
                 if self.shortcut_field(conn).is_some() =>
             {
@@ -392,7 +398,8 @@ impl Agent {
         let node = self.uplink_mut(conn).map(|uplink| uplink.node.clone()).unwrap_or_default();
         let other_online = self.others(at).any(Registration::is_online);
         if self.registrations.get(at).is_some_and(|one| one.extra) && other_online {
-            // An extra tunnel is not reported: the listener is already online at this node.
+            // Do not report an extra tunnel to the user, because the listener already has a tunnel
+            // to this node.
             return self.review_extra(at);
         }
         let (endpoint, service) = self.display_names(at);
@@ -436,7 +443,7 @@ impl Agent {
         }
     }
 
-    /// Sets the agent's deadline for the uplink `conn`, replacing any previous one.
+    /// Sets the deadline of a connection to the server, replacing any previous one.
     fn set_due(&mut self, conn: ConnId, due: Option<Instant>) {
         if let Some(uplink) = self.uplink_mut(conn) {
             uplink.due = due;

@@ -33,9 +33,9 @@ pub enum Revoked {
     Token,
     /// Tokens with the given subject (`sub`).
     Subject,
-    /// The access that tokens grant to the given endpoint.
+    /// The revocation removes the given endpoint from what tokens grant access to.
     Endpoint,
-    /// The open tunnels of the given endpoint.
+    /// The revocation closes the open tunnels of the given endpoint.
     Tunnels,
 }
 
@@ -84,7 +84,7 @@ impl Revocation {
 }
 
 impl Revoked {
-    /// All variants.
+    /// All kinds of revocation.
     pub const ALL: [Self; 4] = [Self::Token, Self::Subject, Self::Endpoint, Self::Tunnels];
 
     const fn letter(self) -> u8 {
@@ -141,12 +141,15 @@ impl RevokedName {
     }
 }
 
-/// The prefix that distinguishes revocations from endpoints in a gossip directory.
+/// The prefix that marks an entry in a node's gossiped endpoint list as a revocation rather than an
+/// endpoint.
 const PREFIX: &str = "~.";
-/// The maximum length of an encoded name, such that the whole entry fits in an endpoint ID.
+/// The maximum length of an encoded name. Revocations are gossiped as endpoint IDs, so the whole
+/// entry must fit in an ID's 128 bytes.
 const BYTES_MAX: usize = 128 - (PREFIX.len() + 2 + 9 + 9);
-/// The parameters of the 64-bit FNV-1a hash.
+/// The offset basis of the 64-bit FNV-1a hash.
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+/// The prime of the 64-bit FNV-1a hash.
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
 #[cfg(test)]

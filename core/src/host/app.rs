@@ -153,7 +153,8 @@ pub trait App: Sized {
     /// Handles an expired timer.
     fn fire(&mut self, _key: Self::Key) {}
 
-    /// Called at the end of each step, after all connections have been processed.
+    /// Called after each input or tick has been fully handled, including the actions that it
+    /// caused.
     fn settle(&mut self) {}
 
     /// Returns the read capacity of `conn`. Override this method if the capacity depends on more
@@ -163,7 +164,10 @@ pub trait App: Sized {
     }
 
     /// Polls a connection's state machine and handles all its actions. Call this after giving the
-    /// machine an input, except from [`act`](Self::act) for the same connection.
+    /// machine an input.
+    ///
+    /// Do not call it from [`act`](Self::act) for the connection whose action is being handled,
+    /// because that connection is already being polled.
     fn run(&mut self, conn: ConnId) {
         while let Some(held) = self.io_mut().conns.get_mut(conn)
             && let Some(action) = held.machine.poll()
@@ -180,8 +184,8 @@ pub trait App: Sized {
         self.tell(conn);
     }
 
-    /// Reports changes in an open connection's read and write interest to the driver, and schedules
-    /// its next deadline.
+    /// Asks the driver to start writing to or resume reading from an open connection as needed, and
+    /// schedules the connection's next deadline.
     fn tell(&mut self, conn: ConnId) {
         let room = self.room_for(conn);
         let Io { conns, agenda, actions, .. } = self.io_mut();
@@ -239,7 +243,8 @@ pub struct Held<A: App> {
     pub fault: Option<Fault>,
     finished: bool,
     dialed: bool,
-    /// The interest last reported to the driver, or `None` until the connection is open.
+    /// Tracks whether the driver has been asked to read and write. `None` until the connection is
+    /// open.
     interest: Option<Interest>,
 }
 

@@ -110,7 +110,8 @@ fn fields_of(block: &[u8], mut cursor: Cursor<'_>, fields_max: usize) -> Result<
             if known == KnownName::default() {
                 valid(name, head::valid_name)?;
             } else if known.code().is_some() {
-                // This literal name has a static code, so re-encode the block when forwarding it.
+                // The peer spelled out a header name that is in the static table. Do not reuse the
+                // received encoding when these headers are forwarded.
                 start = None;
             }
             (known, Span::within(block, name))

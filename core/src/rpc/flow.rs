@@ -9,10 +9,10 @@ use crate::varint;
 use core::time::Duration;
 
 impl<T: Copy> Machine<T> {
-    /// Grows the response window in advance after a request without a body is sent on a
+    /// Enlarges a stream's receive window as soon as a request without a body is sent on a
     /// high-latency link, so that the response does not stall waiting for credit. Applies only
-    /// while less than a quarter of the growth budget is used, so that silent streams cannot starve
-    /// active ones.
+    /// while the tunnel has used less than a quarter of its budget for window growth, so that
+    /// silent streams cannot starve active ones.
     pub(super) fn grant_ahead(&mut self, id: StreamId) {
         if self.is_high_latency() && self.has_grown_below(4) {
             self.grow(id, self.ours.window);
@@ -22,7 +22,8 @@ impl<T: Copy> Machine<T> {
 
     /// Records that the consumer took `count` bytes, auto-tunes the window, and grants more credit.
     pub(super) fn consumed(&mut self, id: StreamId, count: usize) {
-        // On a high-latency link, sample after a quarter of a window. In TCP slow start, one window
+        // On a high-latency link, measure the consumption rate after a quarter of a window instead
+        // of a whole one, so that the window grows in time. In TCP slow start, the first window
         // takes many round trips and the next only a few, and packet loss delays credit by several
         // more.
         let early = self.is_high_latency() && self.has_grown_below(2);
@@ -83,12 +84,14 @@ impl<T: Copy> Machine<T> {
         self.min_rtt().is_some_and(|rtt| rtt >= FAR)
     }
 
-    /// Returns the unused growth budget: the total bytes by which receive windows may still grow.
+    /// Returns the total bytes by which the tunnel's receive windows may still grow beyond their
+    /// initial sizes.
     fn spare_budget(&self) -> usize {
         self.limits.tunnel_bytes - initial_windows(&self.limits) - self.grown
     }
 
-    /// Returns `true` if receive windows have used less than `1 / parts` of the growth budget.
+    /// Returns `true` if the tunnel's receive windows have grown by less than the fraction `1 /
+    /// parts` of the total growth allowed.
     fn has_grown_below(&self, parts: usize) -> bool {
         self.grown < (self.grown + self.spare_budget()) / parts
     }
@@ -101,9 +104,9 @@ pub(super) fn initial_windows(limits: &Limits) -> usize {
 
 /// The RTT from which a connection counts as a high-latency link.
 pub(crate) const FAR: Duration = Duration::from_millis(10);
-/// A window that is consumed within this many round trips may be limiting the sender, and grows. In
-/// theory the value is one; the margin covers head-of-line blocking after packet loss and windows
-/// that have just grown.
+/// A receive window is enlarged if it is consumed within this many round trips, because it may be
+/// limiting the sender. One round trip would be enough in theory. The margin covers head-of-line
+/// blocking after packet loss, and windows that have just grown.
 const GROWTH_RTTS: u32 = 4;
 /// The minimum interval between the RTT measurements that window auto-tuning triggers.
 const REMEASURE: Duration = Duration::from_millis(100);

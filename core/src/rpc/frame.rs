@@ -21,15 +21,16 @@ pub(super) enum Kind {
     Pong,
     Drain,
     DrainAck,
-    /// The number of nodes in the cluster. Older peers skip this frame.
+    /// Carries the number of nodes in the cluster. Older peers skip this frame.
     Nodes,
-    /// The endpoint's public URLs. Older peers skip this frame.
+    /// Carries the endpoint's public URLs. Older peers skip this frame.
     Urls,
-    /// The agent's renewed token. Older peers skip this frame.
+    /// Carries the agent's renewed token. Older peers skip this frame.
     Token,
-    /// Whether the agent is paused. Older peers skip this frame.
+    /// Announces whether the agent is paused. Older peers skip this frame.
     Paused,
-    /// A request to open or close a shortcut. Older peers skip this frame.
+    /// Asks the agent to open or close a shortcut (a direct tunnel to an entry node). Older peers
+    /// skip this frame.
     Shortcut,
     /// An unknown extension frame, which the receiver must ignore.
     Skippable,
@@ -50,7 +51,8 @@ pub(super) struct Header {
 /// The flag that marks the last frame in one direction of a stream.
 const FLAG_END: u8 = 0x01;
 
-/// The bit that marks frame types that a receiver ignores if it does not support them.
+/// The bit in a frame type that marks it as optional: a receiver that does not support the type
+/// ignores the frame.
 const SKIPPABLE: u8 = 0x80;
 
 /// The maximum payload length, regardless of flow-control credit.
@@ -266,8 +268,9 @@ impl Reader {
         self.state = if left == 0 { State::Header } else { State::Skip { left } };
     }
 
-    /// Returns the next frame header once it is complete, and the number of its bytes that the
-    /// caller must still remove from the front of `input`.
+    /// Returns the next frame header once it is complete, together with the number of header bytes
+    /// that the caller must still remove from the front of `input`. That number is 0 if the header
+    /// was reassembled from several reads.
     #[inline]
     pub(super) fn header(
         &mut self,

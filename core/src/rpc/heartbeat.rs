@@ -12,8 +12,8 @@ use core::time::Duration;
 pub(super) struct Heartbeat {
     /// The deadline at which the peer is considered lost unless it sends something.
     pub(super) expires_at: Instant,
-    /// Whether the deadline was already extended, since the last received byte, because this
-    /// process was suspended.
+    /// Whether the heartbeat deadline has been extended because this process was suspended. This is
+    /// allowed only once until more bytes arrive.
     pub(super) extended: bool,
     /// When to send the next ping.
     pub(super) next_ping: Instant,
@@ -62,8 +62,8 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Postpones the dialer's next ping after it receives one. On a tunnel without calls, the
-    /// acceptor's pings alone are enough to check liveness.
+    /// Handles a ping from the peer. If this side dialed the tunnel and has no calls, it postpones
+    /// its own next ping, because the peer's pings are enough to check liveness.
     pub(super) fn handle_ping(&mut self) {
         if self.is_dialer() && self.streams.is_empty() {
             self.count_idle();
@@ -77,8 +77,8 @@ impl<T: Copy> Machine<T> {
         self.sender.frame(Kind::Ping, StreamId(0), &self.heartbeat.pings.to_be_bytes());
     }
 
-    /// If there are no calls, counts an idle heartbeat and frees the stream map and the read
-    /// buffer.
+    /// On a tunnel without calls, counts one more idle heartbeat interval and frees the stream map
+    /// and the read buffer.
     fn count_idle(&mut self) {
         if self.streams.is_empty() {
             self.heartbeat.idle = self.heartbeat.idle.saturating_add(1);
@@ -87,7 +87,7 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Schedules the next ping after `quarters` quarters of the heartbeat interval.
+    /// Schedules the next ping after `quarters / 4` times the heartbeat interval.
     fn schedule_ping(&mut self, quarters: u32) {
         self.heartbeat.next_ping =
             self.clock.now() + self.limits.heartbeat.saturating_mul(quarters) / 4;

@@ -14,12 +14,15 @@ const VERSIONS: (u64, u64) = (1, 1);
 /// The maximum length of an ID or software name, in bytes.
 const NAME_MAX: usize = 255;
 
-/// The maximum initial window and the maximum outstanding credit of a stream.
+/// The protocol's upper bound on a stream's flow-control credit, in bytes. It applies to both the
+/// initial window and the credit outstanding at any time.
 pub(super) const CREDIT_MAX: u64 = 1 << 31;
 
-/// The bytes and headers by which a header block may exceed `Limits::head_bytes` and
-/// `Limits::head_fields`. Each proxy hop adds headers to a head that was within the limits.
+/// The number of bytes by which a header block may exceed `Limits::head_bytes`. The slack is needed
+/// because each proxy hop adds headers to a request that was within the limit.
 const BLOCK_SLACK: usize = 4096;
+/// The number of headers by which a header block may exceed `Limits::head_fields`, to allow for the
+/// headers that proxy hops add.
 const FIELDS_SLACK: usize = 16;
 
 const VERSION: u64 = 1;

@@ -33,8 +33,9 @@ pub struct Machine<T> {
     pub(super) sender: Sender,
     pub(super) streams: StreamMap<Box<Stream<T>>>,
     pub(super) actions: VecDeque<Action<T>>,
-    /// The settings announced in the local HELLO and in the peer's HELLO.
+    /// The settings that the local side announced in its HELLO frame.
     pub(super) ours: Settings,
+    /// The settings that the peer announced in its HELLO frame.
     pub(super) theirs: Settings,
     pub(super) local: Calls,
     pub(super) remote: Calls,
@@ -61,7 +62,8 @@ pub(super) enum ConnectionState {
 /// The counters for the calls that one side has opened.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Calls {
-    /// For local calls, the next stream ID. For the peer's calls, the lowest valid next stream ID.
+    /// The next stream ID that this side may use. The local side uses exactly this ID, and the peer
+    /// may use any higher one too.
     pub(super) next: u64,
     /// The number of active calls.
     pub(super) open: usize,
@@ -192,8 +194,8 @@ impl<T: Copy> Machine<T> {
         self.actions.pop_front()
     }
 
-    /// Returns the tag of the queued action at index `others`, if it is a stream event. Used to
-    /// prefetch the call's state.
+    /// Returns the call tag of the queued action at position `others`, if that action is a stream
+    /// event. The owner of this state machine uses the tag to prefetch the call's state.
     pub(crate) fn upcoming(&self, others: usize) -> Option<T> {
         if let Action::Said { tag, .. } = self.actions.get(others)? { *tag } else { None }
     }
@@ -239,7 +241,7 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Registers a new stream, and reports its initial send credit to the parent.
+    /// Registers a new stream, and emits a `Credit` event with its initial send credit.
     pub(super) fn insert(&mut self, id: StreamId, tag: Option<T>, inbound: Stage, outbound: Stage) {
         let mut stream = Box::new(Stream {
             tag,
@@ -262,7 +264,8 @@ impl<T: Copy> Machine<T> {
         self.heartbeat.idle = 0;
     }
 
-    /// Reports newly available send credit to the parent, unless the parent has finished sending.
+    /// Emits a `Credit` event for a stream's newly available send credit, unless the local side has
+    /// finished sending.
     pub(super) fn release_credit(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(id) {
             self.actions.extend(credit_action(id, stream, &self.limits));
@@ -317,8 +320,8 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Removes a stream, returns its window growth to the budget, and checks whether a drain is
-    /// done.
+    /// Removes a stream, makes the bytes by which its receive window grew available to other
+    /// streams, and checks whether a drain is done.
     pub(super) fn remove(&mut self, id: StreamId) {
         let Some(stream) = self.streams.remove(id) else { return };
         self.sender.forget(id, &stream);
@@ -444,8 +447,8 @@ impl<T: Copy> crate::Machine for Machine<T> {
     }
 }
 
-/// Returns the action that reports new send credit to the parent, or `None` if there is no new
-/// credit or the parent has finished sending.
+/// Returns the `Credit` event for a stream's new send credit, or `None` if there is no new credit
+/// or the local side has finished sending.
 fn credit_action<T: Copy>(
     id: StreamId,
     stream: &mut Stream<T>,
@@ -458,6 +461,7 @@ fn credit_action<T: Copy>(
     Some(Action::Said { stream: id, tag: stream.tag, word: Word::Credit(credit) })
 }
 
-/// The cap on a stream's send credit plus queued data, unless `window_bytes_max` is higher. Data
-/// sent against credit may be buffered here, and a peer can grant more than is safe to buffer.
+/// The cap on a stream's usable send credit plus its queued data, in bytes. `window_bytes_max`
+/// applies instead if it is higher. The cap is needed because everything sent against credit may
+/// have to be buffered locally, and a peer can grant more than is safe to buffer.
 const RELEASED_MIN: usize = 16 * 1024 * 1024;

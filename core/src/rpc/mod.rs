@@ -59,8 +59,8 @@ pub struct Identity {
     pub agent: String,
 }
 
-/// An input to the RPC state machine. `T` is the parent's tag for a call, which is returned with
-/// each of the call's stream events.
+/// An input to the RPC state machine. `T` is the type of a call's tag: an identifier that the
+/// machine's owner chooses, and that is returned with each of the call's stream events.
 #[derive(Debug)]
 pub enum Input<T> {
     /// A chunk of a binary WebSocket message's payload arrived, already unmasked.
@@ -71,18 +71,19 @@ pub enum Input<T> {
     Open {
         /// The stream ID, which must equal [`Machine::next_stream`].
         stream: StreamId,
-        /// The parent's tag for the call.
+        /// The identifier to return with each of the call's stream events.
         tag: T,
         /// The request head.
         head: RequestHead,
         /// Whether the request has no body.
         end: bool,
     },
-    /// Assigns a tag to a call that the peer opened. Ignored if the call has ended.
+    /// Assigns a tag (an identifier that is returned with each stream event) to a call that the
+    /// peer opened. Ignored if the call has ended.
     Tag {
         /// The call's stream ID.
         stream: StreamId,
-        /// The parent's tag for the call.
+        /// The identifier to return with each of the call's stream events.
         tag: T,
     },
     /// Sends a stream event on a call. Ignored if the call has ended.
@@ -93,7 +94,8 @@ pub enum Input<T> {
         /// Any stream event except `Request`.
         word: Word,
     },
-    /// Sets the number of bytes that the connection can accept now, and frames queued data to fit.
+    /// Sets the number of bytes that the connection can accept now. Queued data is then put into
+    /// frames, up to that amount.
     #[doc(alias = "WriteCapacity")]
     Room(usize),
     /// Asks the peer to stop opening calls. [`Action::Drained`] follows when its last call has
@@ -110,8 +112,8 @@ pub enum Input<T> {
     Token(Token),
     /// Announces whether the local side is temporarily refusing calls. Older peers skip this frame.
     Paused(bool),
-    /// Asks the peer to open (`true`) or close (`false`) a shortcut to the given node. Older peers
-    /// skip this frame.
+    /// Asks the agent to open (`true`) or close (`false`) a shortcut: a direct tunnel to the given
+    /// entry node. Older peers skip this frame.
     Shortcut(Boot, bool),
     /// The connection was lost. Resets every call with this reason, then emits `Closed`.
     Lost(Reason),
@@ -131,13 +133,13 @@ pub enum Action<T> {
         /// Whether the request has no body.
         end: bool,
     },
-    /// A stream event occurred on a call. The parent must wait for a `Credit` event before it sends
-    /// data. The first one follows `Open` for a caller and `Opened` for a callee.
+    /// A stream event occurred on a call. Do not send data on a call before its first `Credit`
+    /// event. That event follows `Open` on the calling side and `Opened` on the called side.
     #[doc(alias = "StreamEvent")]
     Said {
         /// The call's stream ID.
         stream: StreamId,
-        /// The parent's tag for the call, if it assigned one.
+        /// The identifier that was assigned to the call with `Open` or `Tag`, if any.
         tag: Option<T>,
         /// The stream event. The call ends after a `Reset`, or when both directions have ended.
         word: Word,
@@ -156,7 +158,8 @@ pub enum Action<T> {
     Token(Token),
     /// The peer reported whether it is temporarily refusing calls.
     Paused(bool),
-    /// The peer asks this side to open (`true`) or close (`false`) a shortcut to the given node.
+    /// The peer asks this agent to open (`true`) or close (`false`) a shortcut: a direct tunnel to
+    /// the given entry node.
     Shortcut(Boot, bool),
     /// Close the connection with this reason: the peer violated the protocol or timed out, or the
     /// connection was lost. This is the last action, and every call has already been reset.

@@ -62,8 +62,9 @@ impl<T: Copy> Machine<T> {
         Ok(())
     }
 
-    /// Handles a frame header that is followed by `rest`. A complete payload other than data is
-    /// processed in place. Returns the number of bytes consumed from `rest`.
+    /// Handles a parsed frame header. `rest` holds the received bytes after it. If they contain the
+    /// whole payload of a frame other than DATA, the payload is processed without copying. Returns
+    /// the number of bytes consumed from `rest`.
     fn begin_frame(&mut self, header: Header, rest: &[u8]) -> Result<usize, Reason> {
         let Header { kind, stream, length, end } = header;
         if !matches!(kind, Kind::Data | Kind::Skippable) {
@@ -132,7 +133,8 @@ impl<T: Copy> Machine<T> {
         let head = block::request(payload, self.ours.fields)?;
         self.remote.next = id.0 + 2;
         if self.remote.open >= self.limits.streams {
-            // Abandoned calls no longer count toward the limit on the peer's side, so evict one.
+            // The peer no longer counts calls whose response it has declined toward the stream
+            // limit. Remove one such call to make room, or refuse the new call if there is none.
             let Some((oldest, _)) = self.streams.iter().find(|(_, stream)| stream.abandoned) else {
                 self.send_reset(id, Reset { reason: Reason::StreamLimit, started: false });
                 return Ok(());
@@ -315,7 +317,7 @@ impl<T: Copy> Machine<T> {
         Ok(self.streams.get_mut(id).map(|stream| &mut **stream).filter(|stream| !stream.abandoned))
     }
 
-    /// Delivers a stream event to the parent, unless the parent has stopped receiving on this call.
+    /// Emits a stream event for a call, unless the local side has stopped receiving on that call.
     /// Removes the stream if it is finished.
     #[inline]
     fn deliver(&mut self, id: StreamId, word: Word) {

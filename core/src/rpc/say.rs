@@ -1,4 +1,4 @@
-//! Handling of the stream events that the parent sends on its calls.
+//! Handling of outgoing stream events, which the owner of the RPC state machine sends on its calls.
 
 use super::frame::Kind;
 use super::machine::Machine;
@@ -77,8 +77,9 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Resets a call at the parent's request. Queued data is discarded, except that a
-    /// `STOP_SENDING` reset after a complete request or response waits until that data is sent.
+    /// Resets a call at the local side's request, and discards its queued data. The exception is a
+    /// `STOP_SENDING` reset after a complete request or response, which waits until the queued data
+    /// is sent.
     fn reset_stream(&mut self, id: StreamId, reset: Reset) {
         let Some(stream) = self.streams.get_mut(id).filter(|stream| !stream.is_detached()) else {
             return;
@@ -91,7 +92,7 @@ impl<T: Copy> Machine<T> {
         self.remove(id);
     }
 
-    /// Aborts a call by sending a reset to both the peer and the parent.
+    /// Aborts a call: sends a reset to the peer, and emits the same reset locally.
     pub(super) fn abort(&mut self, id: StreamId, reason: Reason) {
         let reset = Reset { reason, started: true };
         self.send_reset(id, reset);
@@ -99,8 +100,8 @@ impl<T: Copy> Machine<T> {
         self.remove(id);
     }
 
-    /// Returns `true` if the response that the parent just sent aborted the call by exceeding the
-    /// peer's header limits.
+    /// Returns `true` if the call was just aborted because its response headers or trailers exceed
+    /// the peer's limits.
     pub(crate) fn has_cut(&self, id: StreamId) -> bool {
         matches!(
             self.actions.back(),
@@ -109,13 +110,14 @@ impl<T: Copy> Machine<T> {
         )
     }
 
-    /// Delivers the deferred reset of a call that the peer abandoned, and removes the stream.
+    /// Ends a call whose response the peer has declined: emits the reset that was held back until
+    /// the request body was consumed, and removes the stream.
     pub(super) fn end_abandoned(&mut self, id: StreamId) {
         self.deliver_reset(id, STOP_SENDING);
         self.remove(id);
     }
 
-    /// Delivers a reset to the parent, unless the call has already ended from the parent's view.
+    /// Emits a reset for a call, unless the call's last event has already been emitted.
     pub(super) fn deliver_reset(&mut self, id: StreamId, reset: Reset) {
         if let Some(stream) = self.streams.get(id).filter(|stream| !stream.is_detached()) {
             let (tag, word) = (stream.tag, Word::Reset(reset));

@@ -106,7 +106,8 @@ impl Sender {
         scratch.len() <= max
     }
 
-    /// Frames as much of a stream's data as the write capacity allows, and queues the rest.
+    /// Puts as much of a stream's data into DATA frames as the write capacity allows, and queues
+    /// the rest.
     pub(super) fn data<T>(
         &mut self,
         id: StreamId,
@@ -161,7 +162,8 @@ impl Sender {
         if self.room == 0 { None } else { self.queues.as_mut()?.turns.pop_front() }
     }
 
-    /// Frames one chunk of a stream's queued data, followed by its end or trailers if none remains.
+    /// Sends one chunk of a stream's queued data as a DATA frame. After the last chunk, also sends
+    /// any pending end of stream or trailers.
     pub(super) fn turn<T>(&mut self, id: StreamId, stream: &mut Stream<T>) {
         let Some(piece) = stream.queue.take_some(self.piece_max()) else { return };
         let last = !stream.has_queued_data();
@@ -225,8 +227,9 @@ impl Sender {
         self.limits.frame_bytes.max(1).min(self.room.max(PIECE_MIN))
     }
 
-    /// Appends a frame header and the `copied` payload bytes to the current message, or to a new
-    /// one if the whole frame would not fit. Returns that message.
+    /// Appends a frame header and the payload bytes in `copied` to the current WebSocket message.
+    /// Starts a new message first if the whole frame would not fit. Returns the message, so that
+    /// the caller can append any remaining payload.
     fn put(&mut self, header: Header, copied: &[u8]) -> &mut Outbox {
         let SendQueues { full, open, .. } = &mut **self.queues.get_or_insert_default();
         let size = header.size() + header.length;

@@ -37,14 +37,15 @@ pub(super) enum Tail {
 #[derive(Debug)]
 pub(super) struct Stream<T> {
     pub(super) tag: Option<T>,
-    /// The stage of the direction from the peer.
+    /// The stage of the data that is received from the peer.
     pub(super) inbound: Stage,
-    /// The stage of the direction to the peer, as the parent sees it. Data may still be queued.
+    /// The stage of the data that is sent to the peer. It advances when data is submitted, even if
+    /// that data is still queued.
     pub(super) outbound: Stage,
     pub(super) window: Window,
-    /// The number of bytes that the parent may still send.
+    /// The remaining send credit: the number of body bytes that the local side may still send.
     pub(super) credit: usize,
-    /// Credit that the peer has granted but that has not been reported to the parent yet.
+    /// Credit that the peer has granted but that has not been emitted in a `Credit` event yet.
     pub(super) withheld: u64,
     /// Outbound data waiting for write capacity.
     pub(super) queue: Outbox,
@@ -53,11 +54,11 @@ pub(super) struct Stream<T> {
     pub(super) message: u64,
     /// The number of interim (1xx) responses received.
     pub(super) interim_responses: usize,
-    /// Whether the parent has finished sending and stopped receiving. A `STOP_SENDING` reset
-    /// follows the queued data.
+    /// Whether the local side has finished sending and wants no more data. A `STOP_SENDING` reset
+    /// is sent to the peer after the queued data.
     pub(super) stop_sending: bool,
-    /// Whether the peer sent its whole request and then declined the response. The parent receives
-    /// the reset after the request body.
+    /// Whether the peer sent its whole request and then declined the response. The peer's reset is
+    /// held back until the request body has been consumed.
     pub(super) abandoned: bool,
 }
 
@@ -67,14 +68,14 @@ impl<T> Stream<T> {
         !self.queue.is_empty()
     }
 
-    /// Returns `true` if the parent receives no more events for this call, because both directions
-    /// have ended or the parent stopped receiving.
+    /// Returns `true` if no more events are emitted for this call, because both directions have
+    /// ended or the local side stopped receiving.
     pub(super) fn is_detached(&self) -> bool {
         self.is_over() || self.stop_sending
     }
 
-    /// Returns `true` if the peer's request has fully arrived, but the parent has neither consumed
-    /// all of its body nor responded.
+    /// Returns `true` if the peer's request has fully arrived, but the local side has neither
+    /// consumed all of its body nor responded.
     pub(super) fn is_undelivered(&self) -> bool {
         self.inbound == Stage::Ended && self.outbound == Stage::Head && self.window.unread > 0
     }
@@ -99,9 +100,9 @@ impl<T> Stream<T> {
         Ok(())
     }
 
-    /// Releases withheld credit to the parent and returns the amount. The parent's credit plus the
-    /// queued data never exceeds `most`, whatever the peer grants, as all of it may be buffered
-    /// here.
+    /// Makes credit that the peer granted available for sending, and returns the amount. Available
+    /// credit plus queued data never exceeds `most` bytes, whatever the peer grants, because all of
+    /// it may have to be buffered locally.
     pub(super) fn release_credit(&mut self, most: usize) -> Option<usize> {
         let open = self.credit.saturating_add(self.queue.len());
         let room = varint::wide(most.saturating_sub(open));
@@ -122,11 +123,12 @@ pub(super) struct Window {
     size: usize,
     left: usize,
     unread: usize,
-    /// The bytes consumed since `since`. Timing starts at the first consumed byte, to exclude the
-    /// sender's processing time.
+    /// The bytes consumed in the current auto-tuning sample. The first sample starts at the first
+    /// consumed byte, to exclude the sender's processing time.
     consumed: usize,
     since: Option<Instant>,
-    /// The time since which unread data has exceeded an eighth of the window.
+    /// When the consumer fell behind, meaning that unread data came to exceed an eighth of the
+    /// window.
     backlog: Option<Instant>,
 }
 
@@ -157,12 +159,12 @@ impl Window {
         self.unread > self.size / 8
     }
 
-    /// Records consumed bytes, and returns a sample for window auto-tuning once `enough` bytes have
-    /// been consumed and there is no backlog.
+    /// Records that `count` bytes were consumed. Returns a sample for window auto-tuning once at
+    /// least `enough` bytes have been consumed and the consumer is not behind.
     ///
-    /// The sample holds the bytes consumed and the average time per `enough` bytes, or the
-    /// backlog's duration if that is longer. A time of only a few round trips suggests that the
-    /// window limits the sender.
+    /// The sample holds the number of bytes and a duration. The duration is the average time to
+    /// consume `enough` bytes, or the time for which the consumer was behind if that is longer. A
+    /// duration of only a few round trips suggests that the window limits the sender.
     pub(super) fn consumed(
         &mut self,
         count: usize,
@@ -204,6 +206,7 @@ impl Window {
     }
 }
 
-/// The amount of freed window that always triggers a grant. If a large window were replenished only
-/// in halves, a sender on a path with a high bandwidth-delay product would run out of credit.
+/// The number of consumed bytes at which credit is always granted, even if that is less than half
+/// the window. If a large window were replenished only in halves, a sender on a path with a high
+/// bandwidth-delay product would run out of credit.
 const GRANT: usize = 256 * 1024;

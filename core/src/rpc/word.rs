@@ -44,8 +44,9 @@ pub enum Word {
     Trailers(Fields),
     /// The call was aborted.
     Reset(Reset),
-    /// Flow-control credit, in body bytes. To the sender of data, it grants permission to send
-    /// more. From the consumer of data, it reports how many bytes reached their final destination.
+    /// Flow-control credit, in body bytes. A sender of data receives this event as permission to
+    /// send that many more bytes. A consumer sends it to report how many bytes reached their final
+    /// destination.
     Credit(usize),
 }
 

@@ -23,7 +23,7 @@ pub struct ClientHandshake {
     key: String,
     /// The server's rejection, while its response body is being read.
     refusal: Option<Refusal>,
-    /// Selects the statuses for which the body of a rejection is read.
+    /// Returns `true` for the HTTP error statuses whose response body should be read.
     reads_body: fn(u16) -> bool,
 }
 
@@ -99,9 +99,9 @@ impl ClientHandshake {
         Self { http, key, refusal: None, reads_body: Refusal::lasts }
     }
 
-    /// Configures the handshake for a link to another node, so that it reads the body of a 503
-    /// response. On a link, a 503 never comes from a load balancer, whose body could be slow to
-    /// arrive.
+    /// Configures the handshake for a link to another node, so that it also reads the body of a 503
+    /// response. Agents skip that body, because it may come from a load balancer and be slow to
+    /// arrive. Links never pass through a load balancer.
     pub(crate) fn of_node(self) -> Self {
         Self { reads_body: |status| status == 503, ..self }
     }

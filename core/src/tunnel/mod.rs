@@ -79,7 +79,8 @@ pub struct Machine<T> {
     ws: ws::Machine,
     rpc: rpc::Machine<T>,
     clock: Monotonic,
-    /// The tunnel's own shutdown actions, which are polled after all RPC actions.
+    /// The tunnel's own shutdown actions (`Finish` and `Closed`), which are returned after all RPC
+    /// actions.
     actions: VecDeque<Action<T>>,
     stage: Stage,
     send_budget: SendBudget,
@@ -192,7 +193,8 @@ impl<T: Copy> Machine<T> {
         self.rpc.is_idle()
     }
 
-    /// See [`rpc::Machine::has_cut`].
+    /// Returns `true` if the call was just aborted because its response headers or trailers exceed
+    /// the peer's limits.
     pub(crate) fn has_cut(&self, stream: StreamId) -> bool {
         self.rpc.has_cut(stream)
     }
@@ -268,8 +270,9 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Returns the maximum bytes of body data to queue in the outbox. A fast socket gets up to
-    /// twice `outbox_bytes`, as large writes are cheaper. That stops while a Pong is deferred,
-    /// because the Pong is sent only when the outbox is within `outbox_bytes`.
+    /// twice `outbox_bytes`, because large writes are cheaper. The higher limit does not apply
+    /// while a Pong is waiting to be sent, because the Pong needs the outbox to shrink to
+    /// `outbox_bytes`.
     fn data_max(&self) -> usize {
         let (budget, usual) = (self.send_budget.limit(), self.rpc.limits.outbox_bytes);
         let fast = budget > BUDGET_MIN && !self.ws.owes_pong();
@@ -281,7 +284,8 @@ impl<T: Copy> Machine<T> {
     #[inline(never)]
     fn flush_and_poll(&mut self) -> Option<Action<T>> {
         if self.actions.is_empty() {
-            // Flushing the last bytes of a response can finish its call, and with it a drain.
+            // Flushing the last bytes of a response can finish its call and so complete a drain,
+            // which produces further actions.
             self.flush();
             if self.is_idle() {
                 self.ws.shrink();
@@ -364,9 +368,10 @@ impl<T: Copy> crate::Machine for Machine<T> {
     }
 }
 
-/// The extra round trips that the peer gets to answer a graceful close. Response data in the
-/// kernel's socket buffers can delay the Close frame by half that many.
+/// The number of round trips that are added to the timeout of a graceful WebSocket close. Response
+/// data in the kernel's socket buffers can delay the Close frame by half that many.
 const CLOSE_TRIPS: u32 = 16;
 
-// The allocator's next size class is a sixth larger, and every idle tunnel would pay for it.
+// Keep the state machine within 768 bytes. The allocator's next size class is a sixth larger, which
+// would add to the memory use of every idle tunnel.
 const _: () = assert!(size_of::<Machine<()>>() <= 768);

@@ -7,10 +7,11 @@ use core::time::Duration;
 /// next frame, such as the head of a small response, waits behind all queued bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SendBudget {
-    /// The start of the current measurement period, and the bytes written during it.
+    /// The start of the current throughput measurement period.
     since: Instant,
+    /// The number of bytes written to the socket in the current measurement period.
     taken: usize,
-    /// The average bytes written per period in the previous measurement.
+    /// The throughput from the previous measurement, in bytes per period.
     before: usize,
 }
 
@@ -26,7 +27,8 @@ impl SendBudget {
         self.taken = self.taken.saturating_add(count);
     }
 
-    /// Returns the maximum bytes of body data to queue: what the socket sends in a quarter period.
+    /// Returns the maximum bytes of body data to queue: the amount that the socket sends in a
+    /// quarter of a measurement period.
     pub(super) fn limit(&self) -> usize {
         (self.taken.max(self.before) / 4).max(BUDGET_MIN)
     }

@@ -1,19 +1,21 @@
-//! The handshake headers that request and grant a shortcut (`spec/shortcuts.md`).
+//! The handshake headers that request and grant a shortcut: a direct tunnel from an agent to an
+//! entry node (`spec/shortcuts.md`).
 
 use super::node::parse_boot;
 use crate::head::Fields;
 use crate::id::Boot;
 use alloc::format;
 
-/// The `x-pico-shortcut` header. An agent sends it to request a shortcut, and a node echoes it to
-/// grant one.
+/// The `x-pico-shortcut` header. An agent sends it to request a shortcut (a direct tunnel to an
+/// entry node), and a node echoes it to grant one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ShortcutField {
-    /// The entry node, at which the shortcut ends.
+    /// The instance ID of the entry node, to which the agent wants a direct tunnel.
     pub(crate) first: Boot,
-    /// The owning node, which holds the tunnel that the shortcut bypasses.
+    /// The instance ID of the owning node, which holds the agent's regular tunnel.
     pub(crate) holder: Boot,
-    /// Whether the owning node may splice the connection through to the entry node.
+    /// Whether the owning node may relay (splice) the connection's bytes to the entry node, if the
+    /// agent reaches the owning node instead.
     pub(crate) splice: bool,
 }
 
@@ -37,8 +39,10 @@ impl ShortcutField {
 
 const NAME: &str = "x-pico-shortcut";
 
-/// The header by which a node that opens a link announces that it accepts shortcuts.
+/// The header by which a node that opens a link announces that it accepts shortcuts (direct tunnels
+/// from agents that are registered with other nodes).
 pub(crate) const TAKES_SHORTCUTS: &str = "x-pico-shortcuts";
 
-/// The header in which the owning node forwards the agent's address for a spliced shortcut.
+/// The header that carries the agent's address when the owning node relays (splices) an agent's
+/// shortcut connection to the entry node.
 pub(crate) const AGENT_ADDRESS: &str = "x-pico-agent";

@@ -31,7 +31,8 @@ pub(crate) enum Dial {
 
 /// The client or server side of an opening handshake.
 pub(crate) trait Handshake {
-    /// Handles a socket event. A socket failure ends the handshake, and the parent must handle it.
+    /// Handles a socket event. A socket failure ends the handshake, and the connection's owner must
+    /// handle that failure itself.
     fn event(&mut self, now: Instant, event: Event);
 
     /// Fires expired timers.
@@ -57,8 +58,8 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         }
     }
 
-    /// Takes a handshake in progress and leaves `Closed`, so that another owner can take over the
-    /// connection.
+    /// Removes and returns the handshake in progress, leaving this stage `Closed`, so that another
+    /// owner can take over the connection.
     pub(crate) fn take_handshake(&mut self) -> Option<H> {
         match core::mem::replace(self, Self::Closed) {
             Self::Opening(handshake) => return Some(handshake),
@@ -128,8 +129,8 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         if let Self::Open(tunnel) = self { tunnel.rpc.calls_accepted() } else { 0 }
     }
 
-    /// Returns the tag of the tunnel's queued action at index `others`, if it is a stream event.
-    /// Used to prefetch the call's state.
+    /// Returns the call tag of the tunnel's queued action at position `others`, if that action is a
+    /// stream event. The tunnel's owner uses the tag to prefetch the call's state.
     pub(crate) fn upcoming(&self, others: usize) -> Option<T> {
         if let Self::Open(tunnel) = self { tunnel.rpc.upcoming(others) } else { None }
     }

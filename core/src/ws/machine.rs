@@ -25,7 +25,7 @@ pub struct Machine {
     actions: VecDeque<Action>,
     reader: Reader,
     /// Received bytes that are not parsed yet. Parsing resumes after the queued action is polled,
-    /// so that the parent can close the connection before later frames are processed.
+    /// so that the caller can close the connection before later frames are processed.
     input: BytesMut,
     /// Whether the reader may produce another event, which is possible even if `input` is empty.
     more: bool,
@@ -46,8 +46,8 @@ enum Stage {
         /// The write timeout's deadline, while the outbox has unsent bytes.
         stalled: Option<Instant>,
     },
-    /// This side sent a Close frame and awaits the peer's. Each write resets `until` to `span` from
-    /// now.
+    /// This side sent a Close frame and waits for the peer's until the deadline `until`. Each write
+    /// to the socket restarts that timeout, whose length is `span`.
     Closing { until: Instant, span: Duration },
     /// Both sides sent a Close frame, or the peer violated the protocol. Up to `left` incoming
     /// bytes are read and discarded, so that a TCP reset does not destroy this side's Close frame.
@@ -92,7 +92,7 @@ impl Machine {
         self.read();
     }
 
-    /// Parses input until it produces an action for the parent or runs out.
+    /// Parses the received bytes until they produce an action or run out.
     fn read(&mut self) {
         while self.actions.is_empty() && self.read_one() {}
     }
@@ -256,7 +256,8 @@ impl Machine {
         }
     }
 
-    /// Starts the closing handshake. The peer must reply within `linger_timeout` plus `more`.
+    /// Starts the closing handshake. The peer must reply within `linger_timeout`, extended by the
+    /// duration `more`.
     pub(crate) fn close(&mut self, now: Instant, reason: Reason, more: Duration) {
         if self.stage.is_open() {
             self.control(Control::Close, close::body(reason));

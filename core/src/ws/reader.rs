@@ -10,7 +10,7 @@ use bytes::{Buf as _, BytesMut};
 /// An event parsed from the peer's frames.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Event {
-    /// Message data or a Pong, to be passed to the parent.
+    /// Message data or a Pong, to be emitted as an action of the WebSocket state machine.
     Action(Action),
     /// A Ping frame, to be answered by a Pong with the same payload.
     Ping(BytesMut),
