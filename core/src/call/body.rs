@@ -12,13 +12,15 @@ use bytes::BytesMut;
 /// The body is read from a *sender* and written to a *receiver*, which grants flow-control credit.
 #[derive(Debug)]
 pub(crate) struct Body {
-    /// Chunks that are waiting for credit.
+    /// Body chunks that cannot be forwarded until the receiver grants more flow-control credit.
     queue: VecDeque<BytesMut>,
-    /// The receiver's unused credit, in bytes.
+    /// The flow-control credit that the body's receiver has granted and that is still unused, in
+    /// bytes.
     allowed: usize,
-    /// The total credit that the receiver has granted in the current attempt.
+    /// The total flow-control credit that the receiver has granted in the current attempt, in
+    /// bytes.
     requested: usize,
-    /// The total credit passed on to the sender, across all attempts.
+    /// The total flow-control credit passed on to the sender, in bytes, including before any retry.
     granted: usize,
     end: End,
     end_sent: bool,
@@ -115,8 +117,9 @@ impl Body {
         self.replay = None;
     }
 
-    /// Returns `true` if the body can be resent from the start: either it is in the replay buffer,
-    /// or the current receiver has granted no credit and so received nothing.
+    /// Returns `true` if the body can be resent from the start. That is possible if the replay
+    /// buffer holds a copy, or if nothing has been sent yet because the receiver has granted no
+    /// credit.
     pub(crate) fn can_replay(&self) -> bool {
         self.requested == 0 || self.replay.is_some()
     }
@@ -153,7 +156,8 @@ impl Body {
         self.end_sent
     }
 
-    /// Returns the next stream event for the receiver, as far as its credit allows.
+    /// Returns the next body chunk or end-of-body event for the receiver. A chunk is limited to the
+    /// receiver's flow-control credit.
     pub(crate) fn next(&mut self) -> Option<Word> {
         if let Some(piece) = self.queue.front_mut() {
             let fits = piece.len().min(self.allowed);

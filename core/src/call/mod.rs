@@ -35,11 +35,12 @@ use retry::{Failed, reason_for_client};
 pub(crate) struct Call {
     caller: Caller,
     stage: Stage,
-    /// If the target is a shortcut, the owning node whose tunnel the shortcut substitutes for.
+    /// The node that this call bypasses, if the call uses a shortcut (a direct tunnel from the
+    /// agent to this node).
     holder: Option<Boot>,
     /// The endpoint and request head, kept while a retry is possible.
     retry_request: Option<(EndpointId, RequestHead)>,
-    /// The number of retries after a refusal.
+    /// The number of times that the call was retried because a target refused to start it.
     refusals: u8,
     /// Whether the call has already been retried after a failure other than a refusal.
     retried_after_loss: bool,
@@ -53,7 +54,8 @@ pub(crate) struct Call {
     download: Body,
     /// Whether any part of the request may have reached a service.
     started: bool,
-    /// Body bytes transferred, in both directions, since the target was last reported as busy.
+    /// Body bytes transferred in both directions. Reset to 0 whenever the count reaches
+    /// [`BUSY_BYTES`] and the call reports its target as busy with a large body.
     moved: u64,
     response: Response,
     /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
@@ -63,8 +65,8 @@ pub(crate) struct Call {
     /// The number of body bytes still expected in an upgrade request. Later bytes belong to the
     /// upgraded protocol.
     upgrade_body_left: u64,
-    /// The reset by which the callee, having responded in full, declined the rest of the request.
-    /// It is forwarded after the response.
+    /// The stream reset that the callee sent after its complete response, to stop the rest of the
+    /// request body. The reset is forwarded to the caller after the response.
     stop_sending: Option<Reset>,
     /// The deadline for the response headers. It does not apply while the call is waiting for the
     /// client's body.
@@ -76,12 +78,11 @@ pub(crate) struct Call {
 /// The origin of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Caller {
-    /// A client, with its response timeout. This node is responsible for the call: it retries
-    /// idempotent requests, cancels a request body that the callee does not need, and enforces the
-    /// timeout.
+    /// The call comes from a client, and has this response timeout. This node retries idempotent
+    /// requests, cancels a request body that the callee does not need, and enforces the timeout.
     Client(Duration),
-    /// Another node, which is responsible for the call itself and applies flow control to the
-    /// response.
+    /// The call was forwarded by another node. That node handles retries and the response timeout,
+    /// and applies flow control to the response.
     Node,
 }
 
@@ -99,9 +100,10 @@ pub(crate) enum Action {
         /// Whether the request has no body.
         end: bool,
     },
-    /// Send this stream event to the callee at this target.
+    /// Send a stream event of this call to the callee, through the given target (a tunnel or
+    /// another node).
     ToCallee(Place, Word),
-    /// The call is no longer in flight at this target.
+    /// Remove the call from this target's count of calls in flight, which load balancing uses.
     Leave(Place),
     /// Prefer other targets for a while, because this target's agent is paused or cannot reach its
     /// service.
@@ -115,22 +117,24 @@ pub(crate) enum Action {
     /// Send the client an error response on behalf of the service, and report it with
     /// [`Call::on_local_response`].
     Refuse(Reason),
-    /// A call from another node has finished. The flag is set if the response was complete. A
-    /// client's call instead finishes when its connection has written the whole response.
+    /// A call forwarded by another node has finished. The flag is set if the response was complete.
+    /// Not used for a client's call, which finishes when its connection has written the whole
+    /// response.
     Over(bool),
 }
 
-/// The target chosen for a call, with the request head as sent there, which is kept for retries.
+/// The routing result for a call: the chosen target, and a copy of the request head for retries.
 #[derive(Debug)]
 pub(crate) struct Placement {
     pub(crate) place: Place,
-    /// If the target is a shortcut, the owning node whose tunnel the shortcut substitutes for.
+    /// The node that the call bypasses, if the target is a shortcut (a direct tunnel from the agent
+    /// to this node).
     pub(crate) holder: Option<Boot>,
     pub(crate) endpoint: EndpointId,
     pub(crate) head: RequestHead,
 }
 
-/// The state of a call on the callee's side.
+/// Whether a call is waiting for a target, in flight at a target, or inactive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     /// A target is being chosen. Contains the previous failure if this is a retry.
@@ -268,7 +272,8 @@ impl Call {
                 self.leave(out);
                 return out.push_back(Action::Over(self.download.is_over()));
             }
-            // A caller never sends a response, and its request head arrives through `begin`.
+            // Ignore request and response heads. A caller never sends a response, and its request
+            // head was already handled when the call began.
             Word::Request { .. } | Word::Response { .. } => return,
         }
         if let Stage::Live(place) = self.stage {
@@ -324,8 +329,9 @@ impl Call {
 
     /// Fails a client's call if the response timeout has expired.
     ///
-    /// The timeout is ignored if the call is only waiting for more of the client's body (`owes`).
-    /// The next body chunk restarts it.
+    /// The timeout is ignored if the call is only waiting for the client. That requires `owes`,
+    /// which means that the client has yet to send part of the request body. The next body chunk
+    /// restarts the timeout.
     pub(crate) fn tick(&mut self, now: Instant, owes: bool, out: &mut VecDeque<Action>) {
         if self.due.take_if(|due| *due <= now).is_some() && !(owes && self.upload.awaits_sender()) {
             self.cancel(Reason::UpstreamTimeout, out);
@@ -378,8 +384,8 @@ impl Call {
         }
     }
 
-    /// Finishes the call at the callee if the request and response are both complete. Returns
-    /// `true` if it did.
+    /// Releases the call's target if the request and response are both complete. Returns `true` if
+    /// the call has now finished.
     fn finish_if_complete(&mut self, out: &mut VecDeque<Action>) -> bool {
         if self.response < Response::Ended
             || !(self.upload.is_over() || self.stop_sending.is_some())
@@ -406,7 +412,8 @@ impl Call {
         out.push_back(Action::ToCaller(Word::Reset(Reset { reason, started: true })));
     }
 
-    /// Counts transferred body bytes, and reports the target as busy after every [`BUSY_BYTES`].
+    /// Counts transferred body bytes. After every [`BUSY_BYTES`], marks the target as busy so that
+    /// load balancing steers other calls away from it.
     fn moved(&mut self, count: u64, out: &mut VecDeque<Action>) {
         self.moved = self.moved.saturating_add(count);
         if let Stage::Live(place) = self.stage
@@ -464,5 +471,6 @@ fn length(word: &Word) -> usize {
 /// The number of body bytes in one call after which its connection counts as busy, because other
 /// calls would suffer head-of-line blocking.
 pub(crate) const BUSY_BYTES: u64 = 1 << 20;
-/// How long a connection counts as busy after a call has transferred [`BUSY_BYTES`].
+/// How long load balancing treats a connection as congested after a call has transferred
+/// [`BUSY_BYTES`] on it.
 pub(crate) const BUSY: Duration = Duration::from_secs(10);

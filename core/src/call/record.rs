@@ -40,7 +40,7 @@ pub(crate) struct Record {
     pub(crate) bytes_out: u64,
     /// When the request headers were complete.
     since: Instant,
-    /// The time from `since` until the response headers arrived.
+    /// The time from the end of the request headers until the response headers arrived.
     first: Option<Duration>,
     /// The target of the most recent attempt.
     pub(crate) place: Option<Place>,

@@ -30,8 +30,8 @@ impl Call {
             Word::Credit(more) => {
                 let extra = self.upload.credit(more);
                 if self.caller == Caller::Node {
-                    // Credit means that the callee has started the call, so it can no longer be
-                    // retried.
+                    // The callee grants flow-control credit only after starting the call, so this
+                    // node can no longer retry a forwarded call.
                     self.retry_request = None;
                 }
                 if extra > 0 && self.caller != Caller::Node {

@@ -25,8 +25,8 @@ impl Failed {
         matches!(self.reset.reason, Reason::UpstreamLost | Reason::ConnectionLost)
     }
 
-    /// Classifies the failure for choosing the next target. `started` indicates that part of the
-    /// request may have reached a service.
+    /// Converts this failure into the record that load balancing uses to choose a target for the
+    /// retry. `started` indicates that part of the request may have reached a service.
     fn tried(self, caller: Caller, started: bool) -> Tried {
         let Self { place, reset: Reset { reason, .. } } = self;
         let failure = if caller == Caller::Node {
@@ -41,10 +41,11 @@ impl Failed {
         Tried { place, failure }
     }
 
-    /// Classifies a failure on a shortcut that substitutes for a tunnel of the node `holder`.
+    /// Classifies a failure on a shortcut, which is a direct tunnel from the agent that bypasses
+    /// the node `holder`.
     fn tried_by_shortcut(self, holder: Boot) -> Tried {
-        // These failures also count against the owning node: it leads to the same service, and may
-        // be the reason that the shortcut broke.
+        // A lost tunnel or an unreachable service also counts against the bypassed node. That node
+        // leads to the same service, and may be the reason that the shortcut broke.
         let shared = self.is_cut_off() || self.reset.reason == Reason::ServiceUnreachable;
         let place = if self.is_refusal() && !shared { self.place } else { Place::Node(holder) };
         Tried { place, failure: Failure::Lost }
@@ -127,8 +128,9 @@ impl Call {
         live && harmless && left && replayable
     }
 
-    /// Returns the owning node if a new target is being chosen because a shortcut was lost. The
-    /// cause may be a failure of the agent, of that node, or of the shortcut alone.
+    /// If the call is being retried because its shortcut (a direct tunnel from the agent) was lost,
+    /// returns the node that the shortcut bypassed. The fault may lie with the agent, that node, or
+    /// the shortcut alone.
     pub(crate) fn holder_of_lost_shortcut(&self) -> Option<Boot> {
         self.holder
             .filter(|_| matches!(self.stage, Stage::Seeking(Some(failed)) if failed.is_cut_off()))
@@ -159,8 +161,8 @@ pub(super) fn reason_for_client(reason: Reason, started: bool) -> Reason {
     } else if matches!(reason, Reason::Overloaded | Reason::StreamLimit) {
         Reason::Overloaded
     } else if matches!(reason, Reason::Draining | Reason::Paused) {
-        // The refusal came from an agent or another draining node. This node's own drain is handled
-        // elsewhere.
+        // Pass on the reason: an agent is paused, or an agent or another node is draining. Refusals
+        // during this node's own drain do not go through this function.
         reason
     } else {
         // No upstream could be reached, so the client can safely retry even a non-idempotent

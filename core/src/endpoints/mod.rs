@@ -24,10 +24,11 @@ use ipnet::IpNet;
 /// port's settings apply to every endpoint.
 #[derive(Clone, Default, Debug)]
 pub struct EndpointRules {
-    /// Rules for a single endpoint, keyed by endpoint ID, each with its position in the configured
-    /// order.
+    /// Access rules that name exactly one endpoint, keyed by endpoint ID. Each rule is stored with
+    /// its position in the configuration, because the first matching rule applies.
     single: BTreeMap<String, (usize, EndpointRule)>,
-    /// Rules with a wildcard pattern, each with its position in the configured order.
+    /// Access rules with a wildcard endpoint pattern. Each rule is stored with its position in the
+    /// configuration, because the first matching rule applies.
     others: Vec<(usize, EndpointRule)>,
     /// The custom domains of the endpoints.
     pub hosts: Hosts,

@@ -5,18 +5,20 @@ use crate::id::{ConnId, WorkerId};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// The quota claims held by the connections of a node. Memory use is proportional to the number of
-/// connections.
+/// Tracks which quota units (claims) each connection of a node holds. Memory use is proportional to
+/// the number of connections.
 #[derive(Default, Debug)]
 pub(crate) struct Holdings {
     held: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
-    /// The claims of unresponsive tunnels, which do not count against quotas.
+    /// The quota claims of unresponsive tunnels. These claims are set aside and not counted, so
+    /// that new tunnels can replace dead ones.
     silent: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
     counts: BTreeMap<Claim, u32>,
 }
 
 impl Holdings {
-    /// Grants a connection either all of its claims or none.
+    /// Reserves the quota units in `claims` for a connection: all of them, or none if a quota would
+    /// be exceeded.
     ///
     /// Claims on connection quotas are recorded even if they exceed the quota, because the
     /// connection already exists.
@@ -44,7 +46,8 @@ impl Holdings {
         exceeded.map_or(Ok(()), Err)
     }
 
-    /// Stops counting the claims of an unresponsive connection, which frees them for others.
+    /// Stops counting an unresponsive connection against its quotas, so that other connections can
+    /// take its place.
     pub(crate) fn stop_counting(&mut self, who: (WorkerId, ConnId)) {
         if let Some(claims) = self.held.remove(&who) {
             for claim in &claims {
@@ -54,7 +57,8 @@ impl Holdings {
         }
     }
 
-    /// Counts a connection's claims again after it has responded, even if that exceeds a quota.
+    /// Counts a previously unresponsive connection against its quotas again, even if that exceeds a
+    /// quota.
     pub(crate) fn resume_counting(&mut self, who: (WorkerId, ConnId)) {
         if let Some(claims) = self.silent.remove(&who) {
             for claim in &claims {
@@ -64,7 +68,7 @@ impl Holdings {
         }
     }
 
-    /// Releases all claims of a closed connection.
+    /// Releases all quota units that a closed connection held.
     pub(crate) fn release(&mut self, who: (WorkerId, ConnId)) {
         self.silent.remove(&who);
         for claim in self.held.remove(&who).into_iter().flatten() {
@@ -76,8 +80,9 @@ impl Holdings {
         self.counts.get(claim).copied().unwrap_or(0)
     }
 
-    /// Returns the counter that granting `claim` would increase. A claim on a token's endpoints
-    /// increases nothing if the token already serves that endpoint.
+    /// Returns the usage counter that granting `claim` would increase. Returns `None` for the
+    /// endpoints-per-token quota if the token already serves the endpoint, because that quota
+    /// counts distinct endpoints.
     fn increased_counter(&self, claim: &Claim) -> Option<Claim> {
         match per_token_claim(claim) {
             Some(_) if self.count(claim) > 0 => None,
@@ -107,8 +112,8 @@ impl Holdings {
     }
 }
 
-/// For a claim on one endpoint of a token, returns the per-token claim that counts the token's
-/// distinct endpoints.
+/// Maps a claim for a (token, endpoint) pair to the counter of that token's distinct endpoints.
+/// Returns `None` for any other kind of claim.
 fn per_token_claim(claim: &Claim) -> Option<Claim> {
     let Owner::TokenAt(subject, _) = &claim.owner else { return None };
     Some(Claim { quota: claim.quota, owner: Owner::Token(subject.clone()) })

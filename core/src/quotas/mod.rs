@@ -117,8 +117,8 @@ impl Quotas {
         [Quota::TokenTunnels, Quota::TokenEndpoints].iter().any(|one| self.get(*one).is_some())
     }
 
-    /// Returns the claims that a tunnel for `endpoint` needs. `token` is the subject of the agent's
-    /// token.
+    /// Returns the quota units that a new tunnel for `endpoint` must reserve. `token` is the
+    /// subject of the agent's token.
     pub(crate) fn tunnel(&self, endpoint: &EndpointId, token: Option<&RevokedName>) -> Vec<Claim> {
         let by_token = |quota, owner| Some(Claim { quota, owner });
         let all = [
@@ -140,14 +140,16 @@ pub enum Owner {
     Address(IpAddr),
     /// A token's subject. All tokens with the same subject share their quotas.
     Token(RevokedName),
-    /// A token's subject combined with one endpoint.
+    /// A token's subject paired with one endpoint. Used to count the distinct endpoints that a
+    /// token serves.
     TokenAt(RevokedName, EndpointId),
     /// An endpoint.
     Endpoint(EndpointId),
 }
 
 impl Owner {
-    /// Returns the owner for an IP address. All IPv6 addresses in one /64 network share an owner.
+    /// Returns the key under which quotas count an IP address. All IPv6 addresses in one /64
+    /// network share a key.
     pub(crate) fn at(address: IpAddr) -> Self {
         Self::Address(match address.to_canonical() {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -155,7 +157,7 @@ impl Owner {
         })
     }
 
-    /// Formats the owner for logs.
+    /// Formats the address, token subject or endpoint for logs.
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Address(address) => address.to_string(),
@@ -165,7 +167,8 @@ impl Owner {
     }
 }
 
-/// One unit of a quota that an owner holds or requests.
+/// One unit of a quota, such as one connection or tunnel, counted against an address, token or
+/// endpoint.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Claim {
     /// The quota that is claimed.
@@ -177,13 +180,13 @@ pub struct Claim {
 /// A quota message from a worker to the control plane.
 #[derive(Clone, Debug)]
 pub enum Usage {
-    /// Rate limit usage since the last report. Each duration is the time that the token bucket
-    /// needs to refill that usage.
+    /// The requests that the worker has counted against each rate limit since its last report. Each
+    /// amount is expressed as the time that the token bucket needs to refill it.
     Spent(Vec<(Claim, Duration)>),
-    /// A connection requests these claims. The endpoint is set if the claims are for a tunnel. The
-    /// control plane replies with [`Ruling::Claimed`].
+    /// A connection asks to reserve these quota units. The endpoint is set if the connection is a
+    /// tunnel. The control plane replies with [`Ruling::Claimed`].
     Claimed(WorkerId, ConnId, Option<EndpointId>, Vec<Claim>),
-    /// A connection has closed, which releases all its claims.
+    /// A connection has closed, which releases all quota units that it held.
     Released(WorkerId, ConnId),
 }
 
@@ -201,8 +204,8 @@ pub enum Ruling {
 /// The error for a claim that exceeds its quota.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Exceeded {
-    /// The claim that was refused.
+    /// The requested quota unit that was refused.
     pub claim: Claim,
-    /// By how much the claim exceeds the limit.
+    /// By how many units the usage would exceed the quota if the claim were granted.
     pub excess: u32,
 }

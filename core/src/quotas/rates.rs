@@ -14,21 +14,24 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// A bounded set of token buckets, one for each recently active owner and rate limit.
+/// A bounded set of token buckets: one per rate limit for each recently active address, token or
+/// endpoint.
 #[derive(Default, Debug)]
 pub(crate) struct Rates {
     buckets: BTreeMap<Claim, Bucket>,
-    /// Updates that have yet to be sent to the control plane or the workers.
+    /// Token bucket updates that are waiting to be sent: from a worker to the control plane, or
+    /// from the control plane to the workers.
     updates: Vec<(Claim, Duration)>,
-    /// When full buckets were last removed.
+    /// When the token buckets were last scanned to remove those that had refilled completely.
     swept: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
 struct Bucket {
-    /// When the bucket is full again.
+    /// The time at which the token bucket will have refilled completely.
     full: Instant,
-    /// The usage since the last report, as refill time.
+    /// The usage that has not been reported yet, expressed as the time that the token bucket needs
+    /// to refill it.
     unreported: Duration,
 }
 
@@ -44,8 +47,8 @@ impl Rates {
         }
         bucket.full = full;
         bucket.unreported += part;
-        // Report early enough that all workers together have at most a quarter of a bucket
-        // unreported.
+        // Report usage to the control plane early enough that the unreported usage of all workers
+        // together stays within a quarter of the bucket's capacity.
         if workers > 1 && bucket.unreported * u32::from(workers) * 4 >= SECOND {
             let unreported = core::mem::take(&mut bucket.unreported);
             self.updates.push((claim.clone(), unreported));
@@ -53,9 +56,9 @@ impl Rates {
         true
     }
 
-    /// Adds a worker's reported usage to the control plane's bucket. If the total exceeds the
-    /// limit, queues an update for the workers, at most once per eighth of a bucket of reported
-    /// usage.
+    /// Adds a worker's reported usage to the control plane's token bucket, and queues an update for
+    /// the workers if the total exceeds the rate limit. To limit messages, an update is queued only
+    /// after the usage has grown by an eighth of the bucket's capacity.
     pub(crate) fn add(&mut self, now: Instant, claim: &Claim, spent: Duration) {
         let bucket = self.bucket(now, claim);
         bucket.full = bucket.full.max(now) + spent;
@@ -67,14 +70,14 @@ impl Rates {
         }
     }
 
-    /// Applies an update from the control plane: the bucket needs at least `filled` to be full
-    /// again.
+    /// Applies the node-wide usage from the control plane to a worker's token bucket. `filled` is
+    /// the minimum time from now until the bucket has refilled completely.
     pub(crate) fn apply_update(&mut self, now: Instant, claim: &Claim, filled: Duration) {
         let bucket = self.bucket(now, claim);
         bucket.full = bucket.full.max(now + filled);
     }
 
-    /// Takes the queued updates, if there are any.
+    /// Removes and returns the token bucket updates that are waiting to be sent, if there are any.
     pub(crate) fn take_updates(&mut self) -> Option<Vec<(Claim, Duration)>> {
         (!self.updates.is_empty()).then(|| core::mem::take(&mut self.updates))
     }
@@ -86,11 +89,12 @@ impl Rates {
         self.buckets.entry(claim.clone()).or_default()
     }
 
-    /// Frees a slot for a new bucket.
+    /// Evicts token buckets to make space for a new one.
     ///
-    /// Full buckets hold no information and are removed first, but the scan is slow, so it runs at
-    /// most eight times per second. Otherwise the bucket that follows `claim` in key order is
-    /// evicted, which is unlikely to belong to a heavy user.
+    /// Completely refilled buckets are removed first, because they are equivalent to new ones.
+    /// Finding them is slow, so that scan runs at most eight times per second. If there is still no
+    /// space, an arbitrary bucket is evicted (the next after `claim` in key order), which is
+    /// unlikely to belong to a heavy user.
     fn evict(&mut self, now: Instant, claim: &Claim) {
         if self.swept.is_none_or(|last| last + SECOND / 8 <= now) {
             self.swept = Some(now);

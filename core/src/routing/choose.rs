@@ -12,12 +12,13 @@ use core::time::Duration;
 /// One worker's load-balancing state: the calls in flight to each target, and the targets to avoid.
 #[derive(Clone, Default, Debug)]
 pub struct Loads {
-    /// For each target, the number of calls in flight and, for a shortcut, the owning node that it
-    /// substitutes for.
+    /// The number of calls in flight to each target. If the target is a shortcut (a direct tunnel
+    /// from an agent), the entry also names the node that the shortcut bypasses.
     calls: BTreeMap<Place, (u32, Option<Boot>)>,
-    /// The calls in flight on shortcuts, counted a second time under their owning nodes.
+    /// For each other node, the number of calls in flight that bypass it on a shortcut (a direct
+    /// tunnel from its agent). These calls still count toward that node's load.
     by_shortcuts: BTreeMap<Place, u32>,
-    /// Targets that are busy with large bodies, each with the time at which that status expires.
+    /// Targets that are congested by large bodies, each with the time at which that mark expires.
     busy: VecDeque<(Instant, Place)>,
     /// Tunnels that are suspected of being dead.
     suspected: BTreeSet<Place>,
@@ -43,7 +44,7 @@ impl Loads {
         self.suspected.insert(place);
     }
 
-    /// Clears the suspicion of a tunnel that has responded or closed.
+    /// Removes the "possibly dead" mark from a tunnel that has responded or closed.
     pub fn trust(&mut self, place: Place) {
         self.suspected.remove(&place);
     }
@@ -65,18 +66,19 @@ impl Loads {
         }
     }
 
-    /// Returns `true` if this tunnel is suspected or avoided, so that other targets are preferred.
+    /// Returns `true` if other targets are preferred to this tunnel, because it may be dead or its
+    /// agent recently failed to reach the service.
     pub(crate) fn is_degraded(&self, place: Place) -> bool {
         self.suspected.contains(&place) || self.avoided.iter().any(|(_, other)| *other == place)
     }
 
-    /// Records the start of a call to `place`.
+    /// Increments the number of calls in flight to the target `place`.
     pub fn begin(&mut self, place: Place) {
         self.begin_for(place, None);
     }
 
-    /// Records the start of a call to `place`. A call on a shortcut also counts toward the load of
-    /// its owning node, `holder`.
+    /// Increments the number of calls in flight to the target `place`. If the target is a shortcut
+    /// that bypasses the node `holder`, the call also counts toward that node's load.
     pub(crate) fn begin_for(&mut self, place: Place, holder: Option<Boot>) {
         let (calls, holder) = self.calls.entry(place).or_insert((0, holder));
         *calls = calls.saturating_add(1);
@@ -86,7 +88,7 @@ impl Loads {
         }
     }
 
-    /// Records the end of a call to `place`.
+    /// Decrements the number of calls in flight to the target `place`.
     pub fn end(&mut self, place: Place) {
         if let Some((calls, holder)) = self.calls.get_mut(&place) {
             if let Some(holder) = holder.map(Place::Node) {
@@ -102,8 +104,8 @@ impl Loads {
         }
     }
 
-    /// Marks `place` as busy with a large body, which delays other calls. Returns `true` if the
-    /// mark is new or renewed and should be shared with the other workers.
+    /// Marks the target `place` as busy with a large body, which delays other calls. Returns `true`
+    /// if the mark is new or renewed and should be shared with the other workers.
     pub(crate) fn busy(&mut self, now: Instant, place: Place) -> bool {
         let known =
             self.busy.iter().any(|(until, other)| *other == place && *until > now + BUSY / 2);
@@ -115,15 +117,16 @@ impl Loads {
         true
     }
 
-    /// Returns the load that a new call would see at `place`, measured in calls and including the
-    /// new call.
+    /// Returns the load of the target `place` if it received one more call. The load is the number
+    /// of calls in flight, plus a penalty if large bodies congest the target.
     pub(super) fn work(&self, place: Place) -> u64 {
         let by_shortcuts = self.by_shortcuts.get(&place).copied().unwrap_or(0);
         let busy = if self.is_busy(place) { BUSY_CALLS } else { 0 };
         u64::from(self.get(place)) + u64::from(by_shortcuts) + busy + 1
     }
 
-    /// Returns `true` if `place` is busy with large bodies.
+    /// Returns `true` if the target `place` has recently carried large bodies, which delay other
+    /// calls.
     pub(super) fn is_busy(&self, place: Place) -> bool {
         self.busy.iter().any(|(_, other)| *other == place)
     }
@@ -171,14 +174,16 @@ pub enum Failure {
 }
 
 impl Tried {
-    /// Returns `true` if a retry can go to the same target in preference to unhealthy ones. That
-    /// holds for a node with several upstreams, because only one of them failed.
+    /// Returns `true` if the target that just failed is still a better choice for the retry than an
+    /// unhealthy target. This applies to a remote node with several upstreams, because only one of
+    /// them failed.
     fn may_serve(self, upstream: &Upstream) -> bool {
         upstream.place.is_remote() && upstream.weight > 1 && self.failure != Failure::Stale
     }
 
-    /// Returns `true` if a retry can go to the same target as a last resort. That holds for a node
-    /// that was not reached and so has not refused the call.
+    /// Returns `true` if the target that just failed may receive the retry as a last resort. This
+    /// applies to a remote node that the call never reached, because that node has not refused the
+    /// call.
     fn may_be_reached(self, upstream: &Upstream) -> bool {
         upstream.place.is_remote() && self.failure == Failure::Unreached
     }
@@ -282,7 +287,8 @@ fn is_less_loaded(a: &Upstream, b: &Upstream, loads: &Loads) -> bool {
 
 /// The load penalty for a target that is busy with large bodies, as an equivalent number of calls.
 const BUSY_CALLS: u64 = 7;
-/// The maximum length of the list of avoided tunnels, and of the list of busy targets.
+/// The maximum number of entries in each of the two lists of targets to avoid: tunnels with an
+/// unreachable service, and targets congested by large bodies.
 const AVOIDED_MAX: usize = 64;
 /// How long a tunnel is avoided after its agent could not reach the service.
 const AVOIDED_FOR: Duration = Duration::from_secs(1);

@@ -72,7 +72,8 @@ pub struct Routes {
     groups: Vec<Arc<Group>>,
     /// The total number of endpoints in all shards.
     count: usize,
-    /// Shortcuts that substitute for some of the remote upstreams.
+    /// Direct tunnels from agents to this node that calls can use instead of the link to another
+    /// node.
     pub(crate) shortcuts: Arc<Shortcuts>,
 }
 

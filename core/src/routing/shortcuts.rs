@@ -1,5 +1,5 @@
-//! Routing over shortcuts: tunnels to this node that substitute for tunnels to other nodes
-//! (`spec/shortcuts.md`).
+//! Routing over shortcuts. A shortcut is an extra tunnel from an agent to this node, which lets
+//! calls bypass the node that holds the agent's regular tunnel (`spec/shortcuts.md`).
 
 use super::choose::Loads;
 use super::endpoint::EndpointId;
@@ -10,16 +10,17 @@ use crate::varint::{narrow, wide};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// The shortcuts of each endpoint, each with the owning node that it substitutes for.
+/// The shortcuts (direct tunnels from agents) of each endpoint, each with the node that it
+/// bypasses.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Shortcuts(BTreeMap<EndpointId, Vec<(Place, Boot)>>);
 
 impl Shortcuts {
-    /// Registers the tunnel at `place` as a shortcut for the owning node `holder`, or unregisters
-    /// it if `holder` is `None`.
+    /// Registers the tunnel at `place` as a shortcut that bypasses the node `holder`, or
+    /// unregisters the tunnel if `holder` is `None`.
     ///
-    /// A shortcut beyond the limits is ignored. It receives no calls, so its agent eventually
-    /// closes it.
+    /// A shortcut is ignored if there are already too many. It then receives no calls, so its agent
+    /// eventually closes it.
     pub(crate) fn set(&mut self, endpoint: EndpointId, place: Place, holder: Option<Boot>) {
         let mut all = self.0.remove(&endpoint).unwrap_or_default();
         all.retain(|(other, _)| *other != place);
@@ -30,13 +31,14 @@ impl Shortcuts {
         }
     }
 
-    /// Returns the shortcuts of an endpoint.
+    /// Returns an endpoint's shortcuts (direct tunnels from its agents), each with the node that it
+    /// bypasses.
     pub(crate) fn of(&self, endpoint: &EndpointId) -> &[(Place, Boot)] {
         self.0.get(endpoint).map_or(&[], |all| all)
     }
 
-    /// Returns the shortcut to use instead of the link to the `chosen` upstream, or `None` to use
-    /// the link.
+    /// Returns a shortcut (a direct tunnel from the agent) that bypasses the `chosen` remote node,
+    /// or `None` if the call should use the link to that node.
     pub(crate) fn choose(
         &self,
         endpoint: &EndpointId,
@@ -48,8 +50,8 @@ impl Shortcuts {
             (Place::Node(holder) == chosen.place && !loads.is_degraded(place)).then_some(place)
         });
         let (count, tunnels) = (fit.clone().count(), narrow(chosen.weight.into()));
-        // Use shortcuts only if each of the node's tunnels has one. Otherwise an agent without a
-        // shortcut would receive no calls.
+        // Bypass the remote node only if there is a shortcut for each of its tunnels. Otherwise an
+        // agent without a shortcut would receive no calls.
         if count < tunnels || tunnels > EXACT_WEIGHT_MAX {
             return None;
         }
@@ -63,9 +65,11 @@ impl Shortcuts {
     }
 }
 
-/// The largest weight that is an exact tunnel count. Gossip rounds larger weights.
+/// The largest tunnel count that gossip advertises exactly as an upstream's weight. Larger counts
+/// are rounded.
 pub(crate) const EXACT_WEIGHT_MAX: usize = 3;
-/// The maximum number of endpoints with shortcuts (every change copies the whole map), followed by
-/// the maximum number of shortcuts per endpoint.
+/// The maximum number of endpoints with shortcuts. Kept small because every change copies the whole
+/// map.
 const ENDPOINTS_MAX: usize = 1_024;
+/// The maximum number of shortcuts (direct tunnels from agents) per endpoint.
 const EACH_MAX: usize = 64;

@@ -50,7 +50,8 @@ impl Access {
         &self.grant
     }
 
-    /// Returns when a tunnel's lease moves on from `stage` to the next stage.
+    /// Returns when the given stage of a tunnel's lease ends. The stages follow the token's expiry:
+    /// valid, expired but still accepted, and no longer accepted.
     fn end_of_stage(&self, stage: Stage) -> Instant {
         let last = self.leeway.saturating_sub(FINAL_RENEWAL_LEAD);
         match stage {
@@ -79,8 +80,8 @@ enum Stage {
     Valid,
     /// The token has expired, and the agent was asked to reconnect with a new token.
     Renewing,
-    /// The leeway is almost over, and the agent was asked again, in case it reconnected too early
-    /// to have a new token.
+    /// The expired token will be accepted only a little longer. The agent was asked to reconnect a
+    /// second time, because it may not have had a new token the first time.
     Last,
     /// The token is no longer accepted. Calls in flight may finish until the given time.
     Over(Instant),
@@ -88,7 +89,7 @@ enum Stage {
     Closed,
 }
 
-/// The action that a tunnel must take when its lease enters a new stage.
+/// The action that a tunnel must take as its token expires and then stops being accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Due {
     /// Ask the agent to reconnect.
@@ -100,17 +101,17 @@ pub(super) enum Due {
 }
 
 impl Lease {
-    /// Starts the lease of a tunnel that opens at `now`.
+    /// Starts tracking token expiry for a tunnel that opens at `now`.
     pub(super) fn new(now: Instant, access: Access) -> Self {
-        // Skip the stages that have passed. An agent that presents an expired token has no new one
-        // yet, so asking it to reconnect immediately would only bring it back with the same token.
+        // If the token has already expired, skip the request to reconnect that was due at expiry.
+        // The agent evidently has no new token yet, and would only reconnect with the same one.
         let stage = [Stage::Valid, Stage::Renewing]
             .into_iter()
             .find(|stage| access.end_of_stage(*stage) > now);
         Self { access, stage: stage.unwrap_or(Stage::Last) }
     }
 
-    /// Updates the lease after its token was verified again.
+    /// Updates the tunnel's permissions and expiry time after its token was verified again.
     pub(super) fn renew(&mut self, access: Access) {
         self.access = access;
     }
@@ -125,8 +126,8 @@ impl Lease {
         self.access.expires <= now + self.access.grant.notice
     }
 
-    /// Advances the lease, and returns the action that is due, if any. Calls in flight get `grace`
-    /// to finish once the token is no longer accepted.
+    /// Checks the token's expiry, and returns the action that the tunnel must take now, if any.
+    /// Once the token is no longer accepted, calls in flight have the duration `grace` to finish.
     pub(super) fn tick(&mut self, now: Instant, grace: Duration) -> Option<Due> {
         if self.deadline()? > now {
             return None;
@@ -147,7 +148,7 @@ impl Lease {
         matches!(self.stage, Stage::Over(_))
     }
 
-    /// Returns when the lease enters its next stage.
+    /// Returns when the tunnel must next act on the expiry of its token.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.stage {
             Stage::Valid | Stage::Renewing | Stage::Last => {
@@ -159,7 +160,8 @@ impl Lease {
     }
 }
 
-/// How long before the end of the leeway the agent is asked one last time for a new token.
+/// How long before an expired token stops being accepted the agent is asked one last time for a new
+/// token.
 const FINAL_RENEWAL_LEAD: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

@@ -131,7 +131,8 @@ impl AdminConnection {
         self.answer(answer::page(&write(page)));
     }
 
-    /// Answers the routes that need no renderer (`Settings::write`): health and readiness.
+    /// Answers health and readiness checks, and responds with 404 to the other routes. Used if no
+    /// page renderer (`Settings::write`) is configured.
     fn respond_to_probe(&mut self, head: &RequestHead) {
         self.answer(match route(head) {
             Ok(Route::Health) => answer::plain(200, "ok\n"),

@@ -28,7 +28,8 @@ use bytes::Bytes;
 pub(super) use endpoint::{CheckedRequest, Credentials, Refusal};
 use http::Method;
 
-/// The admission state of one connection.
+/// The per-connection state that determines whether requests are accepted: limits, drain status and
+/// endpoint rules.
 #[derive(Debug)]
 pub(super) struct Admission {
     /// The refusal reason, if this connection exceeds the connection limit or a quota.
@@ -112,16 +113,17 @@ impl Admission {
         Ok(Admitted { endpoint, answer, token: None, shortcut })
     }
 
-    /// Returns the shortcut that a registration requests, if the shortcut may end at this node or
-    /// be spliced through it.
+    /// Parses the header with which an agent requests a shortcut (an extra tunnel to a specific
+    /// node). Returns `None` unless the shortcut ends at this node, or this node is asked to relay
+    /// it there.
     fn shortcut(&self, head: &RequestHead) -> Option<ShortcutField> {
         let (asked, me) = (ShortcutField::read(&head.fields)?, self.settings.boot);
         let is_match = asked.first == me || asked.holder == me && asked.splice;
         (is_match && self.settings.has_shortcuts()).then_some(asked)
     }
 
-    /// Returns whether a request on the gossip port is a shortcut that another node has spliced to
-    /// this node.
+    /// Returns whether a request on the gossip port opens a spliced shortcut: an agent's tunnel to
+    /// this node that another node relays byte for byte.
     pub(super) fn is_splice(&self, head: &RequestHead) -> bool {
         self.shortcut(head).is_some_and(|asked| asked.first == self.settings.boot)
     }
@@ -133,8 +135,8 @@ impl Admission {
 
     /// Extracts the bearer token from a request, or returns `None` if `port` requires no token.
     ///
-    /// Most connections present the same token on every request, so a token that equals `known` is
-    /// shared instead of copied.
+    /// `known` is the connection's previous token. Most connections present the same token on every
+    /// request, so an identical token is shared instead of copied.
     pub(super) fn token(
         &self,
         port: Port,
@@ -175,8 +177,9 @@ impl Admission {
         Some(allowed).filter(|_| !self.is_alone())
     }
 
-    /// Admits a call forwarded by another node on a link that already carries `others` calls. The
-    /// endpoint header must appear exactly once, because the forwarding node adds it itself.
+    /// Admits a call forwarded by another node. `others` is the number of calls already in flight
+    /// on the link. The endpoint header must appear exactly once, because the forwarding node adds
+    /// it itself.
     pub(super) fn call(&self, head: &RequestHead, others: usize) -> Result<EndpointId, Reason> {
         let mut values = head.fields.all(HEADER);
         let endpoint = match (values.next(), values.next()) {
@@ -184,8 +187,8 @@ impl Admission {
             (Some(_), Some(_)) => return Err(Reason::InvalidEndpoint),
             (None, _) => return Err(Reason::MissingEndpoint),
         };
-        // Allow twice the stream limit: the peer may have finished calls that this node still
-        // counts.
+        // Allow twice the stream limit, because the forwarding node may already have finished calls
+        // that this node still counts as in flight.
         let limit_reached = others >= self.settings.limits.streams.saturating_mul(2);
         if limit_reached { Err(Reason::StreamLimit) } else { Ok(endpoint) }
     }
@@ -221,12 +224,13 @@ fn public(endpoint: EndpointId) -> Result<EndpointId, Reason> {
     if endpoint.is_public() { Ok(endpoint) } else { Err(Reason::InvalidEndpoint) }
 }
 
-/// Admits a new connection on `port`, given that the worker already has `others` connections.
+/// Checks a new connection on `port` against the connection limit. `others` is the number of
+/// connections that the worker already has, and `callers` is how many of those can start calls.
 ///
 /// Returns `Ok(true)` if the connection exceeds the limit and gets an error response, and `Err` if
 /// it must be dropped without a response. Admin connections are never dropped, so that operators
-/// can diagnose the overload. If `callers` have taken all connections, a few agents and nodes are
-/// still served, because otherwise those callers might have no upstream.
+/// can diagnose the overload. If callers have taken all connections, a few agents and nodes are
+/// still served, because otherwise the callers might have no upstream.
 pub(super) fn connection(
     others: usize,
     callers: usize,

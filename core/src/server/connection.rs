@@ -77,8 +77,9 @@ pub(super) trait Connection {
         None
     }
 
-    /// Returns the call whose stream event a tunnel will emit after `others` further actions, if
-    /// that many are queued. Used for prefetching.
+    /// Looks ahead in a tunnel's action queue, skipping `others` actions, and returns the call that
+    /// the next stream event belongs to. The worker uses this to prefetch the caller's connection
+    /// into the CPU cache.
     fn upcoming(&self, _others: usize) -> Option<CallId> {
         None
     }
@@ -89,7 +90,8 @@ pub(super) trait Connection {
     /// Handles the start of the next step of the node's graceful shutdown.
     fn drain(&mut self, now: Instant, step: Step);
 
-    /// Asks the peer to move to a new connection, without interrupting calls in flight.
+    /// Asks the peer to move to a new connection, without interrupting calls in flight. Called when
+    /// the connection's encryption keys approach their usage limit.
     fn expire(&mut self, _now: Instant) {}
 
     /// Returns whether the connection is closed and will start no more calls.
@@ -104,8 +106,9 @@ pub(super) trait Connection {
     /// Sets the wall-clock time, which is used for the `Date` header of responses.
     fn wall(&mut self, _now: Instant, _wall: Wall) {}
 
-    /// Delivers the result of [`Action::Begin`]: the target chosen for call `serial`, if any.
-    /// Returns `false` if the caller no longer waits for the call, which must then not be sent.
+    /// Delivers the routing result that [`Action::Begin`] requested, for the call with serial
+    /// number `serial`. Returns `false` if the caller no longer waits for the call, which must then
+    /// not be sent.
     fn placed(&mut self, _now: Instant, _serial: u64, _place: Option<Placement>) -> bool {
         false
     }
@@ -115,10 +118,11 @@ pub(super) trait Connection {
         None
     }
 
-    /// Handles a stream event from the callee of call `serial`.
+    /// Handles a stream event from the callee, for the call with serial number `serial`.
     fn callee_event(&mut self, _now: Instant, _serial: u64, _word: Word) {}
 
-    /// Delivers the response to [`Action::Inquire`] or [`Action::Consult`].
+    /// Delivers the response to a status query ([`Action::Inquire`]) or gossip sync request
+    /// ([`Action::Consult`]).
     fn replied(&mut self, _now: Instant, _reply: Reply) {}
 
     /// Delivers the result of verifying a token, either for [`Action::Verify`] or for a token
@@ -133,9 +137,9 @@ pub(super) trait Connection {
         Vec::new()
     }
 
-    /// Delivers the result of the quota check for [`Action::Charge`], [`Action::Begin`] or
-    /// [`Action::Claim`], with the serial number given in that action. For `Begin`, only a refusal
-    /// is delivered.
+    /// Delivers the result of a quota or rate limit check. `serial` identifies the
+    /// [`Action::Charge`], [`Action::Begin`] or [`Action::Claim`] that requested the check. For
+    /// `Begin`, this method is called only if the call is refused.
     fn quota_decided(&mut self, _now: Instant, _serial: u64, _ruling: Result<(), Quota>) {}
 
     /// Marks the connection as exceeding the per-address connection quota. It then responds with an
@@ -151,8 +155,8 @@ pub(super) trait Connection {
         VecDeque::new()
     }
 
-    /// Returns how the peer is inactive, if it is. Inactive connections are candidates for
-    /// eviction.
+    /// Returns whether and since when the peer has been idle, silent or stalled. Such connections
+    /// are candidates for eviction at the connection limit.
     fn inactivity(&self) -> Option<Inactivity> {
         None
     }
@@ -166,7 +170,8 @@ pub(super) trait Connection {
     }
 }
 
-/// The way in which a connection's peer is inactive, and since when.
+/// Why a connection is a candidate for eviction (idle, no first request yet, or stalled), and since
+/// when.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Inactivity {
     /// No request is in flight, so closing the connection loses nothing.
@@ -187,7 +192,7 @@ pub(super) enum Action {
     /// Count a request against this address's rate limit, and report the result with
     /// [`Connection::quota_decided`].
     Charge(u64, IpAddr),
-    /// Claim these quotas for a tunnel of this endpoint, and report the result with
+    /// Reserve these quota units for a new tunnel of this endpoint, and report the result with
     /// [`Connection::quota_decided`].
     Claim(EndpointId, Vec<Claim>),
     /// Send a stream event of a call to the callee.
@@ -198,7 +203,8 @@ pub(super) enum Action {
     Leave(Place),
     /// The agent at this target cannot reach its service. Prefer other targets for a while.
     Avoid(Place),
-    /// Large bodies keep this target busy, so other calls would queue behind them.
+    /// Mark this target as congested by a large body, so that load balancing steers other calls
+    /// away from it.
     Busy(Place),
     /// A request has arrived. A matching [`Ended`](Self::Ended) or [`Relayed`](Self::Relayed)
     /// follows.
@@ -223,15 +229,17 @@ pub(super) enum Action {
     /// Convert this client connection into an agent connection: an agent has registered on the
     /// proxy port.
     Register(Box<Admitted>),
-    /// Splice this admitted agent's shortcut through this node.
+    /// Relay this agent connection byte for byte to another node. The agent has requested a
+    /// shortcut (an extra tunnel) to that node.
     Splice(Box<Admitted>),
-    /// Convert this inbound link into an agent connection: the request comes from a node that
-    /// splices an agent's shortcut.
+    /// Convert this connection from another node into an agent connection, because that node relays
+    /// an agent's tunnel on it (a spliced shortcut).
     AcceptSplice(Box<Request>),
-    /// Send this message to the other half of a splice.
+    /// Send this message to the other connection of a splice (a pair of connections that relay each
+    /// other's bytes).
     Pass(ConnId, Passed),
-    /// The agent connection with this number now serves this endpoint. For a shortcut, the last
-    /// field is the node whose tunnel the shortcut stands in for.
+    /// The tunnel with this connection number has started serving this endpoint. If the tunnel is a
+    /// shortcut, the last field is the node that it bypasses.
     Serves(EndpointId, u64, Option<Boot>),
     /// The agent connection with this number no longer accepts calls for this endpoint.
     Leaves(EndpointId, u64, Option<Boot>),
@@ -273,7 +281,8 @@ pub(super) struct Admitted {
     pub(super) answer: ResponseHead,
     /// The agent's token and its permissions, if the port requires a token.
     pub(super) token: Option<(Token, Access)>,
-    /// The shortcut parameters, if the tunnel is a shortcut.
+    /// The parameters of the requested shortcut, if the agent opens this tunnel to bypass another
+    /// node.
     pub(super) shortcut: Option<ShortcutField>,
 }
 
@@ -294,8 +303,8 @@ pub(super) enum Role {
     Consultation,
     /// A link on which this node forwards calls to another node.
     OutboundLink,
-    /// The node-facing half of a splice, which relays another node's calls to an agent without
-    /// parsing them.
+    /// The connection to another node in a splice, in which this node relays that node's calls to
+    /// an agent without parsing them.
     Splice,
 }
 
@@ -308,7 +317,7 @@ pub(super) enum Step {
     Announce,
     /// Clients and other nodes finish their calls in flight.
     Finish,
-    /// No callers remain, so the tunnels close.
+    /// No clients or forwarding nodes remain, so the agents' tunnels close.
     Close,
     /// The other nodes have learned that this node has left.
     Leave,
@@ -329,7 +338,8 @@ pub(super) enum Kind {
     Outbound(Box<OutboundLink>),
     /// A connection from another node to this node.
     Inbound(Box<InboundLink>),
-    /// One of the two connections of a shortcut that is spliced through this node.
+    /// One of the two connections with which this node relays an agent's tunnel to another node (a
+    /// spliced shortcut).
     Splice(Box<SpliceHalf>),
 }
 
@@ -351,7 +361,8 @@ pub(super) struct Entry {
     pub(super) quota_state: QuotaState,
 }
 
-/// Whether the node counts a connection against a quota.
+/// Whether a connection is exempt from quotas, waiting for its quota check, or counted by the
+/// control plane.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) enum QuotaState {
     /// No quota applies to the connection.
@@ -447,7 +458,8 @@ impl Entry {
 impl Prefetch for Entry {
     #[inline]
     fn prefetch(&self, depth: usize) {
-        // Other kinds of connection carry many calls each, so they stay in the CPU cache.
+        // Prefetch only HTTP/1 clients. Other kinds of connection carry many calls each, so they
+        // are already in the CPU cache.
         if let Kind::Http1(client) = &self.kind {
             client.prefetch(depth);
         }

@@ -15,7 +15,8 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use bytes::Bytes;
 
-/// Identifies a call by its caller. Unique for the lifetime of the process.
+/// Identifies a call by the worker and connection on which it arrived, and a serial number. Unique
+/// for the lifetime of the process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct CallId {
     /// The worker that owns the caller's connection.
@@ -75,39 +76,41 @@ pub enum Letter {
         /// The stream event.
         word: Word,
     },
-    /// Worker to node: the worker has no upstream for this call, and the node may have newer
-    /// routes.
+    /// Worker to control plane: the worker found no upstream for this call, and requests newer
+    /// routes before failing it.
     Seek(Box<PendingCall>),
-    /// Node to worker: returns the call from `Seek`. The worker receives the node's latest routes
-    /// first.
+    /// Control plane to worker: hands back a call that was sent in `Seek`, so that the worker tries
+    /// to route it again. The latest routes are sent before this message.
     Sought(Box<PendingCall>),
-    /// Worker to node: a local upstream was added or removed.
+    /// Worker to control plane: a local upstream was added or removed.
     Changed(Change),
-    /// Worker to node: a shortcut was added or removed.
+    /// Worker to control plane: a shortcut (an agent's direct tunnel to this node, bypassing
+    /// another node) was added or removed.
     Shortcut {
         /// The endpoint that the shortcut serves.
         endpoint: EndpointId,
-        /// The shortcut's tunnel.
+        /// The tunnel that is used as a shortcut.
         place: Place,
-        /// The node whose tunnel the shortcut stands in for, or `None` if the shortcut was removed.
+        /// The node that the shortcut bypasses, or `None` if the shortcut was removed.
         holder: Option<Boot>,
     },
-    /// Asks the worker that owns a tunnel to offer a shortcut to the agent, or to withdraw the
-    /// offer.
+    /// Asks the worker that owns a tunnel to offer the agent a shortcut (a direct tunnel to the
+    /// entry node), or to withdraw the offer.
     OfferShortcut {
         /// The agent's tunnel.
         tunnel: Place,
-        /// The entry node at which the shortcut would end.
+        /// The entry node to which the agent should open a direct tunnel.
         first: Boot,
-        /// `true` to offer the shortcut, `false` to withdraw it.
+        /// `true` to ask the agent to open the direct tunnel (shortcut), `false` to withdraw that
+        /// offer.
         wanted: bool,
     },
-    /// Node to workers: the new routing table.
+    /// Control plane to workers: the new routing table.
     Routes(Arc<Routes>),
-    /// Node to workers: the new list of the other nodes.
+    /// Control plane to workers: the new list of the other nodes.
     Peers(Arc<Peers>),
-    /// Worker to node, then node to all workers: connecting to this peer failed, or the link to it
-    /// broke.
+    /// Worker to control plane, then to all workers: connecting to this node failed, or the link to
+    /// it broke.
     LinkLost(Boot),
     /// To one worker, for metrics: the earliest expiry of this port's certificates, in seconds
     /// since the Unix epoch.
@@ -115,7 +118,7 @@ pub enum Letter {
     /// To one worker, for metrics: the number of settings whose files failed to reload and that
     /// keep their previous values.
     UnusableFiles(u64),
-    /// Worker to node: a gossip sync request has arrived from another node.
+    /// Worker to control plane: a gossip sync request has arrived from another node.
     Asked {
         /// The worker that received the request.
         worker: WorkerId,
@@ -124,7 +127,7 @@ pub enum Letter {
         /// The request body.
         bytes: Bytes,
     },
-    /// Node to worker: the response to the gossip sync request in `Asked`.
+    /// Control plane to worker: the response to the gossip sync request in `Asked`.
     Consulted {
         /// The connection on which the request arrived.
         to: ConnId,
@@ -151,49 +154,56 @@ pub enum Letter {
         /// The token's permissions, or the reason why it was rejected.
         found: Result<Arc<Grant>, Reason>,
     },
-    /// Shell to verifier, and verifier to workers: keys, rules or revocations have changed, so all
-    /// tokens in use must be verified again.
+    /// Keys, rules or revocations have changed, so all tokens in use must be verified again. Sent
+    /// from `pico-shell` to the token verifier, and from the verifier to the workers.
     VerifyAgain,
-    /// A revocation. Sent to the node to restore it from an earlier run, and from the node to the
-    /// workers to enforce it.
+    /// A token revocation. The control plane sends it to the workers, which enforce it. It is also
+    /// sent to the control plane to restore a revocation from an earlier run.
     Revoked(Revocation),
-    /// Node to verifier: the complete set of revocations.
+    /// Control plane to verifier: the complete set of revocations.
     Revocations(Arc<BTreeSet<Revocation>>),
-    /// Node to workers: close all tunnels of this endpoint.
+    /// Control plane to workers: close all tunnels of this endpoint.
     Disconnect(EndpointId),
     /// To the workers: the new endpoint rules for the proxy port.
     Endpoints(Arc<EndpointRules>),
-    /// Worker to node: a quota usage report or request.
+    /// Worker to control plane: a quota usage report or request.
     Usage(Usage),
-    /// Node to workers: a quota decision or rate limit update.
+    /// Control plane to workers: a quota decision or rate limit update.
     Ruling(Ruling),
-    /// This tunnel may be dead: ping it, and avoid it until it responds. Sent from the node to all
-    /// workers, and to the node if the tunnel's own worker raises the suspicion.
+    /// This tunnel may be dead: ping it, and avoid it until it responds. The control plane sends
+    /// this message to all workers. A worker sends it to the control plane if one of its own
+    /// tunnels stops responding.
     Suspect(Place),
-    /// Worker to node, then node to all workers: this suspected tunnel has responded or has closed.
+    /// Worker to control plane, then to all workers: this tunnel was suspected of being dead, and
+    /// has now responded or closed.
     Trust(Place),
-    /// Worker to node, then node to all workers: large bodies keep this target busy.
+    /// Worker to control plane, then to all workers: large bodies congest this target, so prefer
+    /// other targets.
     Busy(Place),
-    /// Node to worker: ask this many agents to reconnect, to rebalance the cluster.
+    /// Control plane to worker: ask this many agents to reconnect, to rebalance the cluster.
     Shed(u64),
-    /// Worker to node, then node to the other workers: an operator's status query.
+    /// Worker to control plane, then to the other workers: an operator's status query.
     Inquire(Box<Inquiry>),
-    /// To the worker that received a status query: one part of the result.
+    /// One worker's or the control plane's part of a status query's result, sent to the worker that
+    /// assembles the response.
     Reported(AskId, Box<Part>),
-    /// Node to workers: the readiness that the admin port reports.
+    /// Control plane to workers: the readiness that the admin port reports.
     Ready(bool),
-    /// Shell to node, then node to workers: start a graceful shutdown.
+    /// Start a graceful shutdown. Sent from `pico-shell` to the control plane, which forwards it to
+    /// the workers.
     Drain,
-    /// Worker to node: the number of calls in flight when the worker started draining.
+    /// Worker to control plane: the number of calls in flight when the worker started draining.
     Draining(u64),
-    /// Worker to node, after `Drain`: the worker has no callers left.
+    /// Worker to control plane, during a graceful shutdown: no clients or forwarding nodes remain
+    /// on this worker.
     Quiet(WorkerId),
-    /// Node to workers: close all connections, because no worker has callers left or the grace
-    /// period has expired.
+    /// Control plane to workers: close all connections, because all clients and forwarding nodes
+    /// have finished or the shutdown grace period has expired.
     Part,
-    /// Worker to node: the number of calls that `Part` interrupted.
+    /// Worker to control plane: the number of calls that were interrupted when the worker closed
+    /// its connections for shutdown.
     Parted(u64),
-    /// Node to workers, after `Part`: the cluster has learned that this node has left, so stop
-    /// answering other nodes.
+    /// Control plane to workers, as the last step of shutdown: the cluster has learned that this
+    /// node has left, so stop answering other nodes.
     Left,
 }

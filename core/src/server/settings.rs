@@ -66,8 +66,9 @@ pub struct Settings {
     pub grace_period: Duration,
     /// When to ask agents to move to other nodes of the cluster.
     pub rebalance: Rebalance,
-    /// The number of calls from one node to one tunnel within 10 s at which the agent is offered a
-    /// shortcut to that node. 0 disables shortcuts on this node.
+    /// The threshold for offering an agent a shortcut, which is a direct tunnel to the node that
+    /// forwards its calls. The offer is made once one node forwards this many calls to one tunnel
+    /// within 10 s. 0 disables shortcuts on this node.
     pub shortcut_requests: u32,
 }
 
@@ -115,8 +116,9 @@ impl Settings {
         Some(client)
     }
 
-    /// Returns whether the node takes part in shortcuts. Quotas on agents disable shortcuts,
-    /// because the extra connections would use up those quotas.
+    /// Returns whether the node supports shortcuts (extra tunnels from agents directly to entry
+    /// nodes). Quotas on agents disable shortcuts, because the extra connections would use up those
+    /// quotas.
     pub(super) fn has_shortcuts(&self) -> bool {
         let shared = Quota::of_port(Port::Proxy).filter(|_| self.agents_at_proxy);
         let quotas = [Some(Quota::EndpointTunnels), Quota::of_port(Port::Upstream), shared];

@@ -110,9 +110,9 @@ pub struct Tunnels {
     pub serving: u64,
     /// Tunnels whose token expires soon and has not been replaced by the agent.
     pub ending: u64,
-    /// Serving tunnels that are shortcuts.
+    /// Serving tunnels that are shortcuts: extra tunnels that agents opened to bypass another node.
     pub shortcuts: u64,
-    /// Shortcuts to other nodes that are spliced through this node.
+    /// Agent tunnels that this node relays byte for byte to other nodes (spliced shortcuts).
     pub splices: u64,
     /// The total number of tunnels that have started serving.
     pub opened: u64,

@@ -15,8 +15,9 @@ use bytes::BytesMut;
 pub(super) struct ChunkedOffer {
     pub(super) request: Request,
     pub(super) body: BytesMut,
-    /// When to stop buffering and forward the request without the upgrade. The client may be
-    /// waiting for a response before it finishes the body.
+    /// When to stop buffering the chunked body and forward the request without its upgrade offer.
+    /// Without this deadline, a client that waits for a response before finishing the body would
+    /// hang.
     pub(super) until: Instant,
 }
 

@@ -32,8 +32,9 @@ pub(super) use tokens::PresentedToken;
 
 /// Handles one client request at a time, and owns the call that proxies it.
 ///
-/// The exchange's pending actions are queued in the shared [`Client`]. The connection must
-/// [poll](Self::poll) them before it passes input to another exchange.
+/// All exchanges on a connection share one action queue in [`Client`]. The connection must
+/// therefore [poll](Self::poll) this exchange until the queue is empty before it passes input to
+/// another exchange.
 #[derive(Debug, Default)]
 pub(super) struct Exchange {
     call: Option<Box<Call>>,
@@ -43,18 +44,20 @@ pub(super) struct Exchange {
     http2: bool,
     /// Whether the request is a gRPC call, so that errors must be sent as a gRPC status.
     grpc: bool,
-    /// Whether a gRPC response has started that can still be ended at any point with a status
-    /// trailer.
+    /// Whether a gRPC response is in progress and, if interrupted, can be ended with a
+    /// `grpc-status` trailer instead of a reset.
     can_end_with_status: bool,
     /// The request that is waiting for the per-address rate limit check.
     charged: Option<Box<PendingRequest>>,
     /// The token presented most recently, if the port requires tokens.
     pub(super) presented: Option<Box<PresentedToken>>,
-    /// An admitted agent registration, which the worker has yet to take over.
+    /// An accepted agent registration, stored until the worker converts this client connection into
+    /// an agent connection.
     pub(super) registration: Option<Box<Admitted>>,
 }
 
-/// How a request continues after it passes the per-address rate limit.
+/// What to do with a request once it passes the per-address rate limit: answer it, refuse it, proxy
+/// it, or register an agent.
 #[derive(Debug)]
 enum PendingRequest {
     /// Send this response without proxying the request.
@@ -79,7 +82,8 @@ pub(super) enum Reuse {
 }
 
 impl Exchange {
-    /// Creates an exchange for an HTTP/2 stream. Its serial numbers start after `serial`.
+    /// Creates the request handler for an HTTP/2 stream. Its calls get serial numbers greater than
+    /// `serial`.
     pub(super) fn numbered(serial: u64) -> Self {
         Self { serial, http2: true, ..Self::default() }
     }
@@ -198,7 +202,8 @@ impl Exchange {
         reuse
     }
 
-    /// Continues a request, after checking the per-address rate limit if one applies.
+    /// Asks the worker to check the per-address rate limit, and suspends the request until the
+    /// result arrives. If no such limit applies, the request continues immediately.
     fn charge(
         &mut self,
         client: &mut Client,
@@ -323,8 +328,8 @@ impl Exchange {
         }
     }
 
-    /// Delivers the target chosen for call `serial`, if any. Returns whether the call should still
-    /// be sent.
+    /// Delivers the routing result (a target, or `None` if there is no upstream) to the call with
+    /// serial number `serial`. Returns whether the call should still be sent.
     pub(super) fn placed(
         &mut self,
         client: &mut Client,
@@ -341,8 +346,8 @@ impl Exchange {
         self.call.as_deref().filter(|_| serial == self.serial)
     }
 
-    /// Handles a stream event from the callee of call `serial`. `full` means that the client's
-    /// outbox is over its limit.
+    /// Handles a stream event from the callee, for the call with serial number `serial`. `full`
+    /// means that the client's output buffer is over its limit.
     pub(super) fn callee_event(
         &mut self,
         client: &mut Client,
@@ -362,8 +367,8 @@ impl Exchange {
         call.on_callee_event(client.clock.now(), word, full, &mut client.call_actions);
     }
 
-    /// Fails the call if its response has timed out, unless the client still `owes` part of the
-    /// request body.
+    /// Fails the call if its response has timed out. The timeout is ignored if the call is only
+    /// waiting for the client to send more of the request body, which `owes` indicates.
     pub(super) fn tick(&mut self, client: &mut Client, owes: bool) {
         if let Some(call) = &mut self.call {
             call.tick(client.clock.now(), owes, &mut client.call_actions);
@@ -399,7 +404,8 @@ impl Exchange {
         self.refuse_with(client, reason, &reason);
     }
 
-    /// Refuses the request like `refuse`, with `why` as the error message.
+    /// Refuses the request with a custom error message, or aborts the response if it has already
+    /// started.
     fn refuse_with(&mut self, client: &mut Client, reason: Reason, why: &dyn Display) {
         let Some(call) = &mut self.call else { return };
         call.cancel(Reason::Canceled, &mut client.call_actions);

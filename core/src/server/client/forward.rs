@@ -175,7 +175,7 @@ fn push_via(fields: &mut Fields, version: &str, node: &str) {
     fields.push_parts(b"Via", &[version, " ", node].map(str::as_bytes));
 }
 
-/// The context of a request, apart from its head.
+/// The connection details and settings needed to add forwarding headers to a request.
 pub(super) struct RequestContext<'a> {
     /// The node's settings.
     pub(super) settings: &'a Settings,
@@ -221,7 +221,8 @@ mod tests {
 
     type List = &'static [(&'static str, &'static str)];
 
-    /// Returns the forwarded head of a request for `target` with the headers in `list`.
+    /// Builds a request with the given target and headers, and returns its head as rewritten for
+    /// the upstream.
     fn forwarded(method: Method, target: &[u8], list: &[(&str, &str)]) -> RequestHead {
         forwarded_by(false, method, target, list)
     }

@@ -75,11 +75,13 @@ impl Http1Connection {
         self.http.handle(self.client.clock.now(), input);
     }
 
-    /// Performs the actions of the exchange and of the HTTP state machine.
+    /// Processes the pending output of the current request and of the HTTP/1 state machine, until
+    /// neither has any.
     fn pump(&mut self) {
         loop {
             self.answer();
-            // After a registration, any further bytes belong to the tunnel.
+            // Stop parsing HTTP after an agent has registered on this connection: any further bytes
+            // belong to its tunnel.
             if self.exchange.registration.is_some() {
                 return;
             }
@@ -137,8 +139,8 @@ impl Http1Connection {
         }
     }
 
-    /// Starts the buffered upgrade request with the body received so far. `end` marks that data as
-    /// the last of the request.
+    /// Starts proxying an upgrade request whose chunked body was being buffered, and forwards the
+    /// buffered data. `end` is set if no more data follows.
     fn begin_offer(&mut self, end: bool) {
         let Some(offer) = self.offer.take() else { return };
         self.begin(offer.request);
@@ -156,7 +158,7 @@ impl Http1Connection {
         }
     }
 
-    /// Passes the exchange's stream events to the HTTP state machine.
+    /// Passes the current request's response and flow-control events to the HTTP/1 state machine.
     fn answer(&mut self) {
         while let Some(word) = self.exchange.poll(&mut self.client) {
             self.feed(match word {

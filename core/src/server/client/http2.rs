@@ -112,8 +112,8 @@ impl Http2Connection {
         self.plan_goaway();
     }
 
-    /// Schedules GOAWAY if the node is shutting down. A client that has just connected may send one
-    /// request first.
+    /// Schedules GOAWAY if the node is shutting down. GOAWAY is postponed until the client has sent
+    /// at least one request, so that a new connection is not wasted.
     fn plan_goaway(&mut self) {
         if self.client.requests > 0 && core::mem::take(&mut self.client.leaving) {
             let patience = self.client.settings.limits.linger_timeout;
@@ -129,7 +129,8 @@ impl Http2Connection {
         Some(if self.streams.is_empty() { latest.min(pause) } else { latest })
     }
 
-    /// Applies `act` to the exchange of one stream, and passes the resulting events to the client.
+    /// Runs the closure `act` on the request handler of one stream, and sends the resulting output
+    /// to the client.
     fn with(&mut self, stream: StreamId, act: impl FnOnce(&mut Exchange, &mut Client)) {
         let Some(exchange) = self.streams.get_mut(&stream) else { return };
         let now = self.client.clock.now();
@@ -156,7 +157,8 @@ impl Http2Connection {
         }
     }
 
-    /// Applies `act` to every exchange, and passes the resulting events to the client.
+    /// Runs the closure `act` on the request handler of every stream, and sends the resulting
+    /// output to the client.
     fn with_all(&mut self, mut act: impl FnMut(&mut Exchange, &mut Client)) {
         let all: Vec<StreamId> = self.streams.keys().copied().collect();
         for stream in all {
@@ -350,15 +352,17 @@ impl Connection for Http2Connection {
     }
 }
 
-/// Creates the exchange for a stream. The stream ID is encoded in the serial numbers of its calls.
+/// Creates the request handler for a stream. The stream ID is stored in the high bits of the serial
+/// numbers of its calls.
 fn exchange(stream: StreamId) -> Exchange {
     Exchange::numbered(u64::from(stream) << ATTEMPTS)
 }
 
-/// Returns the stream that a call's serial number belongs to.
+/// Extracts the HTTP/2 stream ID from the high bits of a call's serial number.
 fn stream_of(serial: u64) -> StreamId {
     StreamId::try_from(serial >> ATTEMPTS).unwrap_or_default()
 }
 
-/// The number of low bits in a call's serial number that count the attempts of one request.
+/// The number of low bits in a call's serial number that count retries. The remaining bits hold the
+/// HTTP/2 stream ID.
 const ATTEMPTS: u32 = 8;

@@ -98,8 +98,9 @@ impl Client {
         self.redirect = Some(port);
     }
 
-    /// Classifies the client for eviction. `idle` means that no request is in flight, and `waits`
-    /// that all requests are blocked on the client.
+    /// Returns whether the client is idle or stalled, which makes it a candidate for eviction at
+    /// the connection limit. `idle` means that no request is in flight. `waits` means that all
+    /// requests are blocked on the client.
     fn inactivity(&self, idle: bool, waits: bool) -> Option<Inactivity> {
         let stalled = waits.then_some(Inactivity::Stalled(self.active));
         let idle = idle.then_some(Inactivity::Idle(self.idle_since));
@@ -118,17 +119,18 @@ impl Client {
         record
     }
 
-    /// Returns the salt for the next request ID.
+    /// Returns the value from which the next request ID is generated. It differs for each request.
     const fn next_salt(&self) -> u64 {
         self.salt.wrapping_add(self.requests)
     }
 
-    /// Returns the node-wide ID of this connection's call `serial`.
+    /// Builds the node-wide call ID from this connection's ID and the call's serial number.
     const fn call(&self, serial: u64) -> CallId {
         CallId { worker: self.me.0, conn: self.me.1, serial }
     }
 
-    /// Passes an action of call `serial` on to the worker, if it concerns the worker.
+    /// Converts an action requested by a call into an action for the worker, and queues it. Actions
+    /// that do not involve the worker are ignored.
     fn carry_out(&mut self, serial: u64, action: call::Action) {
         let call = self.call(serial);
         self.actions.push_back(match action {
@@ -136,8 +138,8 @@ impl Client {
             call::Action::Leave(place) => Action::Leave(place),
             call::Action::Avoid(place) => Action::Avoid(place),
             call::Action::Busy(place) => Action::Busy(place),
-            // The exchange handles these actions. A client's call ends only when its response has
-            // been sent.
+            // The worker is not involved: `Exchange` handles routing and output to the client.
+            // `Over` is unused, because a client's call ends only when its response has been sent.
             call::Action::Route { .. }
             | call::Action::ToCaller(_)
             | call::Action::Refuse(_)

@@ -24,10 +24,10 @@ pub(super) struct Balance {
     tunnels: Vec<u64>,
     /// Recent batches of upstreams that were asked to move and may still be moving.
     leaving: VecDeque<MoveRequest>,
-    /// The lowest upstream count since this node exceeded its share. `ineffective` counts the move
-    /// requests since then that did not lower it. If agents keep reconnecting to this node, asking
-    /// more of them is pointless.
+    /// The lowest number of upstreams that this node has held since it exceeded its fair share.
     fewest: u64,
+    /// The number of agents asked to move without lowering the upstream count of this node. If
+    /// agents keep reconnecting to this node, asking more of them is pointless.
     ineffective: u64,
     next: Option<Instant>,
     dice: Dice,
@@ -38,7 +38,8 @@ pub(super) struct Balance {
 struct MoveRequest {
     when: Instant,
     count: u64,
-    /// The node's lowest upstream count at the time of the request.
+    /// The node's lowest upstream count so far, recorded when this batch was asked to move. A lower
+    /// count later shows that the agents did move.
     fewest: u64,
 }
 
@@ -71,14 +72,15 @@ impl Balance {
         }
     }
 
-    /// Applies `change` to `routes`, and updates the upstream counts.
+    /// Applies a route change to the routing table, and updates the upstream counts used for
+    /// rebalancing.
     pub(super) fn apply(&mut self, routes: &mut Routes, change: &Change) {
         let (endpoint, place) = match change {
             Change::Put(endpoint, upstream) => (endpoint, upstream.place),
             Change::Remove(endpoint, place) => (endpoint, *place),
         };
-        // Returns the weight of the changing upstream, and the endpoint's number of local
-        // upstreams.
+        // Returns the weight of the upstream that the change affects, and the number of this node's
+        // tunnels for the endpoint. Called before and after the change.
         let count = |routes: &Routes| {
             let upstreams = routes.get(endpoint);
             (weight(upstreams, place), local(upstreams))
@@ -140,8 +142,8 @@ impl Balance {
         }
         let gone = |asked: &mut MoveRequest| asked.when + MOVES_WITHIN <= now;
         while let Some(asked) = self.leaving.pop_front_if(gone) {
-            // If the count has reached a new low since the request, the agents have most likely
-            // moved.
+            // Count the batch as ineffective unless this node's upstream count has reached a new
+            // low since its agents were asked to move.
             self.ineffective += if self.fewest < asked.fewest { 0 } else { asked.count };
         }
         if !too_many {
@@ -208,7 +210,7 @@ fn permille(of: u64, permille: u32) -> u64 {
 
 /// The interval between balance checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The time within which an agent moves after being asked, if it moves at all. It covers
+/// The maximum time that an agent takes to move to another node after being asked. It covers
 /// connecting, registering and the agent's `leave_delay`.
 const MOVES_WITHIN: Duration = Duration::from_secs(10);
 /// After this many move requests without a lower upstream count, the node assumes that the agents

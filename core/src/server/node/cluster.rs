@@ -115,7 +115,8 @@ impl Cluster {
         self.peers.iter().filter(healthy_peers).map(|(boot, _)| *boot)
     }
 
-    /// Handles a gossip sync request that arrived on the worker and connection in `by`.
+    /// Handles a gossip sync request from another node. `by` identifies the worker and connection
+    /// that received the request.
     pub(super) fn handle_sync_request(
         &mut self,
         now: Instant,
@@ -196,15 +197,15 @@ impl Cluster {
 
     /// Handles a connection that was lost or could not be established.
     fn lost(&mut self, now: Instant, conn: ConnId, fault: Fault) {
-        // A node with different keys or in a different cluster resets the connection during the
-        // handshake.
+        // Treat a reset as a peer that is not part of this cluster: a node with different keys or a
+        // different cluster name resets the connection during the handshake.
         let is_foreign = fault == Fault::Reset;
         let missing = if is_foreign { Missing::Other } else { Missing::Silent(fault) };
         self.complete(now, conn, Err(Reason::NodeUnreachable), missing);
     }
 
-    /// Completes a request to another node with its response or error. If a gossip sync failed,
-    /// `missing` is recorded as the reason why no cluster member was found at that address.
+    /// Completes a request to another node with its response or error. If a gossip sync request
+    /// failed, `missing` is stored as the cause, for the warning about unreachable seed nodes.
     fn complete(
         &mut self,
         now: Instant,

@@ -45,14 +45,15 @@ pub struct Node {
     balance: Balance,
     /// Whether `routes` has changed since it was last sent to the workers.
     changed: bool,
-    /// Calls for which a worker had no upstream. They are returned to it after the latest routes.
+    /// Calls for which a worker found no upstream. Each call is handed back to its worker once the
+    /// latest routes have been sent.
     replies: VecDeque<Action<Letter>>,
     /// Calls that are held because an upstream for them may appear soon.
     pending: PendingCalls,
     /// Tunnels that may be dead and have not yet answered a ping.
     suspected: BTreeSet<Place>,
     revocations: Revocations,
-    /// The quota claims that connections currently hold.
+    /// The quota units, such as connections and tunnels, that are currently reserved.
     holdings: Holdings,
     pending_claims: VecDeque<PendingClaim>,
     rates: Rates,
@@ -81,7 +82,7 @@ enum Lifecycle {
 /// The state of a drain in progress.
 #[derive(Debug)]
 struct Drain {
-    /// The workers that still have callers.
+    /// The workers on which clients or forwarding nodes have not finished yet.
     busy: BTreeSet<WorkerId>,
     /// The end of the grace period.
     until: Instant,
@@ -233,11 +234,12 @@ impl Node {
         for event in events {
             match event {
                 Event::Route(change) => self.change_elsewhere(&change),
-                // Ignore a full revocation list here: the node that received the request reports
-                // it.
+                // Ignore the error for a full revocation list: the node that received the
+                // operator's request reports it.
                 Event::Revoked(revocation) => drop(self.revoke(&revocation)),
                 Event::Ready => self.ready(),
-                // A draining node exits anyway, so let its calls finish.
+                // A duplicate node ID normally stops the node immediately. A draining node is about
+                // to exit anyway, so let its calls finish.
                 Event::DuplicateId if matches!(self.lifecycle, Lifecycle::Draining(_)) => {}
                 Event::DuplicateId | Event::JoinFailed => self.close_all(),
                 Event::Left => {
@@ -286,7 +288,7 @@ impl Node {
         }
     }
 
-    /// Records that a draining worker has no callers left.
+    /// Records that all clients and forwarding nodes on a draining worker have finished.
     fn quiet(&mut self, worker: WorkerId) {
         let Lifecycle::Draining(drain) = &mut self.lifecycle else { return };
         drain.busy.remove(&worker);
@@ -307,7 +309,8 @@ impl Node {
         self.broadcast(&Letter::Part);
     }
 
-    /// Records that a worker has closed its connections, interrupting `more` calls.
+    /// Records that a worker has closed its connections for shutdown. `more` is the number of calls
+    /// that the worker interrupted.
     fn worker_closed(&mut self, more: u64) {
         let Lifecycle::Closing(left, cut, _) = &mut self.lifecycle else { return };
         *left = left.saturating_sub(1);
@@ -411,8 +414,9 @@ impl Machine for Node {
     }
 
     fn tick(&mut self, now: Instant) {
-        // Gossip always has a deadline in the near future and never schedules one in the past, so a
-        // long overdue deadline shows that the process was suspended.
+        // Use the gossip deadline to detect that the process was suspended, for example by SIGSTOP.
+        // That deadline is always set in the near future, so it is long overdue only after a
+        // suspension.
         let due = self.gossip().and_then(Machine::deadline);
         let now = self.clock.advance(now);
         self.pending.tick(now, due);
@@ -441,7 +445,7 @@ impl Machine for Node {
         if self.actions.is_empty() && !matches!(self.lifecycle, Lifecycle::Over) {
             self.pump();
         }
-        // No action may follow `Done`.
+        // `Done` must be the last action that the driver receives.
         if !matches!(self.lifecycle, Lifecycle::Over) {
             if core::mem::take(&mut self.changed) {
                 self.release();

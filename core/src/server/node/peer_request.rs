@@ -43,7 +43,8 @@ pub(super) enum Purpose {
     Status(WorkerId, AskId, String),
 }
 
-/// The next step of a request to another node.
+/// The result of advancing a request to another node: still waiting, ready to send FIN, or
+/// finished.
 #[derive(Debug)]
 pub(super) enum Progress {
     /// The request is waiting for socket I/O.
@@ -103,7 +104,8 @@ impl PeerRequest {
         }
     }
 
-    /// Advances the request. Call this repeatedly until it returns `On`.
+    /// Advances the request to another node. Call this repeatedly until it returns `Progress::On`,
+    /// which means that the request is waiting for socket I/O.
     pub(super) fn pump(&mut self, now: Instant) -> Progress {
         if self.due <= now {
             return Progress::Over(Err(Reason::NodeTimeout));
@@ -138,7 +140,8 @@ impl PeerRequest {
         }
     }
 
-    /// Returns why a failed request found no cluster member: a foreign response or a timeout.
+    /// Returns why the request failed to reach a node of this cluster: either some other server
+    /// responded, or the request timed out.
     pub(super) const fn missing(&self) -> Missing {
         if self.status.is_some() { Missing::Other } else { Missing::Silent(Fault::TimedOut) }
     }

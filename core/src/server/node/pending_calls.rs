@@ -15,15 +15,18 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// The held calls, and the state that determines how long each may wait.
+/// The calls that are waiting for their endpoint to get an upstream, and the state that determines
+/// how long each may wait.
 #[derive(Default, Debug)]
 pub(super) struct PendingCalls {
     calls: VecDeque<HeldCall>,
     /// Endpoints that recently lost their last upstream, and when.
     gone: BTreeMap<EndpointId, Instant>,
-    /// When old entries were last removed from `gone`.
+    /// When expired entries were last removed from the map of endpoints that lost their last
+    /// upstream.
     pruned: Option<Instant>,
-    /// After the process was suspended, the time until which its routes may be out of date.
+    /// The time until which the routes may be out of date because the process was suspended and
+    /// missed gossip.
     catching_up: Option<Instant>,
 }
 
@@ -37,7 +40,8 @@ struct HeldCall {
 }
 
 impl PendingCalls {
-    /// Holds a call if waiting may help. Otherwise returns the call as the error.
+    /// Holds a call that has no upstream, if one may appear soon. Returns the call in `Err` if
+    /// waiting would not help.
     pub(super) fn hold(
         &mut self,
         now: Instant,
@@ -45,16 +49,16 @@ impl PendingCalls {
         routes: &Routes,
     ) -> Result<(), Box<PendingCall>> {
         let served = is_served(&call, routes);
-        // Just after a suspension, a call may have failed on a healthy node, so try that node
-        // again.
+        // Just after this process resumes from a suspension, a call may have failed even though the
+        // other node is healthy, so try that node again.
         let known = !routes.get(&call.endpoint).is_empty();
         let again = known && self.catching_up.is_some() && call.tried.is_some();
         let all_stale = call.tried.is_some_and(|tried| tried.failure == Failure::Stale);
         if self.calls.len() >= CALLS_MAX || served && !again && !all_stale {
             return Err(call);
         }
-        // If this node has an upstream that the worker has not seen yet, no further update will
-        // arrive, so do not wait for the agent to reconnect.
+        // Wait for the agent to reconnect only if the routing table has no other upstream. If it
+        // has one, the worker's routes were merely out of date, and no further update will arrive.
         let gone = self.gone.get(&call.endpoint).copied().or((all_stale && !served).then_some(now));
         let gone = gone.map(|since| since + RECONNECT_WINDOW);
         let others = [gone, self.catching_up].into_iter().flatten().filter(|_| !again);
@@ -75,8 +79,8 @@ impl PendingCalls {
             self.gone.remove(endpoint);
         } else if self.gone.len() < GONE_MAX {
             self.gone.insert(endpoint.clone(), now);
-            // Treat calls that failed just before the removal like new calls: the agent may
-            // reconnect to the same target.
+            // The endpoint has lost its last upstream. Forget where its held calls failed and
+            // extend their wait, because the agent may reconnect at the same target.
             for HeldCall { until, call, .. } in &mut self.calls {
                 if call.endpoint == *endpoint && call.tried.take().is_some() {
                     *until = (now + RECONNECT_WINDOW).max(*until);
@@ -102,8 +106,8 @@ impl PendingCalls {
         over
     }
 
-    /// Expires old state and detects suspension: a tick long after the deadline `due` means that
-    /// the process was stopped.
+    /// Removes expired state, and detects whether the process was suspended. A suspension is
+    /// assumed if `now` is long after the timer's deadline, `due`.
     pub(super) fn tick(&mut self, now: Instant, due: Option<Instant>) {
         if due.is_some_and(|due| now > due + SUSPENDED) {
             self.catching_up = Some(now + CATCHING_UP);
@@ -115,7 +119,7 @@ impl PendingCalls {
         }
     }
 
-    /// Returns when the first held call times out.
+    /// Returns the earliest time at which a call stops waiting for an upstream.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.calls.front().map(|held| held.until)
     }
@@ -146,8 +150,8 @@ impl Node {
     }
 }
 
-/// Returns whether the call's endpoint has an upstream other than the target at which the call
-/// failed. That target's removal may not have arrived yet.
+/// Returns whether the call's endpoint has an upstream to try. The target at which the call already
+/// failed does not count, because gossip about its removal may still be in transit.
 fn is_served(call: &PendingCall, routes: &Routes) -> bool {
     let tried = call.tried.map(|tried| tried.place);
     routes.get(&call.endpoint).iter().any(|upstream| Some(upstream.place) != tried)
@@ -161,9 +165,10 @@ const RECONNECT_WINDOW: Duration = Duration::from_secs(2);
 const SUSPENDED: Duration = Duration::from_secs(2);
 /// How long a node needs to catch up on gossip after a suspension.
 const CATCHING_UP: Duration = Duration::from_secs(4);
-/// The maximum number of held calls; further calls are returned immediately. `GONE_MAX` likewise
-/// bounds the recently lost endpoints.
+/// The maximum number of calls that may wait for an upstream. Further calls are handed back to
+/// their workers immediately.
 const CALLS_MAX: usize = 1_024;
+/// The maximum number of endpoints remembered as having recently lost their last upstream.
 const GONE_MAX: usize = 65_536;
 
 #[cfg(test)]

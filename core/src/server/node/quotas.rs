@@ -1,4 +1,5 @@
-//! Node-wide quota accounting: sums the workers' request rates and grants claims to connections.
+//! Node-wide quota accounting: sums the workers' request rates, and reserves quota for connections
+//! and tunnels.
 
 use super::Node;
 use crate::id::{ConnId, WorkerId};
@@ -10,8 +11,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// A tunnel's claim that exceeds a quota unless older tunnels of the same endpoint turn out to be
-/// dead.
+/// A deferred quota decision for a new tunnel. The tunnel fits the quota only if older tunnels of
+/// the same endpoint turn out to be dead.
 #[derive(Debug)]
 pub(super) struct PendingClaim {
     endpoint: EndpointId,
@@ -22,7 +23,8 @@ pub(super) struct PendingClaim {
 }
 
 impl Node {
-    /// Handles a worker's usage report, claim or release.
+    /// Handles a worker's quota message: a report of rate limit usage, or a request to reserve or
+    /// release quota.
     pub(super) fn handle_usage(&mut self, usage: Usage) {
         let now = self.clock.now();
         match usage {
@@ -45,7 +47,7 @@ impl Node {
         }
     }
 
-    /// Grants or refuses a connection's claims.
+    /// Grants or refuses a connection's request to reserve quota.
     ///
     /// An agent that lost its network reconnects before its old tunnels time out. So before
     /// refusing a tunnel, the node pings the endpoint's existing tunnels and defers the decision.
@@ -68,8 +70,8 @@ impl Node {
         self.send_to_worker(who.0, Letter::Ruling(Ruling::Claimed(who.1, ruling)));
     }
 
-    /// Decides the deferred claims that have timed out, or whose endpoint's older tunnels have all
-    /// responded or closed.
+    /// Makes the quota decisions that were deferred while older tunnels were pinged. A decision is
+    /// due once those tunnels have all responded or closed, or the ping has timed out.
     pub(super) fn settle_claims(&mut self) {
         for pending in core::mem::take(&mut self.pending_claims) {
             let silent: Vec<_> = self.silent(&pending.endpoint).collect();
@@ -86,7 +88,7 @@ impl Node {
         }
     }
 
-    /// Returns when the first deferred claim times out.
+    /// Returns the earliest deadline of a deferred quota decision.
     pub(super) fn claims_due(&self) -> Option<Instant> {
         self.pending_claims.front().map(|pending| pending.until)
     }
@@ -103,5 +105,6 @@ impl Node {
 
 /// How long a tunnel has to answer a ping before a new tunnel may take its quota.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of deferred claims. Further claims over a quota are refused immediately.
+/// The maximum number of quota decisions that may be deferred while older tunnels are pinged.
+/// Further tunnels over a quota are refused immediately.
 const PENDING_MAX: usize = 1_024;

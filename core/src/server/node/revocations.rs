@@ -75,7 +75,8 @@ impl Node {
         revocations.changed = true;
         self.send_to_gossip(gossip::Input::Serve { endpoint: revocation.entry(), upstreams: 1 });
         let (what, name) = (revocation.of.word(), revocation.name.text());
-        // A node that is still joining has only connections that are newer than the revocation.
+        // A node that is still joining the cluster has nothing to close: all its connections were
+        // opened after the revocation was issued.
         if matches!(self.lifecycle, Lifecycle::Joining) {
             return Ok(());
         }

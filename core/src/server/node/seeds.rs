@@ -60,7 +60,8 @@ impl Seeds {
         self.names.is_empty()
     }
 
-    /// Returns a name whose DNS lookup is due, and records `ask` as the ID of that lookup.
+    /// Returns the host and port of a seed whose DNS lookup is due, and records `ask` as the ID of
+    /// that lookup.
     pub(super) fn next(&mut self, now: Instant, ask: AskId) -> Option<(String, u16)> {
         let is_due = |name: &&mut Name| name.due.is_some_and(|due| due <= now);
         let name = self.names.iter_mut().find(is_due)?;
@@ -103,9 +104,9 @@ impl Seeds {
         }
     }
 
-    /// Returns warnings about unreachable seeds while the node is `alone`, with exponential
-    /// backoff. A seed that resolves to this node causes no warning, because all nodes may share
-    /// one seed list.
+    /// Returns warnings about unreachable seeds, at exponentially growing intervals, for as long as
+    /// no other node has been found (`alone`). A seed that resolves to this node causes no warning,
+    /// because all nodes may share one seed list.
     pub(super) fn warn(&mut self, now: Instant, alone: bool, me: SocketAddr) -> Vec<Note> {
         if !alone || self.names.is_empty() {
             self.warning = None;
@@ -150,7 +151,8 @@ impl Seeds {
         }
         let others = name.found.iter().filter(|addr| **addr != me);
         let answers: Vec<&Missing> = others.filter_map(|addr| self.failures.get(addr)).collect();
-        // Prefer reporting a foreign response over no response, because it is more informative.
+        // If one of the seed's addresses responded but is not a node of this cluster, report that.
+        // It is more informative than an address that did not respond.
         let foreign = answers.iter().find(|why| !matches!(why, Missing::Silent(_)));
         let report = foreign.or(answers.first()).copied();
         report.cloned().unwrap_or(Missing::Silent(Fault::TimedOut))
@@ -167,6 +169,8 @@ impl Seeds {
 const LOOK_UP_EVERY: Duration = Duration::from_secs(30);
 /// The initial delay before retrying a failed DNS lookup. It doubles after each failure.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// The delay before the first warning that no other node was found. It doubles up to `WARN_MAX`.
+/// The delay before the first warning that no other node was found. The delay doubles after each
+/// warning.
 const WARN_MIN: Duration = Duration::from_secs(5);
+/// The maximum interval between warnings that no other node was found.
 const WARN_MAX: Duration = Duration::from_mins(5);

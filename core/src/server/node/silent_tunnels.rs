@@ -24,8 +24,9 @@ impl Node {
         !others.is_empty()
     }
 
-    /// Marks an endpoint's shortcuts as suspect. Also called when an upstream is removed, because a
-    /// shortcut may have stood in for it.
+    /// Marks an endpoint's shortcuts (agent tunnels that bypass another node) as possibly dead, so
+    /// that they are pinged. Also called when an upstream is removed, because the same agent may
+    /// have had a shortcut.
     pub(super) fn suspect_shortcuts(&mut self, endpoint: &EndpointId) {
         for (place, _) in Arc::clone(&self.routes.shortcuts).of(endpoint) {
             self.suspect(*place);
@@ -39,7 +40,7 @@ impl Node {
         }
     }
 
-    /// Clears the suspicion of a tunnel that has responded or closed.
+    /// Notifies the workers that a tunnel suspected of being dead has responded or closed.
     pub(super) fn trust(&mut self, place: Place) {
         if self.suspected.remove(&place) {
             self.broadcast(&Letter::Trust(place));

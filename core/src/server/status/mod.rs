@@ -63,9 +63,10 @@ pub struct Inquiry {
 /// One state machine's contribution to the result of a status query.
 #[derive(Clone, Debug)]
 pub enum Part {
-    /// A worker's part.
+    /// The data that one worker contributes to the query result.
     Worker(WorkerId, WorkerPart),
-    /// The control plane's part, and the number of worker parts to expect.
+    /// The data that the control plane contributes to the query result, and the number of workers
+    /// whose replies to expect.
     Node(NodePart, u16),
     /// The complete response of another node: an HTTP status code and a JSON body.
     Other(u16, Bytes),
@@ -80,7 +81,8 @@ pub enum WorkerPart {
     Tally(Box<Tally>),
     /// The state of the worker's links to other nodes.
     Links(Vec<(Boot, LinkState)>),
-    /// The worker's first tunnels for the requested page, and its total number of tunnels.
+    /// The worker's candidates for the requested page of the tunnel list, and its total number of
+    /// tunnels.
     Tunnels(Vec<TunnelRow>, usize),
     /// The query needs no data from workers.
     Nothing,
@@ -194,7 +196,8 @@ pub struct NodeRow {
     pub age: Option<Duration>,
     /// The round-trip time to the node.
     pub rtt: Option<Duration>,
-    /// The number of links from the responding node to this node that are up, dialing and avoided.
+    /// The number of links from the responding node to the listed node, by state: up, connecting,
+    /// and in backoff after a failure.
     pub links: [u16; 3],
 }
 
@@ -248,7 +251,8 @@ pub struct TunnelRow {
     pub subject: String,
     /// Whether the agent's user has paused the tunnel, so that it rejects calls.
     pub paused: bool,
-    /// The kind of shortcut, if the tunnel is one.
+    /// Whether the tunnel is a direct or spliced shortcut (`spec/shortcuts.md`), or `None` for a
+    /// regular tunnel.
     pub shortcut: Option<ShortcutKind>,
     /// The identity that the agent sent in its hello.
     pub agent: Identity,
@@ -260,12 +264,13 @@ pub struct TunnelRow {
     pub calls: usize,
 }
 
-/// The route that a shortcut takes (`spec/shortcuts.md`).
+/// How a shortcut (an agent's extra tunnel to an entry node) reaches this node: directly, or
+/// relayed by another node. See `spec/shortcuts.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShortcutKind {
     /// The agent is connected directly to this node.
     Direct,
-    /// Another node splices the agent's connection through to this node.
+    /// Another node relays the agent's connection to this node without parsing it.
     Spliced,
 }
 

@@ -53,7 +53,8 @@ pub(in crate::server) struct AgentConnection {
     /// The connection's number, unique within its worker.
     number: u64,
     peer: SocketAddr,
-    /// Whether the connection is spliced through another node.
+    /// Whether another node relays this connection between the agent and this node (a spliced
+    /// shortcut).
     spliced: bool,
     seed: Seed,
     admission: Admission,
@@ -154,7 +155,7 @@ impl AgentConnection {
         lease.is_some_and(|(_, lease)| lease.expires_soon(now))
     }
 
-    /// Marks the tunnel as suspect and pings the agent, which may have changed networks.
+    /// Marks the tunnel as possibly dead and pings the agent, which may have changed networks.
     pub(in crate::server) fn suspect(&mut self, now: Instant) {
         if let Some(registration) = &mut self.registration {
             let due = now + registration.ping_timeout();
@@ -164,7 +165,8 @@ impl AgentConnection {
         }
     }
 
-    /// Returns whether the tunnel is suspect and the agent has not responded yet.
+    /// Returns whether the tunnel is suspected of being dead and the agent has not yet answered the
+    /// ping.
     fn is_suspected(&self) -> bool {
         self.registration.as_ref().is_some_and(|one| one.suspected.is_some())
     }
@@ -412,7 +414,8 @@ impl Connection for AgentConnection {
     fn tokens(&mut self) -> Vec<(Port, Token)> {
         let lease =
             self.registration.iter().filter_map(|registration| registration.lease.as_deref());
-        // Skip expired leases: their calls in flight are left to finish.
+        // Do not verify a token again once it has expired and is no longer accepted. The tunnel's
+        // calls in flight are left to finish.
         let lasting = lease.filter(|(_, lease)| !lease.is_over());
         lasting.map(|(token, _)| (Port::Upstream, token.clone())).collect()
     }

@@ -1,7 +1,7 @@
-//! The server side of the opening handshake: an HTTP request for a tunnel or a query from another
-//! node, and its response.
+//! The server side of the opening handshake. The first HTTP request on a connection either opens a
+//! tunnel, or is a one-off query from another node.
 //!
-//! The owner of the handshake decides on each request, immediately or later, by calling
+//! The connection that runs the handshake decides on each request, immediately or later, by calling
 //! [`refuse`](ServerHandshake::refuse), [`read`](ServerHandshake::read) or
 //! [`into_tunnel`](ServerHandshake::into_tunnel).
 
@@ -41,9 +41,10 @@ pub(super) struct ServerHandshake {
 pub(super) enum Event {
     /// A request head has arrived.
     Requested(http1::Request),
-    /// The request is malformed, and the owner must [refuse](ServerHandshake::refuse) it.
+    /// The request is malformed, and the connection must [refuse](ServerHandshake::refuse) it.
     Malformed(Reason),
-    /// A complete query has arrived, and the owner must [reply](ServerHandshake::reply) to it.
+    /// A complete query from another node has arrived, and the connection must
+    /// [reply](ServerHandshake::reply) to it.
     Asked(PeerQuery, Bytes),
     /// Send FIN once the outbox is empty.
     Finish,
@@ -62,7 +63,8 @@ impl ServerHandshake {
         Self { http: Box::new(http), query: None, due: None, since: now, limits }
     }
 
-    /// Reports the connection as silent since it was accepted, if no request is in progress.
+    /// If no request is in progress, reports the connection as inactive since it was accepted. That
+    /// makes it a candidate for eviction.
     pub(super) fn inactivity(&self) -> Option<Inactivity> {
         self.http.is_idle().then_some(Inactivity::Silent(self.since))
     }
@@ -86,8 +88,8 @@ impl ServerHandshake {
     /// Returns the next event of the handshake.
     pub(super) fn poll(&mut self, now: Instant) -> Option<Event> {
         if self.due.is_some_and(|due| due <= now) {
-            // The peer has given up by now, or is deliberately slow in order to block other
-            // queries.
+            // The query has timed out, so close the connection. The peer has either given up or is
+            // deliberately slow in order to block other queries.
             return Some(Event::Closed);
         }
         loop {
@@ -114,8 +116,8 @@ impl ServerHandshake {
         }
     }
 
-    /// Starts reading the body of the last request as a query. Returns the query immediately if the
-    /// request has no body.
+    /// Accepts the current request as a query from another node, and starts reading its body.
+    /// Returns the query immediately if the request has no body.
     pub(super) fn read(&mut self, now: Instant, query: PeerQuery, end: bool) -> Option<PeerQuery> {
         self.due = Some(now + self.limits.consult_timeout);
         if end {
@@ -130,7 +132,7 @@ impl ServerHandshake {
     fn buffer_query(&mut self, bytes: &[u8], end: bool) -> Option<Event> {
         let (_, query) = self.query.as_deref_mut()?;
         query.extend_from_slice(bytes);
-        // The credit is used up and the body continues, so the query is too large.
+        // The body has reached the size limit and is still incomplete, so the query is too large.
         if query.len() >= CONSULT_MAX && !end {
             self.query = None;
             return Some(Event::Malformed(Reason::BadRequest));

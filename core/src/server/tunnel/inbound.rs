@@ -48,7 +48,7 @@ pub(in crate::server) struct InboundLink {
     admission: Admission,
     /// Whether the peer has acknowledged this node's drain and will start no more calls.
     drained: bool,
-    /// The peer's instance ID, if agents may be offered shortcuts to it.
+    /// The other node's instance ID, if that node supports shortcuts (direct tunnels from agents).
     first: Option<Boot>,
     settings: Arc<Settings>,
 }
@@ -88,12 +88,14 @@ impl InboundLink {
         self.admission.limit_reached = limit_reached;
     }
 
-    /// Returns the peer's instance ID, if agents may be offered shortcuts to it.
+    /// Returns the other node's instance ID, if that node supports shortcuts (direct tunnels from
+    /// agents).
     pub(in crate::server) const fn takes_shortcuts(&self) -> Option<Boot> {
         self.first
     }
 
-    /// Converts this connection into the agent connection of the spliced shortcut in `request`.
+    /// Converts this connection into an agent connection. With `request`, the other node asks to
+    /// relay an agent's tunnel on it (a spliced shortcut).
     pub(in crate::server) fn switch_to_agent(
         &mut self,
         request: &Request,
@@ -242,8 +244,8 @@ impl InboundLink {
         }
     }
 
-    /// Applies a function to the call on `stream`, if it is still in flight, and performs the
-    /// resulting actions.
+    /// Runs a closure on the call that uses `stream`, if the call is still in flight, and performs
+    /// the actions that the call requests.
     fn with_call(
         &mut self,
         stream: StreamId,
@@ -275,7 +277,8 @@ impl InboundLink {
                     let stalls = self.calls.remove(stream).map_or(0, |call| call.stalls());
                     self.actions.push_back(Action::Relayed { answered, stalls });
                 }
-                // The forwarding node generates the error response for its client.
+                // Send no error response here: the node that forwarded the call generates one for
+                // its client.
                 call::Action::Refuse(_) => {}
             }
         }

@@ -50,7 +50,7 @@ pub(in crate::server) struct OutboundLink {
 }
 
 impl OutboundLink {
-    /// Creates a link to node `boot`, which is being dialed at `addr`.
+    /// Creates a link to the node with instance ID `boot`, which is being dialed at `addr`.
     pub(in crate::server) fn new(
         now: Instant,
         boot: Boot,
@@ -125,8 +125,8 @@ impl OutboundLink {
 
     fn ask_for_link(&mut self, now: Instant) {
         let Stage::Opening(Dial::Connecting(since)) = self.stage else { return };
-        // Connecting took one round trip. Scale the timeout by that time, so that a distant node is
-        // not mistaken for a dead one.
+        // Connecting took one round trip. Scale the handshake timeout by that time, so that a node
+        // on a high-latency link is not mistaken for a dead one.
         let trips = now.since(since).saturating_mul(TRIPS);
         self.due = Some(since + trips.max(self.settings.limits.link_timeout));
         let mut more = Fields::with_capacity(1, 32);
@@ -149,8 +149,9 @@ impl OutboundLink {
                 let Some(event) = handshake.poll(now) else { return false };
                 match event {
                     HandshakeEvent::Agreed(head) => self.agreed(now, &head),
-                    // Report the node's refusal as a lost upstream unless it is overloaded or
-                    // draining: the service is not at fault.
+                    // The other node refused the link. Keep the reason if that node is overloaded
+                    // or draining. Report any other reason as a lost upstream, because the service
+                    // is not at fault.
                     HandshakeEvent::Refused(refusal) => {
                         let (code, mut known) =
                             (refusal.code(), [Reason::Overloaded, Reason::Draining].into_iter());
@@ -210,7 +211,8 @@ impl OutboundLink {
                 self.intentional = true;
                 self.actions.push_back(Action::LinkLeaving(self.boot));
             }
-            // This link carries only outgoing calls. The peer must use its own link.
+            // Decline calls that the other node starts. This link carries only outgoing calls, so
+            // that node must open its own link.
             rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
             rpc::Action::Said { stream, tag: Some(call), word } => {
                 self.streams.callee_event(stream, &word);

@@ -16,7 +16,7 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct Registration {
     pub(super) endpoint: EndpointId,
-    /// If the tunnel is a shortcut, the node whose tunnel it stands in for.
+    /// The node that this tunnel bypasses, or `None` if it is a regular tunnel and not a shortcut.
     pub(super) holder: Option<Boot>,
     /// Whether the tunnel has been reported to the worker as serving.
     pub(super) serves: bool,
@@ -29,12 +29,13 @@ pub(super) struct Registration {
     /// The identity that the agent sent in its hello.
     pub(super) agent: Option<rpc::Identity>,
     pub(super) rtt: Option<Duration>,
-    /// While the tunnel is suspect, the deadline for the agent to respond.
+    /// While the tunnel is suspected of being dead, the deadline for the agent to respond.
     pub(super) suspected: Option<Instant>,
-    /// The deadline for a shortcut to receive any data, if it has received none since a call was
-    /// sent.
+    /// The deadline for any data to arrive after a call was sent. Used only to detect a dead
+    /// shortcut (an extra tunnel that bypasses another node), and cleared when data arrives.
     pub(super) awaited: Option<Instant>,
-    /// The token that authorizes the tunnel and its lease, if the port requires a token.
+    /// The token that authorizes the tunnel, and the state of its expiry. `None` if the port
+    /// requires no token.
     pub(super) lease: Option<Box<(Token, Lease)>>,
     /// A replacement token that is being verified.
     pub(super) replacement_token: Option<Box<Token>>,
@@ -51,9 +52,10 @@ impl Registration {
         self.rtt.unwrap_or_default().saturating_mul(2).saturating_add(Duration::from_millis(500))
     }
 
-    /// Records that a call is about to be sent. Returns whether the tunnel is a shortcut that has
-    /// stayed silent for too long after an earlier call. Callers can use the link instead, so they
-    /// need not wait for the heartbeat to fail.
+    /// Records that a call is about to be sent. Returns `true` if the tunnel is a shortcut (an
+    /// extra tunnel that bypasses another node) and has received nothing for too long after an
+    /// earlier call. The new call can then go through the other node instead of waiting for the
+    /// heartbeat to fail.
     pub(super) fn called(&mut self, now: Instant) -> bool {
         if self.holder.is_some() && self.awaited.is_none() {
             self.awaited = Some(now + self.ping_timeout());

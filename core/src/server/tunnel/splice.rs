@@ -1,5 +1,5 @@
-//! Splices a shortcut through this node: two connections that relay each other's bytes without
-//! parsing them (`spec/shortcuts.md`).
+//! Splicing: this node relays a tunnel between an agent and an entry node by copying bytes between
+//! two connections, without parsing them (`spec/shortcuts.md`).
 
 use crate::host::Event;
 use crate::id::ConnId;
@@ -16,21 +16,27 @@ use alloc::sync::Arc;
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 
-/// One of the two connections of a splice.
+/// One half of a splice, which is a pair of connections that relay each other's bytes. One half
+/// faces the agent, and the other faces the entry node.
 #[derive(Debug)]
 pub(in crate::server) struct SpliceHalf {
     other: ConnId,
     role: Role,
     stage: Stage,
-    /// Bytes received by the other half that are waiting to be sent.
+    /// Bytes that the paired connection received, waiting to be written to this connection's
+    /// socket.
     outbox: Outbox,
-    /// The number of bytes passed to the other half for which it has not yet returned credit.
+    /// The number of bytes passed to the paired connection that it has not yet acknowledged with
+    /// flow-control credit.
     in_flight: usize,
-    /// The number of bytes sent for which credit has not yet been returned to the other half.
+    /// The number of bytes written to this socket that have not yet been acknowledged to the paired
+    /// connection with flow-control credit.
     sent: usize,
-    /// Whether FIN has been received by this half, and by the other half.
+    /// Whether FIN has been received on this connection (first) and on the paired connection
+    /// (second).
     ended: (bool, bool),
-    /// When the connection times out. Data from the peer of an open splice extends this deadline.
+    /// When the connection times out. While neither direction has ended, any data received extends
+    /// this deadline.
     due: Instant,
     since: Instant,
     /// The time until the peer's first data, used as an estimate of the round-trip time.
@@ -43,25 +49,28 @@ pub(in crate::server) struct SpliceHalf {
 enum Stage {
     /// The connection to the entry node is being established.
     Connecting(Box<ClientHandshake>),
-    /// The shortcut handshake with the entry node is in progress.
+    /// The WebSocket handshake with the entry node is in progress.
     Asking(Box<ClientHandshake>),
     Open,
     Closed,
 }
 
-/// A message from one half of a splice to the other.
+/// A message between the two paired connections of a splice: data, flow-control credit or end of
+/// stream.
 #[derive(Debug)]
 pub(in crate::server) enum Passed {
     /// Bytes to send to the peer.
     Data(BytesMut),
-    /// Flow-control credit: this many of the recipient's bytes have been sent.
+    /// Flow-control credit: this many bytes from the recipient of this message have been written to
+    /// the other socket.
     Credit(usize),
     /// The end of the stream: no more data follows.
     End,
 }
 
 impl SpliceHalf {
-    /// Creates the agent-facing half. `outbox` holds the response to the agent's handshake.
+    /// Creates the half of a splice that is connected to the agent. `outbox` holds the response to
+    /// the agent's handshake.
     pub(in crate::server) fn of_agent(
         now: Instant,
         other: ConnId,
@@ -84,7 +93,8 @@ impl SpliceHalf {
         }
     }
 
-    /// Creates the half that faces the entry node, which is being dialed.
+    /// Creates the half of a splice that connects to the entry node. The connection is still being
+    /// dialed.
     pub(in crate::server) fn to_node(
         now: Instant,
         other: ConnId,
@@ -95,7 +105,7 @@ impl SpliceHalf {
         Self { role: Role::Splice, stage, ..Self::of_agent(now, other, Outbox::new(), limits) }
     }
 
-    /// Handles a message from the other half.
+    /// Handles data, flow-control credit or end of stream from the paired connection.
     pub(in crate::server) fn passed(&mut self, now: Instant, passed: Passed) {
         match passed {
             Passed::Data(bytes) => self.outbox.push(bytes),
@@ -109,7 +119,7 @@ impl SpliceHalf {
         }
     }
 
-    /// Closes this half, and discards any unsent data.
+    /// Closes this connection of the splice, and discards any unsent data.
     fn close(&mut self) {
         if !self.is_closed() {
             self.stage = Stage::Closed;
@@ -118,7 +128,7 @@ impl SpliceHalf {
         }
     }
 
-    /// Signals the end of the stream to the other half, once.
+    /// Notifies the paired connection that no more data follows. Repeated calls do nothing.
     fn end(&mut self) {
         if !core::mem::replace(&mut self.ended.0, true) {
             self.pass(Passed::End);
@@ -129,9 +139,9 @@ impl SpliceHalf {
         self.actions.push_back(Action::Pass(self.other, passed));
     }
 
-    /// Handles the entry node's handshake response. The splice opens only if that node confirms the
-    /// shortcut, because the agent's bytes must never be interpreted as requests on the gossip
-    /// port.
+    /// Handles the entry node's handshake response. Relaying starts only if that node confirms that
+    /// it accepts the connection as an agent's tunnel. Otherwise it could interpret the agent's
+    /// bytes as requests on its gossip port.
     fn answered(&mut self, now: Instant, event: &HandshakeEvent) {
         if let HandshakeEvent::Agreed(head) = event
             && ShortcutField::read(&head.fields).is_some()
@@ -178,7 +188,8 @@ impl Connection for SpliceHalf {
                     self.pass(Passed::Credit(sent));
                 }
             }
-            // Treat truncation like EOF: the tunnel's endpoints detect it from the framing.
+            // Treat a truncated stream like a clean EOF. The agent and the entry node detect
+            // truncation themselves from the tunnel's framing.
             (Stage::Open, Event::Eof | Event::Truncated) => {
                 self.due = self.due.min(now + self.limits.linger_timeout);
                 self.end();
@@ -245,7 +256,7 @@ impl Connection for SpliceHalf {
     }
 }
 
-/// The number of heartbeat intervals for which a peer may be silent. The tunnel's two ends monitor
-/// each other, so this matters only when both are gone.
+/// The number of heartbeat intervals without data after which a splice is closed. The agent and the
+/// entry node monitor each other with heartbeats, so this timeout matters only when both are gone.
 const SILENT_HEARTBEATS: u32 = 6;
 const SILENCE_MIN: Duration = Duration::from_mins(1);

@@ -21,8 +21,8 @@ pub(super) struct Streams {
     open: StreamMap<Open>,
     /// An index from call ID to stream. It is never iterated, so hash order cannot affect behavior.
     by_call: HashTable<StreamId>,
-    /// The last stream added to `by_call`. Later streams are indexed lazily on the next lookup,
-    /// because most callers send nothing after their request.
+    /// The last stream that was added to the call ID index (`by_call`). Later streams are added
+    /// only when a lookup needs them, because most callers send nothing after their request.
     indexed: StreamId,
     /// The calls that are waiting for a free stream, oldest first.
     waiting: VecDeque<Waiting>,
@@ -34,8 +34,8 @@ struct Waiting {
     call: CallId,
     until: Instant,
     request: Word,
-    /// The event that ends the request, if it has arrived. Without credit, the caller can send
-    /// nothing else.
+    /// The event that ends the queued request, if it has arrived. No body data needs to be stored,
+    /// because the caller has no flow-control credit yet.
     tail: Option<Word>,
 }
 
@@ -47,16 +47,18 @@ struct Open {
     request_done: bool,
     /// Whether the callee has finished sending.
     response_done: bool,
-    /// The remaining bytes of the request body, if data after the body must be dropped. Set when an
-    /// upgrade offer was removed because the callee does not support upgrades with a body.
+    /// The number of request body bytes still to forward, after which further data is dropped. Set
+    /// only if the request's `Upgrade` header was removed because the callee does not support
+    /// upgrades with a body.
     left: Option<u64>,
 }
 
 impl Streams {
-    /// Queues a request until `until`, or applies a later event to its queued call.
+    /// Queues a new request to wait for a free stream, with the deadline `until`. An event for a
+    /// call that is already queued updates that call.
     ///
-    /// Returns the event if it was not queued: either its call is already in flight, or the queue
-    /// holds four times `most` calls.
+    /// Returns the event if it was not queued, because its call is already in flight or the queue
+    /// is full. The queue holds up to `4 * most` calls.
     pub(super) fn wait(
         &mut self,
         call: CallId,
@@ -88,7 +90,7 @@ impl Streams {
         None
     }
 
-    /// Limits the deadline of every queued call to `until`.
+    /// Shortens the deadlines of queued calls, so that none is later than `until`.
     pub(super) fn cap_deadlines(&mut self, until: Instant) {
         self.waiting.iter_mut().for_each(|waiting| waiting.until = waiting.until.min(until));
     }
@@ -152,8 +154,8 @@ impl Streams {
             if left.is_some() {
                 head.fields.retain(|name, _| !rules::is(name, b"upgrade"));
             }
-            // A closing tunnel refuses every call under the same stream ID, so do not track the
-            // call.
+            // Track the call only if the tunnel is open. A closing tunnel refuses every new call
+            // and reuses one stream ID for all of them.
             if tunnel.is_open() {
                 self.open
                     .insert(stream, Open { call, request_done: end, response_done: false, left });
@@ -230,7 +232,8 @@ fn hash(CallId { worker, conn, serial }: CallId) -> u64 {
     numbers.into_iter().fold(0, |hash, number| splitmix64(hash ^ number))
 }
 
-/// Returns the reset for a call from a peer that is only allowed to receive calls.
+/// Returns the stream reset that rejects a call started by the peer. On this tunnel, the peer may
+/// only receive calls.
 pub(super) const fn decline(stream: StreamId) -> rpc::Input<CallId> {
     let reset = Reset { reason: Reason::NotImplemented, started: false };
     rpc::Input::Say { stream, word: Word::Reset(reset) }

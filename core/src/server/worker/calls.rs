@@ -72,8 +72,8 @@ impl Worker {
         };
         let mut found = find(&refused_at);
         if found.is_none() && node_asked {
-            // The call has waited for a route update, so targets that were stale may serve the
-            // endpoint again.
+            // The call has already waited for a route update. Try again the targets that earlier
+            // reported not serving the endpoint, because they may serve it now.
             refused_at.retain(|refused| refused.failure != Failure::Stale);
             found = find(&refused_at);
         }
@@ -84,8 +84,9 @@ impl Worker {
         self.send(*pending, found, forwarded, may_shortcut);
     }
 
-    /// Sends a call to the chosen upstream, through a shortcut if possible. With no upstream,
-    /// notifies the caller instead.
+    /// Sends a call to the chosen upstream. If that is another node, the call bypasses it on a
+    /// shortcut (a direct tunnel from the agent) when possible. If no upstream was found, notifies
+    /// the caller instead.
     fn send(
         &mut self,
         pending: PendingCall,
@@ -168,8 +169,9 @@ impl Worker {
         }
     }
 
-    /// When a tunnel emits a response head, prefetches the connections of the next callers into the
-    /// CPU cache. Most responses consist of two events, a head and a body. The current `caller` is
+    /// Prefetches into the CPU cache the connections that will receive a tunnel's next responses.
+    /// Runs on each response head, and examines every second queued event, because most responses
+    /// consist of a head and one body chunk. The connection `caller` is being served, so it is
     /// already cached.
     pub(super) fn prefetch_callers(&self, tunnel: ConnId, caller: ConnId, word: &Word) {
         if let (Word::Response { .. }, Some(tunnel)) = (word, self.conns.get(tunnel)) {
@@ -183,7 +185,8 @@ impl Worker {
         if call.worker == self.id {
             return self.callee_event(call, word);
         }
-        // The other worker may be slow to take the message, so avoid pinning a whole read buffer.
+        // Copy small data out of the shared read buffer. Otherwise the message would keep the whole
+        // buffer allocated until the other worker processes it.
         if let Word::Data { bytes, .. } = &mut word {
             unpin(bytes);
         }
@@ -191,8 +194,8 @@ impl Worker {
         self.actions.push_back(Action::Letter { to, letter: Letter::Answer { call, word } });
     }
 
-    /// Delivers a callee's stream event to a caller on this worker. If the caller has closed, the
-    /// event is dropped: the caller's reset is already in transit.
+    /// Delivers a callee's stream event to a caller on this worker. If the caller's connection has
+    /// closed, the event is dropped, because a reset is already on its way to the callee.
     pub(super) fn callee_event(&mut self, call: CallId, word: Word) {
         let now = self.clock.now();
         if let Some(entry) = self.conns.get_mut(call.conn) {
@@ -202,10 +205,10 @@ impl Worker {
     }
 }
 
-/// Returns the upstreams that remain for a call after the refusals in `refused_at`.
+/// Returns the upstreams that are still eligible for a retry, given the refusals in `refused_at`.
 ///
-/// A remote node stays eligible for one attempt per upstream that it holds, because it does not try
-/// all of them itself if the request has a body.
+/// A remote node with several upstreams gets one attempt for each of them. The reason is that the
+/// remote node does not try all its upstreams itself if the request has a body.
 fn without(upstreams: &[Upstream], refused_at: &[Tried]) -> Vec<Upstream> {
     let left = |u: &&Upstream| {
         let mut refusals = refused_at.iter().filter(|refused| refused.place == u.place);

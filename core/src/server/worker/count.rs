@@ -22,7 +22,7 @@ impl Tally {
         }
     }
 
-    /// Counts a call sent to `place`.
+    /// Counts a call in the metrics, as sent to either a local tunnel or another node.
     pub(super) fn sent_to(&mut self, place: Place) {
         if place.is_remote() {
             self.calls.by_link += 1;
@@ -115,7 +115,8 @@ impl Worker {
         Counts { begun: accepted, answered, failed, under_way }
     }
 
-    /// Returns the number of calls in flight on connections whose role matches `counts`.
+    /// Returns the number of calls in flight on the connections whose role satisfies the predicate
+    /// `counts`.
     fn under_way(&self, counts: impl Fn(Role) -> bool) -> u64 {
         let all = self.conns.iter().map(|(_, entry)| entry.connection());
         all.filter(|one| counts(one.role())).map(|one| wide(one.under_way())).sum()
@@ -200,8 +201,9 @@ impl Worker {
         }
     }
 
-    /// Moves an open connection from the port of role `was` to the upstream port's count, after it
-    /// has become an agent connection.
+    /// Updates the open-connection metrics after a connection has become an agent connection. The
+    /// connection now counts under the upstream port instead of the port of its previous role,
+    /// `was`.
     pub(super) fn recount(&mut self, was: Role) {
         let port = self.tally.port(was);
         port.open = port.open.saturating_sub(1);
@@ -222,7 +224,8 @@ impl Worker {
                     self.tally.end_relayed(answered, stalls);
                 }
                 connection::Action::Note(note) => self.note(*note),
-                // Callees need no notification here, because their own connections are closing too.
+                // Ignore the remaining actions. In particular, the callees of the aborted calls
+                // need no reset, because their connections are closing too.
                 connection::Action::Begin(..)
                 | connection::Action::Charge(..)
                 | connection::Action::Claim(..)

@@ -13,12 +13,13 @@ use alloc::vec::Vec;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Lifecycle {
     Serving,
-    /// New requests are still accepted until the first time, so that load balancers can deregister
-    /// the node. Each request extends that time, up to the second one.
+    /// New requests are still accepted, so that load balancers have time to deregister the node.
+    /// The first field is the end of this delay, which each request postpones. The second field is
+    /// the latest possible end.
     Lingering(Instant, Instant),
     /// Clients are finishing their requests in flight.
     Draining,
-    /// No callers remain, and the control plane has been notified.
+    /// All clients and forwarding nodes have finished, and the control plane has been notified.
     Quiet,
     /// Tunnels are closing. Any that remain at the deadline are dropped.
     Closing(Instant),
@@ -32,7 +33,7 @@ pub(super) enum Lifecycle {
 }
 
 impl Worker {
-    /// Applies `act` to every connection, and schedules each for polling.
+    /// Runs the closure `act` on every connection, and schedules each connection for polling.
     pub(super) fn each(&mut self, mut act: impl FnMut(&mut Entry, Instant)) {
         let now = self.clock.now();
         let ids: Vec<ConnId> = self.conns.ids().collect();
@@ -139,8 +140,8 @@ impl Worker {
         }
         self.lifecycle = Lifecycle::Closing(self.clock.now() + self.settings.limits.linger_timeout);
         self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin]);
-        // Calls on a splice are not visible here. Count one for each splice, because an idle one
-        // would already have been closed.
+        // This node relays spliced tunnels without parsing them, so it cannot count their calls.
+        // Assume one interrupted call for each, because an idle one would already have been closed.
         let splices = self.conns.iter().filter(|(_, one)| one.connection().role() == Role::Splice);
         self.send_to_node(Letter::Parted(self.loads.total() + wide(splices.count())));
         self.each_step(Step::Close);
@@ -197,7 +198,7 @@ impl Worker {
         }
     }
 
-    /// Drops the remaining connections whose role matches `late`.
+    /// Drops the remaining connections whose role satisfies the predicate `late`.
     fn drop_all(&mut self, late: impl Fn(Role) -> bool) {
         let late = self.conns.iter().filter(|(_, entry)| late(entry.connection().role()));
         let late: Vec<ConnId> = late.map(|(conn, _)| conn).collect();

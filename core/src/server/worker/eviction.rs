@@ -15,7 +15,8 @@ pub(super) struct EvictionCandidates {
     /// The candidates, with the next one to evict at the end.
     ranked: Vec<(EvictionOrder, ConnId)>,
     at: Instant,
-    /// After a scan found too few candidates, the time before which no new scan runs.
+    /// The earliest time of the next scan for connections to evict. Set when a scan finds too few
+    /// candidates.
     none_until: Instant,
 }
 
@@ -30,8 +31,8 @@ enum EvictionOrder {
 }
 
 impl Worker {
-    /// Evicts inactive connections until a new connection fits, provided that there are enough of
-    /// them. The connection limit is raised by `beyond`.
+    /// Evicts inactive connections to make space for a new connection, if there are enough inactive
+    /// ones. `beyond` is the number of connections allowed above the configured limit.
     pub(super) fn evict_inactive(&mut self, beyond: usize) {
         let (now, most) =
             (self.clock.now(), self.settings.limits.connections.saturating_add(beyond));
@@ -85,6 +86,8 @@ const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
 /// How long a connection must make no progress to count as stalled. A slow reader's socket accepts
 /// data in steps of about 64 KiB, with long pauses in between.
 const STALLED: Duration = Duration::from_secs(5);
-/// The number of extra eviction candidates that one scan caches. They stay valid for `RANKED_FOR`.
+/// The number of extra eviction candidates that one scan of the connections caches for later
+/// evictions.
 const RANKED_BATCH: usize = 64;
+/// How long the cached eviction candidates stay valid.
 const RANKED_FOR: Duration = Duration::from_millis(100);

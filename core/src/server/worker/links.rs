@@ -69,7 +69,8 @@ impl Links {
         1 + self.peers.values().filter(stays).take(NODE_COUNT_MAX - 1).count()
     }
 
-    /// Returns the health of node `boot` from this worker's view, or `None` if it is not a peer.
+    /// Returns the health of the node with instance ID `boot`, taking this worker's link failures
+    /// into account. Returns `None` if the node is not a known peer.
     pub(super) fn standing(&self, boot: Boot, now: Instant) -> Option<PeerHealth> {
         let peer = self.peers.get(&boot)?;
         let avoided = self.avoided.get(&boot).is_some_and(|avoided| now < avoided.until);
@@ -80,11 +81,11 @@ impl Links {
         })
     }
 
-    /// Avoids node `boot` after a link failure, with exponential backoff. The backoff resets if the
-    /// link had been up for a long time.
+    /// Avoids the node with instance ID `boot` after a link failure, with exponential backoff. The
+    /// backoff resets if the link had been up for a long time.
     ///
-    /// Returns whether this starts a new backoff period. A failure during the period does not,
-    /// because the node was then only tried as a last resort.
+    /// Returns whether a new backoff period starts. A failure during a backoff period does not
+    /// start a new one, because the node was then only tried as a last resort.
     fn avoid(&mut self, boot: Boot, now: Instant, limits: &Limits) -> bool {
         if !self.peers.contains_key(&boot) {
             return false;
@@ -101,7 +102,7 @@ impl Links {
         true
     }
 
-    /// Stops avoiding node `boot`, because a link to it is up.
+    /// Ends the backoff for the node with instance ID `boot`, because a link to it is up.
     fn up(&mut self, boot: Boot, now: Instant) {
         if let Some(avoided) = self.avoided.get_mut(&boot) {
             (avoided.until, avoided.up) = (now, Some(now));
@@ -180,7 +181,8 @@ impl Worker {
                 let reset = Reset { reason: Reason::UpstreamLost, started: false };
                 self.send_to_caller(call, Word::Reset(reset));
             }
-            // The call's link has closed, and the caller's reset is already in transit.
+            // Drop the event: the link that carried this call has closed, and a reset is already on
+            // its way to the caller.
             None => {}
         }
     }

@@ -55,7 +55,8 @@ use tokens::Tokens;
 pub struct Worker {
     id: WorkerId,
     conns: ConnMap<Entry>,
-    /// The number of connections that can start calls: clients, inbound links and splices.
+    /// The number of connections that can start calls: clients, links from other nodes, and agent
+    /// tunnels relayed for other nodes (splices).
     callers: usize,
     /// The number of sync requests and status queries from other nodes that are in progress.
     consultations: usize,
@@ -424,8 +425,9 @@ impl Machine for Worker {
             // A worker makes no DNS lookups and has no UDP socket.
             Input::Resolved { .. } | Input::Datagram { .. } => {}
         }
-        // Serve only clients early. A call written to a tunnel counts as started, and a later input
-        // of this turn may close that tunnel.
+        // If many client connections have input, process them now, while they are still in the CPU
+        // cache. Tunnels must wait until the end of the event loop turn: a later input may close a
+        // tunnel, and a call already written to it would count as started.
         if host::goes_on_early(self.touched.len(), self.actions.len()) {
             while !self.touched.is_empty() && self.step() {}
         }

@@ -29,7 +29,7 @@ impl Worker {
         self.send_to_node(Letter::Usage(Usage::Claimed(self.id, conn, None, Vec::from([claim]))));
     }
 
-    /// Asks the control plane to grant the quota claims of a new tunnel for `endpoint`.
+    /// Asks the control plane to reserve quota for a new tunnel for `endpoint`.
     pub(super) fn claim(&mut self, conn: ConnId, endpoint: EndpointId, claims: Vec<Claim>) {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Counted;
@@ -38,7 +38,7 @@ impl Worker {
         }
     }
 
-    /// Releases the quota claims of a closed connection, if it had any.
+    /// Releases the quota that a closed connection had reserved, if any.
     pub(super) fn release(&mut self, conn: ConnId, quota_state: QuotaState) {
         if quota_state != QuotaState::Uncounted {
             self.send_to_node(Letter::Usage(Usage::Released(self.id, conn)));
@@ -62,7 +62,8 @@ impl Worker {
         let allowed = ruling.as_ref().copied().map_err(|exceeded| exceeded.claim.quota);
         if !is_new {
             entry.connection_mut().quota_decided(now, 0, allowed);
-            // Verify the token again, because keys or rules may have changed during the wait.
+            // Verify the connection's token again, because keys or rules may have changed while it
+            // waited for the quota decision.
             for (port, token) in entry.connection_mut().tokens() {
                 self.verify(conn, port, token);
             }
@@ -78,8 +79,8 @@ impl Worker {
         }
     }
 
-    /// Closes a connection without a response. Its address is so far over the quota that answering
-    /// every connection would cost too much.
+    /// Closes a connection without a response. Used when its address is so far over the connection
+    /// quota that answering every connection would cost too much.
     fn drop_excess(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get(conn) else { return };
         let role = entry.connection().role();

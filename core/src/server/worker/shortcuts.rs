@@ -1,5 +1,6 @@
-//! Shortcuts in a worker: offering them, splicing them, and failing over when one is lost
-//! (`spec/shortcuts.md`).
+//! A worker's handling of shortcuts, which are extra tunnels from an agent to an entry node
+//! (`spec/shortcuts.md`). The worker offers shortcuts to agents, relays them to other nodes, and
+//! fails over when one is lost.
 
 use super::Worker;
 use crate::head::Fields;
@@ -20,8 +21,9 @@ use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use core::time::Duration;
 
-/// Counts the forwarded calls for each pair of link and tunnel in the current period. The
-/// Misra-Gries algorithm (1982) finds the frequent pairs in bounded memory.
+/// Counts how many calls each inbound link has forwarded to each tunnel in the current period, to
+/// decide which agents are offered a shortcut. The Misra-Gries algorithm (1982) finds the frequent
+/// (link, tunnel) pairs in bounded memory.
 #[derive(Debug, Default)]
 pub(super) struct RelayCounts {
     calls: BTreeMap<(ConnId, Place), u32>,
@@ -29,7 +31,8 @@ pub(super) struct RelayCounts {
 }
 
 impl RelayCounts {
-    /// Counts one call for `pair`. Returns whether the count has just reached `many`.
+    /// Counts one forwarded call for a (link, tunnel) pair. Returns whether the count has just
+    /// reached the threshold `many`.
     fn count(&mut self, now: Instant, pair: (ConnId, Place), many: u32) -> bool {
         if self.until.is_none_or(|until| until <= now) {
             *self = Self { calls: BTreeMap::new(), until: Some(now + PERIOD) };
@@ -48,8 +51,8 @@ impl RelayCounts {
 }
 
 impl Worker {
-    /// Counts a call forwarded from `link` to `tunnel`, and offers the agent a shortcut once there
-    /// are enough such calls.
+    /// Counts a call that another node forwarded over `link` to `tunnel`. Once there are enough
+    /// such calls, offers the agent a shortcut (a direct tunnel to that node).
     pub(super) fn count_relayed(&mut self, link: ConnId, endpoint: &EndpointId, tunnel: Place) {
         let (now, many) = (self.clock.now(), self.settings.shortcut_requests);
         if let Some(Kind::Inbound(inbound)) = self.conns.get(link).map(|entry| &entry.kind)
@@ -66,7 +69,8 @@ impl Worker {
         self.routes.get(endpoint).iter().filter(|one| !one.place.is_remote()).count()
     }
 
-    /// Offers the agent of `tunnel` a shortcut to node `first`, or withdraws the offer.
+    /// Offers the agent of `tunnel` a shortcut (a direct tunnel) to the entry node `first`, or
+    /// withdraws the offer.
     pub(super) fn offer_shortcut(&mut self, tunnel: Place, first: Boot, wanted: bool) {
         let Place::Tunnel { worker, conn } = tunnel else { return };
         if worker != self.id {
@@ -78,8 +82,8 @@ impl Worker {
         }
     }
 
-    /// Splices an admitted agent's shortcut through this node, or closes the connection if that is
-    /// not possible.
+    /// Starts relaying an agent's connection byte for byte to the entry node that it requested (a
+    /// spliced shortcut). Closes the connection if that is not possible.
     pub(super) fn splice(&mut self, conn: ConnId, admitted: Admitted) {
         let (now, Admitted { endpoint, answer, token, shortcut }) = (self.clock.now(), admitted);
         let its = self.splices.values().filter(|(_, other)| *other == endpoint).count();
@@ -115,7 +119,8 @@ impl Worker {
         }
     }
 
-    /// Delivers a message from one half of a splice to the other half, `to`.
+    /// Delivers a message between the two paired connections of a splice. `to` is the receiving
+    /// connection.
     pub(super) fn pass(&mut self, to: ConnId, passed: Passed) {
         if let Some(Kind::Splice(half)) = self.conns.get_mut(to).map(|entry| &mut entry.kind) {
             half.passed(self.clock.now(), passed);
@@ -123,8 +128,9 @@ impl Worker {
         }
     }
 
-    /// If `conn` is spliced, asks its agent to close it by withdrawing the shortcut on the
-    /// endpoint's regular tunnels. This node cannot send frames on a spliced connection.
+    /// Asks an agent to close the connection `conn`, if this node relays it to another node (a
+    /// spliced shortcut). This node cannot insert frames into a relayed connection, so it sends the
+    /// request on the endpoint's regular tunnels.
     pub(super) fn expire_splice(&mut self, conn: ConnId) {
         let Some((first, endpoint)) = self.splices.get(&conn).cloned() else { return };
         for upstream in Arc::clone(&self.routes).get(&endpoint) {
@@ -132,8 +138,8 @@ impl Worker {
         }
     }
 
-    /// Converts a connection from another node into an agent connection, because it carries a
-    /// spliced shortcut.
+    /// Converts a connection from another node into an agent connection, because that node relays
+    /// an agent's tunnel on it (a spliced shortcut).
     pub(super) fn accept_splice(&mut self, conn: ConnId, request: &Request) {
         if let Some(entry) = self.conns.get_mut(conn)
             && let Kind::Inbound(link) = &mut entry.kind
@@ -146,10 +152,10 @@ impl Worker {
         }
     }
 
-    /// Prepares the retry of a call that was lost on a shortcut, whose `holder` node may be down
-    /// too.
+    /// Prepares the retry of a call that was lost on a shortcut (a direct tunnel from the agent).
+    /// `holder` is the node that the shortcut bypassed, which may be down too.
     ///
-    /// Sets `call.tried` to control whether the holder is chosen again. Returns `true` to retry
+    /// Sets `call.tried` to control whether the retry may go to that node. Returns `true` to retry
     /// now, or `false` to wait for a route update.
     pub(super) fn reroute_lost(&self, holder: Boot, call: &mut PendingCall, waited: bool) -> bool {
         let is_healthy = |place| match place {
@@ -165,20 +171,22 @@ impl Worker {
             let last = Tried { place, failure: Failure::Unreached };
             call.tried = (better || !is_healthy(place)).then_some(last);
         } else if others.next().is_some() {
-            // Mark the holder as stale, so that the call waits for a route update even though other
-            // upstreams are known.
+            // Record the bypassed node as no longer serving the endpoint. That makes the call wait
+            // for a route update even though other upstreams are known.
             call.tried = Some(Tried { place, failure: Failure::Stale });
         }
         waited || better
     }
 
-    /// Closes the shortcuts that are spliced through nodes that are no longer peers.
+    /// Closes the agent tunnels (spliced shortcuts) that are relayed by a node that is no longer in
+    /// the cluster.
     pub(super) fn close_orphaned_shortcuts(&mut self, peers: &Peers) {
         self.disconnect_if(|agent| agent.spliced_by().is_some_and(|by| !peers.contains_key(&by)));
     }
 }
 
-/// The agent connections that a worker splices, each with its entry node and endpoint.
+/// The agent connections that a worker relays to other nodes, each with the destination node and
+/// the endpoint.
 pub(super) type Splices = BTreeMap<ConnId, (Boot, EndpointId)>;
 
 const PERIOD: Duration = Duration::from_secs(10);

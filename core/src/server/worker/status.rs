@@ -57,7 +57,8 @@ impl StatusQuery {
 }
 
 impl Worker {
-    /// Starts a status query for the connection `asker`, on another node if `node` names one.
+    /// Starts a status query, whose response goes to the connection `asker`. If `node` is set, the
+    /// query is forwarded to the node with that name.
     pub(super) fn inquire(
         &mut self,
         asker: ConnId,
@@ -165,7 +166,8 @@ impl Worker {
         }
     }
 
-    /// Returns this worker's first tunnels after the page cursor.
+    /// Returns this worker's candidates for a page of the tunnel list: its first tunnels that sort
+    /// after the page cursor.
     fn tunnels(&self, paging: &Paging) -> WorkerPart {
         let after = paging.after.as_deref().and_then(tunnel_key);
         let from = after.map_or(Bound::Unbounded, |(endpoint, worker, number)| {

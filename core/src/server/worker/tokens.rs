@@ -27,8 +27,8 @@ impl Worker {
         self.ask_verifier(conn, port, token, false);
     }
 
-    /// Verifies a token, using the cache if possible. A previously valid token (`again`) is exempt
-    /// from the limit on pending verifications.
+    /// Verifies a token, using the cache if possible. `again` means that the token was valid
+    /// before, which exempts it from the limit on pending verifications.
     fn ask_verifier(&mut self, conn: ConnId, port: Port, token: Token, again: bool) {
         let now = self.clock.now();
         let presented = (port, token);

@@ -33,8 +33,8 @@ impl PresentedToken {
         &self.at.1
     }
 
-    /// Copies the verification result for another request that may present the same token. Returns
-    /// `None` if the result is missing or stale.
+    /// Copies the token and its verification result, so that a later request with the same token
+    /// can skip verification. Returns `None` if the result is missing or stale.
     pub(in crate::server::client) fn known(&self) -> Option<Box<Self>> {
         let access = self.access.clone().filter(|_| !self.stale)?;
         let (at, endpoint) = (self.at.clone(), self.endpoint.clone());
@@ -84,8 +84,8 @@ impl Exchange {
             self.presented.as_mut().filter(|presented| !presented.stale && presented.at == at)
             && let Some(access) = presented.access.as_ref().filter(|access| !access.is_over(now))
         {
-            // Most also request the same endpoint, which has already been checked against the
-            // token.
+            // Most clients also request the same endpoint each time. The token is already known to
+            // cover that endpoint, so skip the check.
             if matches!(&operation, Operation::Call(id, ..) if *id == presented.endpoint) {
                 return self.decide(client, operation, Ok(None));
             }
@@ -179,8 +179,9 @@ impl Exchange {
         }
         match access.and_then(|access| access.to(&presented.endpoint)) {
             Ok(access) => (presented.access, presented.stale) = (Some(access), false),
-            // An authorized request continues if the verifier cannot decide, or if the token has
-            // merely expired since the request started.
+            // The token of a request in flight was verified again. Let the request continue if the
+            // verifier is unavailable, or if the token has merely expired since the request
+            // started.
             Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
             Err(_) if presented.access.as_ref().is_some_and(|access| access.is_over(now)) => {}
             Err(reason) => self.refuse(client, reason),
@@ -204,8 +205,8 @@ impl Exchange {
         }
     }
 
-    /// Marks the token as stale after keys or rules have changed. Returns the token if a request or
-    /// registration in progress depends on it.
+    /// Marks the token's verification result as stale after keys or rules have changed. Returns the
+    /// token for reverification if a request or registration in progress depends on it.
     pub(in crate::server::client) fn token(&mut self) -> Option<(Port, Token)> {
         let used = self.call.is_some() || self.registration.is_some();
         let presented = self.presented.as_mut()?;

@@ -78,7 +78,8 @@ fn remote(upstreams: &[Upstream]) -> u64 {
     far.map(|upstream| u64::from(upstream.weight)).sum()
 }
 
-/// Returns the change by which another node serves an endpoint with `weight`.
+/// Returns a route change that adds another node as an upstream of an endpoint, with the given
+/// weight.
 fn elsewhere(boot: u64, number: u64, weight: u32) -> Change {
     let (endpoint, place) = (endpoint(number), Place::Node(Boot(boot)));
     match weight {

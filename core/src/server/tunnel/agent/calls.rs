@@ -31,14 +31,14 @@ impl AgentConnection {
             }
             let others = || routes.get(&registration.endpoint).len() > 1;
             let until = match (&word, registration.suspected) {
-                // The forwarding node is unaware that this tunnel is suspect, so queue its call
-                // until the agent responds or the ping times out.
+                // This tunnel may be dead, but the node that forwarded the call could not take that
+                // into account. Queue the call until the agent responds or the ping times out.
                 (Word::Request { .. }, Some(due)) if !waits && others() => Some(due.max(now)),
                 (Word::Request { .. }, Some(_)) if !tunnel.is_busy() => None,
                 (Word::Request { .. }, _) if registration.paused => None,
                 _ => (waits && (tunnel.is_busy() || self.streams.has_queued()))
-                    // The response timeout starts after the queue wait, and must be the longer of
-                    // the two.
+                    // Limit the time in the queue to half the response timeout, so that the wait
+                    // for a free stream is always the shorter of the two.
                     .then(|| {
                         now + queue_timeout(others()).min(self.settings.limits.response_timeout / 2)
                     }),

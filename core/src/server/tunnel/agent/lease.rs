@@ -36,9 +36,9 @@ impl AgentConnection {
         } else if let Some(registration) = &mut self.registration
             && let Some(token) = registration.replacement_token.take_if(|token| **token == at.1)
         {
-            // Keep the current token if the replacement does not cover the endpoint, or if it has
-            // another subject while tunnels are counted per subject. The agent then reconnects when
-            // the current token expires.
+            // Reject the replacement token if it does not cover the endpoint. Also reject it if its
+            // subject differs and quotas count tunnels per subject. The tunnel then keeps its
+            // current token, and the agent reconnects when that token expires.
             let counted = self.settings.quotas.counts_tunnels_by_token();
             let may_follow = |lease: &Lease, access: &Access| {
                 !lease.is_over() && (!counted || lease.access().subject() == access.subject())
@@ -57,7 +57,8 @@ impl AgentConnection {
         {
             match access.and_then(|access| access.to(&registration.endpoint)) {
                 Ok(access) => lease.renew(access),
-                // The token was valid and the verifier cannot decide now, so keep the tunnel open.
+                // The token was valid before and the verifier is temporarily unable to check it, so
+                // keep the tunnel open.
                 Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
                 Err(reason) => {
                     self.leave();
@@ -67,10 +68,11 @@ impl AgentConnection {
         }
     }
 
-    /// Closes the tunnel if `revocation` applies to it and its lease is in the grace period.
+    /// Closes the tunnel if `revocation` applies to it and its token has expired, so that it is
+    /// only finishing calls in flight.
     pub(super) fn handle_revocation(&mut self, now: Instant, revocation: &Revocation) {
-        // Tunnels with a valid token are closed when the token is verified again. That does not
-        // happen during the grace period.
+        // A revocation normally takes effect when the tunnel's token is verified again. A token
+        // that is no longer accepted is not verified again, so check it here.
         let mut lease = self.registration.iter().filter_map(|one| one.lease.as_deref());
         if lease.any(|(_, lease)| lease.is_over()) && self.is_revoked_by(revocation) {
             self.leave();
@@ -100,8 +102,8 @@ impl AgentConnection {
         }
     }
 
-    /// Closes a tunnel with an expired lease once its last call has finished. Returns whether it
-    /// closed the tunnel.
+    /// Closes a tunnel whose token is no longer accepted, once its last call has finished. Returns
+    /// whether the tunnel was closed.
     pub(super) fn close_if_expired_and_idle(&mut self, now: Instant) -> bool {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let over = lease.is_some_and(|(_, lease)| lease.is_over());

@@ -20,7 +20,8 @@ impl AgentConnection {
             match handshake.poll(now) {
                 Some(handshake::Event::Requested(request)) => self.requested(now, &request),
                 Some(handshake::Event::Malformed(reason)) => self.refuse(now, reason),
-                // Only other nodes send queries, so this does not occur for agents.
+                // This event never occurs on an agent connection: only other nodes send gossip sync
+                // requests and status queries.
                 Some(handshake::Event::Asked(..)) => {}
                 Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
                 Some(handshake::Event::Closed) => self.close(Reason::Closed),

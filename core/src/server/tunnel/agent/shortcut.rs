@@ -1,4 +1,5 @@
-//! Shortcut support for agent connections (`spec/shortcuts.md`).
+//! Agent connections as shortcuts: extra tunnels that let an entry node reach an agent without
+//! going through the owning node (`spec/shortcuts.md`).
 
 use super::{AgentConnection, ServerHandshake, Stage};
 use crate::head::ResponseHead;
@@ -12,12 +13,14 @@ use bytes::BytesMut;
 use core::net::SocketAddr;
 
 impl AgentConnection {
-    /// Offers the agent a shortcut to node `first`, or withdraws the offer.
+    /// Offers the agent a shortcut (a direct tunnel) to the entry node `first`, or withdraws the
+    /// offer.
     pub(in crate::server) fn offer_shortcut(&mut self, now: Instant, first: Boot, wanted: bool) {
         self.stage.rpc(now, rpc::Input::Shortcut(first, wanted));
     }
 
-    /// Accepts the handshake and hands the socket over to a splice.
+    /// Accepts the agent's handshake and releases the socket, so that this node can relay its raw
+    /// bytes to another node (a splice).
     ///
     /// Returns the agent's address, the bytes received after the handshake, and the unsent output.
     /// Returns `None` if the agent has already closed its side.
@@ -30,8 +33,8 @@ impl AgentConnection {
         (!ended).then_some((self.peer, early, outbox))
     }
 
-    /// Continues a handshake that started on the gossip port, where another node sent `request` to
-    /// splice a shortcut.
+    /// Continues a handshake that started on the gossip port. With `request`, another node asks to
+    /// relay an agent's tunnel to this node (a spliced shortcut).
     pub(in crate::server::tunnel) fn take_over_splice(
         &mut self,
         now: Instant,
@@ -43,17 +46,20 @@ impl AgentConnection {
         self.open(now);
     }
 
-    /// If the tunnel is a shortcut, returns the node whose tunnel it stands in for.
+    /// Returns the node that this tunnel bypasses, or `None` if it is a regular tunnel and not a
+    /// shortcut.
     pub(in crate::server) fn holder(&self) -> Option<Boot> {
         self.registration.as_ref()?.holder
     }
 
-    /// If the tunnel is a spliced shortcut, returns the node that it is spliced through.
+    /// Returns the node that relays this tunnel's bytes, or `None` if the agent is connected
+    /// directly.
     pub(in crate::server) fn spliced_by(&self) -> Option<Boot> {
         self.holder().filter(|_| self.spliced)
     }
 
-    /// Returns whether the tunnel, as a shortcut, is direct or spliced.
+    /// Returns whether the agent is connected directly or relayed (spliced) through another node.
+    /// Meaningful only if the tunnel is a shortcut.
     pub(super) const fn shortcut_kind(&self) -> ShortcutKind {
         if self.spliced { ShortcutKind::Spliced } else { ShortcutKind::Direct }
     }
