@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// A client's record of addresses that recently timed out.
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
-    /// Number of connection attempts and DNS lookups so far.
+    /// Number of connection attempts and DNS lookups that the client has started.
     dials: u64,
     /// Addresses whose connection attempt timed out, with the time of the timeout.
     timed_out: BTreeMap<SocketAddr, Instant>,
@@ -22,7 +22,7 @@ impl Addresses {
         AskId(self.dials)
     }
 
-    /// Returns the addresses in the order to try them, rotating the first address between calls.
+    /// Returns the addresses in the order to try them. The first address rotates between calls.
     ///
     /// Addresses that recently timed out come last. If all of them did, only one is returned. This
     /// models clients that must keep working when most of their known addresses are down.
@@ -62,6 +62,7 @@ impl Addresses {
 /// Timeout for a DNS lookup, and for a connection attempt to one address.
 pub(super) const CONNECT: Duration = Duration::from_secs(10);
 
-/// Shorter connect timeout for an address that recently timed out, and how long that applies.
+/// The shorter connect timeout for an address that recently timed out.
 const CONNECT_AFTER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an address counts as having recently timed out.
 const TIMEOUT_MEMORY: Duration = Duration::from_mins(1);

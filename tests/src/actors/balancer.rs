@@ -17,9 +17,9 @@ pub struct Balancer {
     watch: Watch,
     backends: Vec<Backend>,
     passages: Vec<Passage>,
-    /// Maps each accepted connection to its index in `passages`.
+    /// For each accepted connection, the index of its record in the connection log (`passages`).
     fronts: BTreeMap<ConnId, usize>,
-    /// Transport for readiness checks against the nodes.
+    /// The transport (plain TCP or TLS) for readiness checks against the nodes.
     wire: Wire,
     now: Instant,
 }
@@ -35,8 +35,8 @@ pub struct Passage {
     pub at: Instant,
     /// The load balancer's ID for the accepted connection.
     pub front: ConnId,
-    /// Backend connection attempts, as node index and connection ID. Only the last one can carry
-    /// the traffic.
+    /// The attempts to connect to a node for this connection, each as node index and connection ID.
+    /// Only the last attempt can carry the traffic.
     pub dials: Vec<(usize, ConnId)>,
     /// Whether the last backend connection attempt succeeded.
     pub made: bool,
@@ -132,7 +132,8 @@ impl Machine for Balancer {
         let mut action = self.inner.poll()?;
         if let Action::Dial { conn, to, wire } = &mut action {
             self.dialled(*conn, *to);
-            // Only readiness checks use this transport. Other connections are forwarded as raw TCP.
+            // Only readiness checks use the configured transport. All other connections are
+            // forwarded as raw TCP.
             if self.backends.iter().any(|node| node.admin == *to) {
                 *wire = self.wire;
             }

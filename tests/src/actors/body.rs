@@ -12,7 +12,7 @@ use pico_core::Dice;
 pub(super) struct BodyWriter {
     body: Body,
     at: usize,
-    /// Body offset of the last pause.
+    /// The byte offset in the body at which the writer last paused.
     paused_at: usize,
     /// Body offset at which to abort instead of completing the body.
     cut: Option<usize>,
@@ -27,7 +27,7 @@ pub(super) enum Step {
     Bytes(Vec<u8>),
     /// Pause for this long.
     Pause(Duration),
-    /// Abort the body at this offset.
+    /// Abort now, leaving the body incomplete.
     Cut,
     /// The body is complete.
     Done,
@@ -45,7 +45,7 @@ impl BodyWriter {
         Self::new(Body { len: 0, chunked: false, ..body }, String::new())
     }
 
-    /// Makes the writer abort after `at` bytes.
+    /// Makes the writer abort once it has written `at` bytes of the body.
     pub(super) fn cut(mut self, at: usize) -> Self {
         self.cut = Some(at);
         self.ended = false;

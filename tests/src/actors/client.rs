@@ -36,7 +36,7 @@ impl Client {
         }
     }
 
-    /// Returns the unsolicited data that the client received.
+    /// Returns the data that the client received while it expected no response.
     pub fn strays(&self) -> &[Stray] {
         match self {
             Self::Http1(client) => client.strays(),

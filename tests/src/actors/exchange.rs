@@ -28,8 +28,9 @@ pub(super) struct Exchange {
     /// Whether the request head has been queued for sending.
     pub(super) asked: bool,
     writing: BodyWriter,
-    /// Request bytes queued for sending (`put`) and accepted by the socket (`sent`).
+    /// Number of request bytes queued for sending.
     put: u64,
+    /// Number of request bytes that the socket has accepted.
     sent: u64,
     /// Whether the service has sent `100 Continue`.
     continued: bool,
@@ -163,7 +164,8 @@ impl Exchange {
         self.head.is_some()
     }
 
-    /// Attributes up to `count` sent bytes to this request and returns the number attributed.
+    /// Counts up to `count` bytes that the socket accepted as part of this request. Returns how
+    /// many were counted: the rest belong to later pipelined requests.
     pub(super) fn mark_sent(&mut self, count: usize) -> usize {
         let of_this = (self.put - self.sent).min(count as u64);
         self.sent += of_this;
@@ -214,12 +216,14 @@ impl Exchange {
         self.flow.note_progress(now, bytes.len(), &self.plan.response.pace);
     }
 
-    /// Returns whether the client has received enough of the response for its planned abort.
+    /// Returns whether the client should abort now, because it has received as much of the response
+    /// as the request's plan allows.
     pub(super) fn should_abort(&self) -> bool {
         self.has_begun() && self.plan.abort.is_some_and(|abort| self.flow.got >= abort.bytes)
     }
 
-    /// Returns how long a slow reader pauses at the current offset, if a pause is due.
+    /// Returns how long a deliberately slow client stops reading the response, if a pause is due
+    /// now.
     pub(super) fn due_pause(&mut self) -> Option<Duration> {
         let reads = self.plan.reads;
         let due = reads.every > 0 && self.flow.got >= self.paused_at + reads.every;
@@ -231,7 +235,8 @@ impl Exchange {
         Some(reads.pause)
     }
 
-    /// Restarts the gap measurement when the client resumes reading.
+    /// Restarts timing the wait for the next body bytes when the client resumes reading, so that
+    /// the client's own pause does not count as a stall.
     pub(super) fn wake(&mut self, now: Instant) {
         if self.has_begun() {
             self.flow.wait(now);
@@ -242,7 +247,8 @@ impl Exchange {
     pub(super) fn is_reusable(&self) -> bool {
         let closes = self.head.as_ref().and_then(|head| head.field("connection"));
         let closes = closes.is_some_and(|value| value.to_ascii_lowercase().contains("close"));
-        // A service that responds early may have closed the connection without announcing it.
+        // A service that responds before reading the whole request may have closed the connection
+        // without announcing it.
         let early = self.plan.is(Kind::Early) && self.plan.request.len > 0;
         let another = self.plan.is(Kind::Upgrade) || early;
         self.is_written() && !closes && !another && self.plan.parting == Parting::Keep

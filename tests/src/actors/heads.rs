@@ -53,7 +53,8 @@ impl Plan {
         if !self.is(Kind::Unauthorized) {
             return valid.as_ref();
         }
-        // Cycle through the invalid tokens. The index past the end sends no token at all.
+        // Choose an invalid token by request ID. One extra index, past the end of the list, selects
+        // no token at all.
         usize::try_from(self.id).ok().and_then(|id| vain.get(id % (vain.len() + 1)))
     }
 
@@ -87,12 +88,12 @@ impl Plan {
         self.last || (self.refuses && self.is(Kind::Expects))
     }
 
-    /// Returns the `X-Request-Id` value that the client sends if `own_id` is set.
+    /// Returns the `X-Request-Id` value for a request whose client sets that header itself.
     pub fn request_id(&self) -> String {
         format!("sim-{}", self.id)
     }
 
-    /// Returns the trailer value for both the request and the response.
+    /// Returns the value of the HTTP trailer, which is the same for the request and the response.
     pub(super) fn trailer(&self) -> String {
         format!("end-of-{}", self.id)
     }

@@ -1,4 +1,4 @@
-//! A simulated operator that queries the nodes' admin ports, also about other nodes.
+//! A simulated operator that queries each node's admin port, about that node or about other nodes.
 
 use super::record::Watch;
 use super::wire::{Event, Reader};
@@ -17,7 +17,7 @@ pub struct Operator {
     dice: Dice,
     /// Admin address and name of each node.
     nodes: Vec<(SocketAddr, String)>,
-    /// Transport for connections to the admin ports.
+    /// The transport (plain TCP or TLS) for connections to the admin ports.
     wire: Wire,
     /// Bearer token that the operator presents.
     token: Option<String>,
@@ -44,7 +44,8 @@ pub struct Question {
     pub began: Instant,
     /// When the connection was established.
     pub connected: Option<Instant>,
-    /// When the response head arrived. The time taken by the body depends only on the network.
+    /// When the response head arrived. Timeliness is measured up to this point, because the time
+    /// that the body takes depends only on the network.
     pub head: Option<Instant>,
     /// When the request finished.
     pub ended: Option<Instant>,
@@ -75,7 +76,7 @@ pub struct Visit {
     reader: Reader,
     status: u16,
     body: Vec<u8>,
-    /// The response has ended and only the peer's FIN is expected.
+    /// Whether the response has ended, so that the operator only waits for the peer's FIN.
     leaving: bool,
 }
 
@@ -86,7 +87,8 @@ pub enum Key {
 }
 
 impl Operator {
-    /// Creates an operator that queries `nodes` over `wire`, once per `every`, until `until`.
+    /// Creates an operator that sends one request to one of `nodes` per interval `every`, and stops
+    /// at time `until`. `wire` is the transport to use.
     pub fn new(
         watch: Watch,
         seed: &Seed,
@@ -282,7 +284,7 @@ const PATHS: [&str; 9] = [
     "/status/tunnels?limit=1",
     "/status/gossip",
 ];
-/// Request timeout, longer than connecting and responding may take together.
+/// The operator's request timeout, which exceeds the time allowed for connecting and responding.
 const GIVE_UP: Duration = Duration::from_secs(30);
 /// How long the operator waits for the peer's FIN after sending its own.
 const LINGER: Duration = Duration::from_secs(2);

@@ -21,7 +21,8 @@ impl Pace {
         Self { every, pause }
     }
 
-    /// Returns the pause that follows the first `at` bytes, which may be zero.
+    /// Returns the length of the pause after the first `at` bytes, or zero if no pause is planned
+    /// there.
     pub const fn pause_at(&self, at: usize) -> Duration {
         let due = at > 0 && self.every > 0 && at.is_multiple_of(self.every);
         if due { self.pause } else { Duration::ZERO }
@@ -38,7 +39,8 @@ impl Pace {
 pub(super) struct Flow {
     /// Number of bytes received.
     pub(super) got: usize,
-    /// Longest delay between two reads, minus the pause planned at that offset.
+    /// Longest unplanned delay: the time between two reads, minus any pause that the sender planned
+    /// there.
     pub(super) gap: Duration,
     /// When the receiver started waiting for more bytes.
     since: Option<Instant>,

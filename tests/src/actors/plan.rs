@@ -11,9 +11,10 @@ use std::collections::BTreeSet;
 /// The script for one request and its response, derived from the workload's seed, its load and the
 /// request ID.
 ///
-/// Each aspect uses its own forked seed, and conflicts between kinds are resolved before the kinds
-/// that the load disables are removed. Disabling one kind therefore changes nothing else about this
-/// request, and leaves requests without that kind unchanged.
+/// A request can have several special behaviors (`Kind`s), such as an upgrade or an abort.
+/// Disabling one behavior in the load changes nothing else about any request. This holds because
+/// each aspect of a plan has its own seed, and because conflicts between behaviors are resolved
+/// before the disabled ones are removed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Plan {
@@ -33,7 +34,8 @@ pub struct Plan {
     pub request: Body,
     /// The response status code.
     pub status: u16,
-    /// The response body (as for a GET), or the data that the service sends after an upgrade.
+    /// The response body (the one that a GET would receive, if the method is HEAD), or the data
+    /// that the service sends after an upgrade.
     pub response: Body,
     /// How long the service waits before responding.
     pub think: Duration,
@@ -51,7 +53,7 @@ pub struct Plan {
     pub abort: Option<Abort>,
     /// Number of response bytes after which the service aborts, if it does.
     pub cut: Option<usize>,
-    /// Whether an abort by either side uses a reset instead of a FIN.
+    /// Whether a planned abort, by the client or the service, uses a TCP reset instead of a FIN.
     pub rude: bool,
     /// What the client does with its connection after the response.
     pub parting: Parting,
@@ -92,7 +94,8 @@ pub enum Parting {
     Announce,
 }
 
-/// Incompatible request kinds. The first kind of each entry removes the kinds listed after it.
+/// Special behaviors that one request cannot combine. A request that has the first behavior of an
+/// entry loses the behaviors listed after it.
 const EXCLUDES: [(Kind, &[Kind]); 9] = [
     (Kind::Upgrade, &[Kind::Pipelined, Kind::HalfClose, Kind::Expects, Kind::Events, Kind::Early]),
     (Kind::Events, &[Kind::Pipelined, Kind::HalfClose, Kind::Expects]),
@@ -103,14 +106,14 @@ const EXCLUDES: [(Kind, &[Kind]); 9] = [
     ),
     (Kind::ServiceCuts, &[Kind::ServiceCloses, Kind::ServiceBabbles]),
     (Kind::ServiceCloses, &[Kind::ServiceBabbles]),
-    // After a half-close, Pico aborts a response that stalls for a second, which a slow reader can
-    // cause.
+    // Pico aborts the response to a half-closed connection if it stalls for a second. A slow reader
+    // can cause such a stall, so the two behaviors are not combined.
     (Kind::HalfClose, &[Kind::Pipelined, Kind::ClientAborts, Kind::SlowReader]),
     (Kind::ClientAborts, &[Kind::Pipelined]),
     (Kind::Early, &[Kind::Pipelined]),
 ];
 
-/// Returns `n` such that one in `n` requests has this kind.
+/// Returns how rare a special behavior is: on average, one request in this many has it.
 const fn rarity(kind: Kind) -> u64 {
     match kind {
         Kind::ClientAborts | Kind::Events => 25,
@@ -124,11 +127,12 @@ const fn rarity(kind: Kind) -> u64 {
 }
 
 impl Plan {
-    /// Derives the plan for request `id` from `seed`, targeting one of `endpoints` endpoints.
+    /// Derives from `seed` the plan for the request with this ID. `endpoints` is the number of
+    /// endpoints from which the target is chosen.
     pub fn of(seed: &Seed, id: u64, load: &Load, endpoints: usize) -> Self {
         let seed = seed.fork_at("plan", id);
         let mut plan = Self::plain(&seed, id, load.body_bytes, endpoints);
-        // Disabled kinds only matter for excluding enabled ones, so skip this if none is enabled.
+        // If the load enables no special behavior, every request is plain and none has to be drawn.
         if load.kinds.is_empty() {
             return plan;
         }
@@ -143,7 +147,8 @@ impl Plan {
             kinds.remove(&Kind::Pipelined);
         }
         kinds.retain(|kind| load.kinds.contains(kind));
-        // First apply the kinds that determine what is sent, then those that determine how.
+        // Apply upgrades, event streams and `Expect: 100-continue` first, because they determine
+        // what is sent. The other behaviors only modify how it is sent.
         let first = |kind: &Kind| matches!(kind, Kind::Upgrade | Kind::Events | Kind::Expects);
         let (first, then): (Vec<Kind>, Vec<Kind>) = kinds.iter().partition(|kind| first(kind));
         plan.kinds = kinds;
@@ -191,7 +196,7 @@ impl Plan {
         }
     }
 
-    /// Adjusts the plan to add the behavior of `kind`.
+    /// Adjusts the plan to add one special behavior, such as an upgrade or an abort.
     fn apply_kind(&mut self, kind: Kind, dice: &mut Dice, most: usize) {
         match kind {
             Kind::ClientAborts => {
@@ -250,7 +255,8 @@ impl Plan {
         self.eager = dice.chance(1, 4);
         // After an upgrade, only a reset distinguishes an abort from a normal end.
         self.rude = true;
-        // Make some upgraded streams last for seconds, so that a drain finds them still open.
+        // Make some upgraded streams last for seconds, so that they are still open when a graceful
+        // shutdown starts.
         if dice.chance(1, 4) {
             let (parts, pause) = (2 + dice.index(7), Duration::from_millis(500));
             let pause = dice.span(pause, Duration::from_secs(6));
@@ -269,7 +275,7 @@ impl Plan {
         }
     }
 
-    /// Returns whether the request has this kind.
+    /// Returns whether the request has the special behavior `kind`.
     pub fn is(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
     }
@@ -344,7 +350,7 @@ impl Body {
 }
 
 impl Kind {
-    /// Returns whether this kind ends a request without a complete response.
+    /// Returns whether this special behavior ends a request without a complete response.
     fn is_failure(self) -> bool {
         match self {
             Self::ClientAborts
@@ -366,7 +372,7 @@ impl Kind {
     }
 }
 
-/// Generates a schedule with up to about twenty pauses within `len` bytes.
+/// Generates a schedule of up to about twenty pauses for a body of `len` bytes.
 fn slow(dice: &mut Dice, len: usize) -> Pace {
     let most = *dice.pick(&[5, 50, 1000]);
     let pause = dice.span(Duration::ZERO, Duration::from_millis(most));

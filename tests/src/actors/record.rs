@@ -15,12 +15,13 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Creates a converter for an actor whose clock reads `local` at simulation time `world`.
+    /// Creates a clock converter for an actor whose own clock reads `local` when the simulation
+    /// time is `world`.
     pub const fn new(local: Instant, world: Instant) -> Self {
         Self { local, world }
     }
 
-    /// Returns the actor's local time at its start.
+    /// Returns the time on the actor's own clock at which the actor started.
     pub const fn local(&self) -> Instant {
         self.local
     }
@@ -68,14 +69,16 @@ pub struct Record {
     pub to: Option<SocketAddr>,
     /// Number of earlier requests on the same connection.
     pub before: usize,
-    /// The ID of the unanswered request that this one was pipelined after, if any. If that
-    /// request's connection closes, this request gets no response either.
+    /// For a pipelined request, the ID of the earlier request that was still unanswered when this
+    /// one was sent. If the connection closes during the earlier request, this one gets no response
+    /// either.
     pub behind: Option<u64>,
     /// Whether other HTTP/2 requests were in flight on the connection when this one finished.
     pub shared: bool,
     /// When the request was scheduled to start.
     pub due: Instant,
-    /// When the request started, which is after `due` if all connections were busy.
+    /// When the request actually started. This is later than scheduled if all connections were
+    /// busy.
     pub began: Instant,
     /// When the first response head arrived, including interim responses.
     pub answered: Option<Instant>,
@@ -136,16 +139,17 @@ pub enum Outcome {
     Wrong(String),
 }
 
-/// Unsolicited data that a client received. All times are simulation time.
+/// Data that a client received while it expected no response. All times are simulation time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stray {
     /// The connection on which the data arrived.
     pub conn: ConnId,
-    /// The ID of the last request that finished on that connection.
+    /// The ID of the last request that finished on the connection before the unexpected data
+    /// arrived.
     pub behind: Option<u64>,
-    /// When the data arrived.
+    /// When the unexpected data arrived.
     pub at: Instant,
-    /// The beginning of the data, as text.
+    /// The first bytes of the unexpected data, as text.
     pub what: String,
 }
 
@@ -181,7 +185,8 @@ pub struct Arrival {
     pub forwarded_for: Option<String>,
     /// The value of the `X-Request-Id` header.
     pub request_id: Option<String>,
-    /// The first difference found between the request and its plan, if any.
+    /// The first difference found between the received request and what the client was scripted to
+    /// send, if any.
     pub wrong: Option<String>,
     /// Hop-by-hop or Pico-internal headers that wrongly reached the service.
     pub leaked: Vec<String>,

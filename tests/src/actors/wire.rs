@@ -35,7 +35,8 @@ pub struct Reader {
     requests: bool,
     buffer: Vec<u8>,
     state: State,
-    /// The next final response has no body, regardless of its headers.
+    /// Whether the next final response has no body regardless of its headers, as after a HEAD
+    /// request.
     bodiless: bool,
 }
 

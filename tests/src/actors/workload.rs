@@ -1,4 +1,4 @@
-//! The source of request plans, and the assignment of requests to clients.
+//! Provides the plan (script) of each request, and assigns requests to clients.
 
 use super::plan::Plan;
 use crate::case::Load;
@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// The source of request plans, shared by clients, services and invariant checkers.
+/// Provides the plan (script) of each request to clients, services and invariant checkers.
 #[derive(Clone, Debug)]
 pub struct Workload {
     /// The seed from which all plans are derived.
     pub seed: Seed,
     /// The names of the endpoints.
     pub endpoints: Arc<[String]>,
-    /// The number, rate and kinds of requests.
+    /// The number and rate of requests, and the special behaviors that they may have.
     pub load: Arc<Load>,
     /// Cache of plans. Client, service and most invariant checkers need each plan, and generating
     /// one is expensive.
@@ -46,17 +46,19 @@ impl Workload {
 /// The requests that one client makes, and how it connects.
 #[derive(Clone, Debug)]
 pub struct Orders {
-    /// The source of plans. If the load sets `every`, requests start on schedule (open loop).
-    /// Otherwise each connection starts its next request after the previous response.
+    /// Provides the request plans. If the load sets an interval (`every`), requests start at a
+    /// fixed rate (open loop). Otherwise each connection starts its next request after the previous
+    /// response.
     pub work: Workload,
-    /// The IDs of this client's requests in ascending order: those equal to `share` modulo
-    /// `shares`.
+    /// The IDs of this client's requests, in ascending order. IDs are assigned to clients
+    /// round-robin.
     pub ids: Vec<u64>,
     /// This client's index among all clients.
     pub share: u64,
     /// Number of clients that share the load.
     pub shares: u64,
-    /// The first request ID of this phase of the load.
+    /// The lowest request ID, across all clients, of this phase (the fault phase or after
+    /// recovery).
     pub first: u64,
     /// Number of connections that the client uses concurrently.
     pub lanes: usize,
@@ -85,11 +87,12 @@ pub enum Target {
 }
 
 impl Orders {
-    /// Creates the orders for client `share` of `shares`. `late` selects the requests made after
-    /// recovery instead of those made during the fault phase.
+    /// Selects the requests for one client. `share` is the client's index and `shares` is the
+    /// number of clients. If `late` is set, selects the requests made after recovery instead of
+    /// those made during the fault phase.
     ///
-    /// Requests are assigned by ID, so removing one does not move the others to a different client
-    /// or connection.
+    /// Requests are assigned by ID, so removing a request from the case does not move the others to
+    /// a different client or connection.
     pub fn new(
         work: Workload,
         late: bool,
@@ -114,7 +117,8 @@ impl Orders {
         }
     }
 
-    /// Returns a request's position in this client's sequence, counting requests that were removed.
+    /// Returns a request's position among this client's requests. Requests that were removed from
+    /// the case still count, so positions are stable.
     pub(super) fn place(&self, id: u64) -> u64 {
         (id - self.first) / self.shares
     }

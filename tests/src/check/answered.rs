@@ -38,8 +38,8 @@ impl Judge for Checker {
                     self.excused.insert(record.id);
                 }
                 self.check_outcome(run, life, record)?;
-                // The failure may have closed the connection, which excuses requests pipelined
-                // after this one.
+                // This request's failure may have closed the connection, so requests pipelined
+                // after it are also allowed to fail.
                 if !matches!(record.outcome, Outcome::Complete { .. }) {
                     self.excused.insert(record.id);
                 }
@@ -83,7 +83,8 @@ impl Checker {
                         && (*begun || reached_service(run, record.id) || record.behind.is_some()))
             }
             Outcome::Unreachable => !run.is_calm() && (!late || !reachable(run, &plan)),
-            // The load balancer has no timeouts, and a machine without power sends nothing.
+            // A client can time out without any response: the load balancer has no timeouts of its
+            // own, and a machine without power sends nothing.
             Outcome::Silence => {
                 let gone = |life: &Life| life.ended.is_some_and(|ended| ended >= record.began);
                 let silent = run.case.shape.balancer || run.cast.of(Role::Node).any(gone);

@@ -1,4 +1,4 @@
-//! Invariant 17: tokens determine who is served.
+//! Invariant 17: only clients and agents with valid tokens are served.
 
 use super::{Broken, Cursor, Invariant, Judge};
 use crate::actors::{Client, Outcome, Record};

@@ -48,8 +48,8 @@ impl Judge for Checker {
             let seat = life.seats[0];
             for record in self.new.of(seat, run.world.host::<Client>(seat).records()) {
                 let plan = run.work.plan(record.id);
-                // A slow client stalls its own stream. On a slow link, all streams queue in the
-                // tunnel's send buffer.
+                // Two causes of a stall are legitimate: the request's own client or service is
+                // slow, or the link is slow, so that all streams queue in the tunnel's send buffer.
                 let own = plan.is(Kind::SlowReader) || plan.is(Kind::ServiceHangs);
                 if record.gap > GAP_MAX && !own && is_fast(&run.case.link) {
                     let verdict = words::verdict(record, &plan);

@@ -40,9 +40,11 @@ impl Judge for Checker {
                     return Err(broken.at(record.ended).by(seat));
                 }
             }
-            // Unsolicited bytes are allowed in two cases. Data sent before an upgrade is accepted
-            // is parsed as HTTP if the upgrade is declined. And the error response to an incomplete
-            // HEAD request has a body, because the node never parsed the method.
+            // A client may receive unexpected bytes in two cases:
+            // - The client sent data ahead of an upgrade that was declined, so the data was parsed
+            //   as HTTP.
+            // - A HEAD request was incomplete. The node never parsed the method, so its error
+            //   response has a body.
             let excuse = |record: &Record| {
                 let plan = run.work.plan(record.id);
                 let refused = matches!(record.outcome, Outcome::Error { .. });

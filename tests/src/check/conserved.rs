@@ -1,4 +1,4 @@
-//! Invariant 13: the request counters are consistent.
+//! Invariant 13: each worker's request counters account for every request.
 
 use super::{Broken, Invariant, Judge};
 use crate::case::Role;

@@ -7,7 +7,8 @@ use crate::explain::words;
 use crate::run::{Life, Run};
 use core::time::Duration;
 
-/// Checks the requests of runs whose only faults are graceful shutdowns and certificate renewals.
+/// Checks that no request is lost in runs whose only faults are graceful shutdowns and certificate
+/// renewals.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     new: Cursor,
@@ -66,8 +67,9 @@ fn lost(run: &Run, record: &Record) -> bool {
     }
 }
 
-/// Returns whether a node and an agent of the endpoint were available for the whole request. A node
-/// that is shutting down counts as available during its drain delay.
+/// Returns whether a node, and an agent for the request's endpoint, were available for the whole
+/// request. A node that is shutting down counts as available during its drain delay, in which it
+/// still accepts requests.
 fn upstream_available(run: &Run, record: &Record, endpoint: usize) -> bool {
     let throughout = |life: &Life| {
         let settled = life.born + SETTLED <= record.began;
@@ -82,8 +84,9 @@ fn upstream_available(run: &Run, record: &Record, endpoint: usize) -> bool {
     node && agent && !run.is_cold()
 }
 
-/// Returns whether the request started during a node's drain delay and finished within its grace
-/// period. This does not apply behind a load balancer, which avoids a draining node.
+/// Returns whether a node that was shutting down still had to serve the request: the request
+/// started before the drain delay ended, and finished within the grace period. Always `false`
+/// behind a load balancer, which avoids a draining node.
 fn within_drain_delay(run: &Run, life: &Life, record: &Record) -> bool {
     let shape = &run.case.shape;
     let settled = life.born + SETTLED <= record.began;

@@ -1,4 +1,5 @@
-//! Invariant 2: dead members stay dead unless they announce a newer version of themselves.
+//! Invariant 2: a cluster member that was declared dead stays dead, unless it announces a newer
+//! generation or incarnation number.
 
 use super::gossipers::{self, Found, Gossiper, RoundRobin};
 use super::{Broken, Invariant, Judge};
@@ -35,18 +36,20 @@ impl Judge for Checker {
     }
 }
 
-/// The generation and incarnation of a membership record, which order the records of one instance.
+/// The version of a membership record: its generation and incarnation number. Of two records about
+/// the same node process, the one with the higher version is newer.
 type Version = (u64, u64);
 
-/// The members that each node has marked as dead or left, with the version at which it did so.
+/// For each node, the cluster members that it has marked as dead or left, and each member's version
+/// at that time.
 #[derive(Debug, Default)]
 pub struct Graves {
     gone: BTreeMap<(SeatId, Boot), Version>,
 }
 
 impl Graves {
-    /// Checks the membership lists of the nodes in `some` against the own state of the nodes in
-    /// `all`.
+    /// Checks the membership lists of the nodes in `some`. Each record is compared with the version
+    /// that the member itself has reached, which is looked up in `all`.
     ///
     /// # Errors
     /// Fails if a member was revived without a newer version, or has a version that it never
@@ -63,8 +66,8 @@ impl Graves {
         Ok(())
     }
 
-    /// Checks one node's record of `member`. `own` is the version that the member itself has
-    /// reached.
+    /// Checks one node's record of another cluster member. `own` is the version (generation and
+    /// incarnation) that the member itself has reached.
     fn see(&mut self, seat: SeatId, member: &Member, own: Option<Version>) -> Result<(), String> {
         let (key, held) = ((seat, member.boot), version(member));
         if own.is_some_and(|own| held > own) {

@@ -36,7 +36,8 @@ pub(super) fn all(run: &Run) -> Vec<Gossiper<'_>> {
     lives.filter_map(|life| gossiper(run, life)).collect()
 }
 
-/// Returns all past and present node processes of the foreign cluster.
+/// Returns all past and present node processes that belong to a second, unrelated cluster, which a
+/// fault can start.
 pub(super) fn foreign(run: &Run) -> Vec<Gossiper<'_>> {
     let lives = run.cast.of(Role::Node).filter(|life| life.foreign);
     lives.filter_map(|life| gossiper(run, life)).collect()
@@ -48,16 +49,17 @@ fn gossiper<'a>(run: &'a Run, life: &Life) -> Option<Gossiper<'a>> {
     run.gossip(life).map(|gossip| Gossiper { seat, up, gossip })
 }
 
-/// Maps each instance ID to the node that owns it.
+/// Maps each instance ID to the node process that it identifies.
 pub(super) fn owners<'a>(all: &[Gossiper<'a>]) -> BTreeMap<Boot, Gossiper<'a>> {
     all.iter().map(|one| (one.gossip.me().boot, *one)).collect()
 }
 
-/// Returns the members that node `one` must know. Normally these are all live nodes.
+/// Returns the cluster members that the given node is expected to have discovered. Normally these
+/// are all live nodes.
 ///
 /// If no node at the join addresses is alive, nodes that never had contact cannot discover each
-/// other. The result is then the node's connected component: the nodes that it knows, the nodes
-/// that know it, and so on.
+/// other. The result is then the node's connected component: the nodes in its membership list, the
+/// nodes that list it, and so on.
 pub(super) fn reachable_members(
     run: &Run,
     one: &Gossiper<'_>,
@@ -84,8 +86,9 @@ pub(super) fn reachable_members(
     }
 }
 
-/// Returns the time of the last fault, node start or node exit. Returns `None` before `heal` and
-/// while a node is shutting down.
+/// Returns the time since which the cluster has been undisturbed: the end of the fault phase, or a
+/// later node start or exit. Returns `None` during the fault phase and while a node is shutting
+/// down.
 pub(super) fn stable_since(run: &Run) -> Option<Instant> {
     if !matches!(run.moment, Moment::Healed | Moment::Rest) {
         return None;
@@ -116,7 +119,7 @@ pub fn bound(run: &Run) -> Duration {
         17..=128 => Duration::from_secs(20),
         _ => Duration::from_secs(45),
     };
-    // Allow time to detect a node that crashed just before `heal`.
+    // Allow time to detect a node that crashed just before the end of the fault phase.
     let mut detected = Duration::from_secs(10);
     if dead > up {
         let period = Duration::from_millis(250);
@@ -127,15 +130,16 @@ pub fn bound(run: &Run) -> Duration {
     if lossless { healed + detected } else { (healed + detected) * 2 }
 }
 
-/// Spreads the checks of a large cluster over several calls, round-robin.
+/// Selects a different subset of nodes for each check, round-robin, to keep checks of a large
+/// cluster cheap.
 #[derive(Debug, Default)]
 pub(super) struct RoundRobin {
     next: usize,
 }
 
 impl RoundRobin {
-    /// Returns the running nodes to check in this call. Returns all running nodes if the cluster is
-    /// small or `last` is set.
+    /// Returns the running nodes to check this time. Returns all of them if the cluster is small,
+    /// or if `last` marks this as a final check.
     pub(super) fn of<'a>(&mut self, all: &[Gossiper<'a>], last: bool) -> Vec<Gossiper<'a>> {
         let up: Vec<Gossiper<'a>> = all.iter().copied().filter(|one| one.up).collect();
         let share = (PAIRS / up.len().max(1)).max(1);
@@ -148,7 +152,8 @@ impl RoundRobin {
     }
 }
 
-/// The number of membership records to examine per check.
+/// Approximate number of membership records (pairs of observer and member) to examine per check.
 const PAIRS: usize = 4_096;
-/// How long before `heal` a node's death still counts as recent.
+/// A node's death counts as recent if it happened within this time before the end of the fault
+/// phase.
 const LATELY: Duration = Duration::from_mins(5);

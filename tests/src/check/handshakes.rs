@@ -24,8 +24,8 @@ impl Judge for Checker {
         let nodes = run.cast.alive().filter(|life| life.member.role == Role::Node);
         for life in nodes.filter(|life| !run.world.is_paused(life.process)) {
             for seat in life.workers() {
-                // The limit does not apply during shutdown: a closing port accepts its whole
-                // backlog.
+                // The handshake limit does not apply during shutdown, because a closing port
+                // accepts its whole backlog at once.
                 for port in [Port::Proxy, Port::Upstream, Port::Admin] {
                     let count = run.world.handshakes(*seat, port);
                     if count > HANDSHAKES && life.told.is_none() {

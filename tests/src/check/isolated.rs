@@ -54,7 +54,7 @@ fn check_members(one: &Gossiper<'_>, owners: &BTreeMap<Boot, Gossiper<'_>>) -> R
     Ok(())
 }
 
-/// Checks that a node of the foreign cluster knows only members of that cluster.
+/// Checks that a node of the second, unrelated cluster lists only members of that cluster.
 fn check_foreign_members(one: &Gossiper<'_>, theirs: &BTreeSet<Boot>) -> Result<(), Found> {
     match one.gossip.members().find(|member| !theirs.contains(&member.boot)) {
         Some(member) => {
@@ -65,7 +65,8 @@ fn check_foreign_members(one: &Gossiper<'_>, theirs: &BTreeSet<Boot>) -> Result<
     }
 }
 
-/// Checks that a node received no foreign or malformed packets, unless a fault injects them.
+/// Checks that a node received no malformed packets and none from another cluster, unless a fault
+/// injects such packets.
 fn check_packet_counts(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
     let noisy = |fault: &Fault| match fault {
         Fault::Intruder { how, .. } => *how != Intrusion::Replay,
@@ -102,7 +103,8 @@ fn check_packet_counts(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
     Ok(())
 }
 
-/// Checks that intruders alone caused no suspicion, death or refutation.
+/// Checks that forged datagrams caused no suspicion, death or refutation, in a run that has no
+/// other faults.
 fn check_intruder_effect(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
     let link = &run.case.link;
     let strangers = |fault: &Fault| matches!(fault, Fault::Intruder { .. });
@@ -135,7 +137,7 @@ mod tests {
         SocketAddr::new(Member { role: Role::Node, at }.ip(), 8004)
     }
 
-    /// Returns the join datagram of a node that is not part of the run.
+    /// Returns a datagram with which an outside node, not part of the run, tries to join.
     fn stranger() -> Bytes {
         let settings = gossip::Settings {
             cluster: "sim".into(),

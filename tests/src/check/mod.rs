@@ -141,12 +141,13 @@ pub fn judges() -> Vec<Box<dyn Judge>> {
     ]
 }
 
-/// A read cursor per state machine into an append-only list.
+/// Tracks, for each state machine, how much of its append-only list of records has been checked.
 #[derive(Debug, Default)]
 struct Cursor(BTreeMap<SeatId, usize>);
 
 impl Cursor {
-    /// Returns the entries of `all` that were appended since the last call for this state machine.
+    /// Returns the entries of the list `all` that were appended since the last call for the same
+    /// state machine.
     fn of<'a, T>(&mut self, seat: SeatId, all: &'a [T]) -> &'a [T] {
         let seen = self.0.insert(seat, all.len()).unwrap_or_default();
         all.get(seen..).unwrap_or_default()

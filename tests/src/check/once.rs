@@ -42,6 +42,6 @@ impl Judge for Checker {
     }
 }
 
-/// The maximum number of deliveries of an idempotent request: two attempts by the node times two by
-/// the agent.
+/// The maximum number of times that an idempotent request may reach a service. The node makes up to
+/// two attempts, and the agent makes up to two for each of those.
 const TRIES_MAX: usize = 4;

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 pub(super) struct Checker {
     records: Cursor,
     arrivals: Cursor,
-    /// The pairs of request ID and service that received the request.
+    /// Every delivery seen so far, as the request ID and the service that received the request.
     saw: BTreeSet<(u64, SeatId)>,
 }
 
@@ -48,7 +48,8 @@ impl Judge for Checker {
         }
         if run.moment == Moment::Rest {
             for seat in run.cast.of(Role::Node).flat_map(Life::workers) {
-                // A second hop would make the calls sent over links exceed the client requests plus
+                // A call may cross at most one link between nodes. If a node forwarded a call a
+                // second time, it could send more calls over links than it had client requests and
                 // retries.
                 let tally = run.world.host::<Worker>(*seat).tally();
                 let (asked, sent) = (tally.requests.accepted, tally.calls.by_link);

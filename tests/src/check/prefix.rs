@@ -1,4 +1,5 @@
-//! Invariant 1: each replica of a node's endpoint log is a prefix of that log.
+//! Invariant 1: each node logs the changes to its endpoints, and every replica of that log at
+//! another node is a prefix of it.
 
 use super::gossipers::{self, Found, Gossiper, RoundRobin};
 use super::{Broken, Invariant, Judge};
@@ -37,14 +38,15 @@ impl Judge for Checker {
     }
 }
 
-/// The history of every endpoint log, and each node's position in each log.
+/// The history of every node's endpoint log, and how far each other node has replicated it.
 #[derive(Debug, Default)]
 pub struct Logs {
     written: BTreeMap<Boot, Log>,
     read: BTreeMap<(SeatId, Boot), Mark>,
 }
 
-/// A replica's position in a log, with the version of the log's owner.
+/// How far a node has replicated another node's endpoint log, together with that other node's
+/// generation and incarnation number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Mark {
     generation: u64,
@@ -83,7 +85,8 @@ impl Logs {
             if before == Some(mark) {
                 continue;
             }
-            // A member that was declared dead and has returned is replicated from the start again.
+            // If a member was declared dead and has returned, its log is replicated from the start
+            // again.
             if before.is_some_and(|before| before > mark) {
                 return Err(format!(
                     "the replica of {} went back to {mark:?} from {before:?}",
@@ -99,10 +102,10 @@ impl Logs {
     }
 }
 
-/// The checksums of an endpoint log's state at each position.
+/// The history of one node's endpoint log: a checksum of its endpoints at each log position.
 #[derive(Debug, Default)]
 struct Log {
-    /// The log position of the first checksum.
+    /// The log position to which the first stored checksum belongs.
     first: u64,
     sums: Vec<u64>,
     weights: BTreeMap<EndpointId, u8>,
@@ -114,7 +117,7 @@ impl Log {
         (self.first + self.sums.len() as u64).saturating_sub(1)
     }
 
-    /// Records the entries that the log's owner has appended.
+    /// Records the entries that the node has appended to its own log since the last check.
     fn follow(&mut self, own: &Replica) -> Result<(), String> {
         if self.sums.is_empty() {
             self.sums.push(0);
@@ -127,8 +130,8 @@ impl Log {
             ));
         }
         let Ok(ops) = own.after(self.head()) else {
-            // The owner has already discarded some of the new entries, so the positions in between
-            // cannot be checked.
+            // The node has already discarded some of its new log entries, so replicas at the
+            // skipped positions cannot be checked.
             self.weights = own.iter().map(|(id, weight)| (id.clone(), weight)).collect();
             self.sum = sum(own);
             (self.first, self.sums) = (own.head(), vec![self.sum]);
@@ -147,7 +150,8 @@ impl Log {
         Ok(())
     }
 
-    /// Checks that a replica equals the state of this log at the replica's position.
+    /// Checks that a replica holds the same endpoints as the original log did at the replica's
+    /// position.
     fn compare(&self, replica: &Replica) -> Result<(), String> {
         let head = replica.head();
         if head > self.head() {

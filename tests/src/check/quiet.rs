@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     round_robin: RoundRobin,
-    /// Each node's count of suspicions, deaths and refutations when the cluster settled.
+    /// For each node, the total of its suspicions, deaths and refutations when the cluster became
+    /// stable. The total must not grow afterward.
     before: BTreeMap<SeatId, u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Invariant 12: an idle cluster leaks no resources, and every drain finishes.
+//! Invariant 12: an idle cluster leaks no resources, and every graceful shutdown finishes.
 
 use super::{Broken, Invariant, Judge};
 use crate::actors::Client;

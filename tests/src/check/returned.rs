@@ -1,4 +1,5 @@
-//! Invariant 14: after a node dies, its agents reconnect promptly and evenly.
+//! Invariant 14: after a node dies, its agents reconnect promptly and spread evenly over the
+//! remaining nodes.
 
 use super::{Broken, Invariant, Judge};
 use crate::case::{Fault, Member, Role};
@@ -17,19 +18,19 @@ pub(super) struct Checker {
     at: BTreeMap<SeatId, Tunnels>,
     /// The node processes whose exit has already been handled.
     handled_exits: BTreeSet<SeatId>,
-    /// The agents that lost their only node, each with its reconnection deadline and the node's
+    /// The agents whose only node has exited, each with its reconnection deadline and that node's
     /// name.
     due: BTreeMap<SeatId, (Instant, String)>,
-    /// The node exits whose agents are still reconnecting.
+    /// One entry for each exited node whose agents are still within their time to reconnect.
     waves: Vec<Wave>,
 }
 
-/// The reconnections of the agents of one dead node.
+/// A wave of reconnections: where the agents of one dead node have reconnected.
 #[derive(Debug)]
 struct Wave {
     began: Instant,
     lost: usize,
-    /// The number of tunnels that each node has accepted since the death.
+    /// The number of tunnels that each remaining node has accepted since the node died.
     came: BTreeMap<SeatId, usize>,
 }
 
@@ -112,9 +113,10 @@ impl Checker {
         Ok(())
     }
 
-    /// Checks that each agent in an idle cluster has as many tunnels as it should.
+    /// Checks that each agent in an idle cluster has the expected number of tunnels.
     fn check_tunnel_counts(&self, run: &Run) -> Result<(), Broken> {
-        // A load balancer may route every connection attempt to the same node.
+        // Skip this check behind a load balancer, which may route all of an agent's connection
+        // attempts to the same node.
         if run.moment != Moment::Rest || run.case.shape.balancer {
             return Ok(());
         }
@@ -129,13 +131,14 @@ impl Checker {
         })
     }
 
-    /// Checks that no node received more than twice its share of the reconnecting agents.
+    /// Checks that no node received more than twice the average number of reconnecting agents.
     fn check_balance(&mut self, run: &Run) -> Result<(), Broken> {
         let now = run.world.now();
         let waves = core::mem::take(&mut self.waves);
         let (over, open): (Vec<Wave>, Vec<Wave>) =
             waves.into_iter().partition(|wave| wave.began + RECONNECT_DEADLINE < now);
-        // Skip overlapping waves, because a reconnection cannot be attributed to one of them.
+        // Skip the check if two nodes died at about the same time, because a reconnection then
+        // cannot be attributed to either death.
         let alone = open.is_empty() && over.len() == 1;
         self.waves = open;
         for wave in over.iter().filter(|_| alone) {
@@ -187,7 +190,8 @@ fn is_node(member: &Member) -> bool {
     member.role == Role::Node
 }
 
-/// Returns whether some node accepted agents from the time of the death until the deadline `due`.
+/// Returns whether some node was able to accept agents for the whole time from a node's death until
+/// the reconnection deadline `due`.
 fn could_return(run: &Run, due: Instant) -> bool {
     let died = Instant::ZERO + due.since(Instant::ZERO + RECONNECT_DEADLINE);
     run.cast
@@ -196,8 +200,9 @@ fn could_return(run: &Run, due: Instant) -> bool {
         .any(|life| throughout(life, died) && life.ended.is_none_or(|at| at > due))
 }
 
-/// Returns whether a node was running and settled at time `at`, and did not start shutting down
-/// within the reconnection period.
+/// Returns whether a node could take its share of the agents that lost their tunnels at time `at`.
+/// The node must have been running then, not recently restarted, and must not start shutting down
+/// before the reconnection deadline.
 fn throughout(life: &Life, at: Instant) -> bool {
     let settled = life.born == Instant::ZERO || life.born + RECONNECT_DEADLINE <= at;
     settled
@@ -207,7 +212,8 @@ fn throughout(life: &Life, at: Instant) -> bool {
 
 /// The time within which an agent must reconnect after its node dies.
 const RECONNECT_DEADLINE: Duration = Duration::from_secs(30);
-/// The smallest share per node at which receiving twice the share cannot plausibly be chance.
+/// The balance of reconnections is checked only if the average per node is at least this many
+/// agents. With fewer, a node could receive twice the average by chance.
 const SHARE_MIN: usize = 16;
 
 #[cfg(test)]

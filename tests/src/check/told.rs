@@ -122,21 +122,22 @@ fn is_expected_error(status: u16, question: &Question, run: &Run) -> bool {
     let gone = question
         .about
         .is_some_and(|at| !run.cast.now(Member { role: Role::Node, at }).is_some_and(there));
-    // A standalone node knows no members, not even itself by name. A node that cannot reach any
-    // join address may know none either.
+    // A query that names a node can fail on a standalone node, which has no membership list, not
+    // even for its own name. The same applies to a node that cannot reach any join address.
     let lonely = run.case.shape.nodes == 1 || !run.can_be_joined();
     let alone = question.about.is_some() && lonely;
     let endpoint = status == 404 && question.path.starts_with("/status/endpoints/");
     nobody || gone || alone || endpoint
 }
 
-/// Returns whether, at time `at`, the faults have healed and the cluster has had time to converge.
+/// Returns whether, at time `at`, all faults have ended and the cluster has had time to converge.
 fn calm(run: &Run, at: Instant) -> bool {
     let healed = Instant::ZERO + run.case.heal.0 + super::gossipers::bound(run);
     at >= healed && run.moment < Moment::Stopping && run.case.link.loss.millionths() == 0
 }
 
-/// Returns whether a process ran from `from` to `to` without starting to shut down.
+/// Returns whether a process ran for the whole period between the times `from` and `to` without
+/// starting to shut down.
 fn throughout(life: &Life, from: Instant, to: Instant) -> bool {
     life.born <= from
         && life.ended.is_none_or(|ended| ended > to)

@@ -1,4 +1,4 @@
-//! Invariant 3: every node's view of the cluster converges after the faults heal.
+//! Invariant 3: every node's view of the cluster converges after the faults end.
 
 use super::gossipers::{self, Gossiper, RoundRobin};
 use super::{Broken, Invariant, Judge};
@@ -13,13 +13,14 @@ use pico_core::id::Boot;
 use pico_core::routing::{EndpointId, Place, Routes, Upstream};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Compares every node's membership, logs and routes with the actual state of the cluster.
+/// Compares every node's membership list, replicated endpoint logs and routes with the actual state
+/// of the cluster.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     round_robin: RoundRobin,
-    /// The latest position of each node's log. The next field is the time of the last change to any
-    /// log.
+    /// The latest position of each node's endpoint log.
     heads: BTreeMap<Boot, u64>,
+    /// When a change to any node's endpoint log was last observed.
     written: Instant,
 }
 
@@ -80,7 +81,7 @@ fn members(one: &Gossiper<'_>, boots: &BTreeSet<Boot>) -> Option<Wrong> {
     (held != *boots).then(|| (one.seat, detail()))
 }
 
-/// Checks that a node has replicated every log completely.
+/// Checks that a node has completely replicated the endpoint logs of the other nodes.
 fn logs(one: &Gossiper<'_>, all: &[Gossiper<'_>], boots: &BTreeSet<Boot>) -> Option<Wrong> {
     all.iter().filter(|other| boots.contains(&other.gossip.me().boot)).find_map(|other| {
         let (boot, head) = head(other);
@@ -91,7 +92,8 @@ fn logs(one: &Gossiper<'_>, all: &[Gossiper<'_>], boots: &BTreeSet<Boot>) -> Opt
     })
 }
 
-/// Checks that a node's routes match its own tunnels and its replicas of the other nodes' logs.
+/// Checks that a node's routes match its own tunnels and its replicas of the other nodes' endpoint
+/// logs.
 fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
     let node = run.node_at(one.seat)?;
     let me = one.gossip.me();
@@ -120,7 +122,8 @@ fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
     (held != meant).then(|| (one.seat, detail()))
 }
 
-/// Returns whether a directory entry is an endpoint rather than a revocation.
+/// Returns whether an entry in a node's replicated directory is an endpoint. Token revocations are
+/// stored in the same directory.
 fn is_endpoint(entry: &EndpointId) -> bool {
     Revocation::read(entry).is_none()
 }
@@ -128,8 +131,9 @@ fn is_endpoint(entry: &EndpointId) -> bool {
 /// A list of endpoints, each with its upstreams.
 pub(crate) type Known<'a> = Vec<(&'a EndpointId, &'a [Upstream])>;
 
-/// Returns all entries of a routing table. Looking up the expected endpoints in `named` is much
-/// faster than scanning the table, so the table is scanned only if it has other entries.
+/// Returns all entries of a routing table. `named` lists the endpoints that the caller expects.
+/// Looking those up is much faster than a scan, so the table is scanned only if it also has other
+/// entries.
 pub(crate) fn known<'a>(
     routes: &'a Routes,
     named: impl Iterator<Item = &'a EndpointId>,
@@ -167,8 +171,8 @@ fn remote(known: &Known<'_>) -> BTreeMap<(EndpointId, Boot), u32> {
 
 /// The time within which a change must reach every node, even with packet loss.
 const SPREAD: Duration = Duration::from_secs(10);
-/// Returns the additional time allowed for transferring a log with `entries` entries. The transfer
-/// time is doubled because the peer may have to fetch the log first.
+/// Returns the additional time allowed for replicating an endpoint log with this many entries. The
+/// transfer time is doubled, because the node that supplies the log may first have to fetch it.
 ///
 /// The slowest simulated stream carries `WINDOW` bytes per round trip. On a lossy link, each lost
 /// packet delays the following data by one retransmission timeout.
@@ -184,11 +188,12 @@ fn transfer_time(case: &Case, entries: u64) -> Duration {
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
-/// The size in bytes of an unpadded endpoint name, and the overhead of a log entry.
+/// The size in bytes of an endpoint name without padding.
 const NAME_BYTES: usize = 16;
+/// The bytes that an endpoint log entry needs in addition to the endpoint name.
 const ENTRY_OVERHEAD: usize = 4;
-/// The smallest window of any stream, in bytes: a quarter of the smallest window that `kernel::net`
-/// generates.
+/// A lower bound on the bytes that a TCP stream carries per round trip: a quarter of the smallest
+/// TCP window in the simulated network.
 const WINDOW: u128 = 1_000;
 /// The initial TCP retransmission timeout.
 const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);

@@ -15,9 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Cluster {
     /// The simulated world that the peers run in.
     pub world: World,
-    /// The seat of each peer's latest instance, by peer index.
+    /// For each peer index, the ID of the state machine that was most recently started for that
+    /// peer.
     pub seats: BTreeMap<usize, SeatId>,
-    /// The ground truth: the endpoints and weights that each instance was configured to serve.
+    /// The ground truth: the endpoints and weights that each peer process was configured to serve,
+    /// by instance ID.
     pub truth: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
     pace: Pace,
     /// The cluster keys given to peers that start from now on.
@@ -33,7 +35,7 @@ impl Cluster {
         Self { world, seats, truth, pace, keys, starts: 0 }
     }
 
-    /// Starts all peers with the first three as seeds, and runs until membership converges.
+    /// Starts all peers with the first three as seed nodes, and runs until membership converges.
     pub fn whole(case: &Case, pace: Pace) -> Self {
         let mut cluster = Self::new(case, pace);
         let seeds: Vec<usize> = (0..case.shape.nodes.min(3)).collect();
@@ -45,12 +47,12 @@ impl Cluster {
         cluster
     }
 
-    /// Starts peer `at`, or restarts it after its process has exited.
+    /// Starts the peer with index `at`, or restarts it after its process has exited.
     pub fn start(&mut self, at: usize, seeds: &[usize]) -> Boot {
         self.start_as(at, &format!("node-{at}"), seeds, GENERATION + self.millis())
     }
 
-    /// Starts or restarts peer `at` with the given node ID and generation.
+    /// Starts or restarts the peer with index `at`, using the given node ID and gossip generation.
     pub fn start_as(&mut self, at: usize, id: &str, seeds: &[usize], generation: u64) -> Boot {
         let member = Member { role: Role::Node, at };
         let process = self.world.process(member);
@@ -139,13 +141,15 @@ impl Cluster {
         Some(self.world.now().since(begun))
     }
 
-    /// Returns whether the cluster has converged: every running peer considers exactly the running
-    /// peers live, and both its directories and its reported routes match what they serve.
+    /// Returns whether the cluster has converged. Every running peer must consider exactly the
+    /// running peers live. Its replicated directories and its reported routes must also match the
+    /// endpoints that those peers serve.
     pub fn agrees(&self) -> bool {
         self.differs().is_none()
     }
 
-    /// Describes the first difference between a peer's view and the ground truth, if any.
+    /// Describes the first difference between a peer's view and the actual state of the cluster, if
+    /// any.
     pub fn differs(&self) -> Option<String> {
         let up = self.up();
         let boots: BTreeSet<Boot> = up.iter().map(|at| self.boot(*at)).collect();
@@ -206,7 +210,8 @@ impl Cluster {
         self.up().into_iter().map(of).sum()
     }
 
-    /// Returns the total number of endpoints in the directories of the first running peer.
+    /// Returns the total number of endpoints that the first running peer holds in its per-node
+    /// directories.
     pub fn endpoints(&self) -> usize {
         let up = self.up();
         let Some(peer) = up.first().map(|at| self.peer(*at)) else { return 0 };
@@ -232,12 +237,13 @@ impl Cluster {
     }
 }
 
-/// Returns the gossip address of peer `at`.
+/// Returns the gossip address of the peer with index `at`.
 pub fn door(at: usize) -> SocketAddr {
     SocketAddr::new(Member { role: Role::Node, at }.ip(), 8004)
 }
 
-/// The gossip generation at the start of a simulation, in milliseconds since the Unix epoch.
+/// The gossip generation (a node's start time) at the start of a simulation, in milliseconds since
+/// the Unix epoch.
 pub const GENERATION: u64 = 1_700_000_000_000;
 /// How often `Cluster::until` evaluates its condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

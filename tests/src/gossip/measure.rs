@@ -19,8 +19,8 @@ pub enum Subject {
     Suspicion,
     /// Time until the cluster converges again after a partition of this duration.
     Heal(Duration),
-    /// Time until a new node is ready in a cluster with this many endpoints per node, and the bytes
-    /// that it transfers until the cluster converges.
+    /// Time until a new node is ready after joining a cluster that has this many endpoints per
+    /// node. Also measures the bytes that the new node transfers until the cluster converges.
     Join(usize, Names),
     /// Propagation latency of changes while all nodes make changes continuously.
     Churn {
@@ -41,7 +41,8 @@ pub enum Names {
 }
 
 impl Names {
-    /// Returns the name of endpoint `number` of node `node`.
+    /// Returns the name of one endpoint. `node` is the node's index, and `number` is the endpoint's
+    /// index on that node.
     pub(super) fn of(self, node: usize, number: usize) -> String {
         match self {
             Self::Numbered => format!("endpoint-{node:04}-{number:06}"),
@@ -86,16 +87,17 @@ impl Setting {
 /// The result of one measurement.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Sample {
-    /// The measured durations: a single one, or one per tracked change for churn.
+    /// The measured durations. The benchmark with continuous changes (churn) yields one per tracked
+    /// change, and the others yield a single one.
     pub spans: Vec<Duration>,
     /// Bytes sent per node per second during the measurement, including IP and UDP headers.
     pub bytes_s: u64,
-    /// Bytes that a joining node sent and received, including all headers: until it was ready, and
-    /// until the cluster converged.
+    /// Bytes that a joining node sent and received, including all headers. The first value counts
+    /// until the node was ready, and the second until the cluster converged.
     pub joined: [u64; 2],
     /// Number of times a running node was declared dead.
     pub false_deaths: usize,
-    /// Number of endpoints in one node's directories at the end.
+    /// Number of endpoints in one node's view of the cluster at the end of the measurement.
     pub endpoints: usize,
 }
 
@@ -111,7 +113,7 @@ pub fn measure(subject: Subject, setting: &Setting) -> Option<Sample> {
     }
 }
 
-/// Returns how many times a running node is declared dead within `lasts`.
+/// Returns how many times a running node is wrongly declared dead in a run of duration `lasts`.
 pub fn false_deaths(setting: &Setting, lasts: Duration) -> usize {
     let mut cluster = Cluster::whole(&setting.case(), Pace::default());
     cluster.pass(lasts);
@@ -127,8 +129,8 @@ pub fn idle(setting: &Setting, lasts: Duration) -> u64 {
     (cluster.bytes_each() - before) / lasts.as_secs().max(1)
 }
 
-/// Returns how many times a healthy node declares another healthy node dead while `slow` nodes are
-/// paused repeatedly (Lifeguard, section V-B).
+/// Returns how many times a healthy node declares another healthy node dead while some other nodes
+/// are paused repeatedly (Lifeguard, section V-B). `slow` is the number of paused nodes.
 pub fn slow_nodes(setting: &Setting, slow: usize, lasts: Duration) -> usize {
     let mut case = setting.case();
     let mut at = Duration::from_secs(30);
@@ -231,7 +233,8 @@ fn join(setting: &Setting, endpoints: usize, names: Names) -> Option<Sample> {
     Some(Sample { joined, ..sample(vec![took], &cluster) })
 }
 
-/// Gives each of the first `nodes` nodes `endpoints` endpoints, and runs until they converge.
+/// Adds endpoints to the first nodes of the cluster, and runs until the cluster converges. `nodes`
+/// is the number of nodes, and `endpoints` is the number of endpoints for each.
 fn populate(
     cluster: &mut Cluster,
     nodes: usize,
@@ -264,7 +267,8 @@ fn churn(setting: &Setting, rate: u64, endpoints: usize) -> Option<Sample> {
         let due = rate * millis(now.since(begun)) / 1_000;
         while made < due {
             let at = narrow(made * 7) % setting.nodes;
-            // Each node adds all its names and then removes them, so that no update is a no-op.
+            // Each node adds all its endpoint names and then removes them, so that every update
+            // changes something.
             let turn = made / setting.nodes as u64;
             let upstreams = u32::from((turn / NAMES).is_multiple_of(2));
             if tracked.len() < TRACKED_MAX {
@@ -283,7 +287,8 @@ fn churn(setting: &Setting, rate: u64, endpoints: usize) -> Option<Sample> {
             !known
         });
     }
-    // For changes that are still propagating, the elapsed time is a lower bound.
+    // A change that has not reached every node yet is reported with its elapsed time, which is a
+    // lower bound on its latency.
     spans.extend(tracked.iter().map(|change| cluster.world.now().since(change.since)));
     let bytes_s = (cluster.bytes_each() - before) / CHURN.as_secs();
     Some(Sample { bytes_s, ..sample(spans, &cluster) })
@@ -294,7 +299,8 @@ struct TrackedChange {
     since: Instant,
     /// Index of the node that made the change.
     at: usize,
-    /// That node's log position: before the change at first, and after it once committed.
+    /// The position of the changing node's endpoint log. This is the position before the change
+    /// until the node commits the change, and then the position after it.
     head: u64,
     committed: bool,
 }
@@ -345,10 +351,11 @@ fn sample(spans: Vec<Duration>, cluster: &Cluster) -> Sample {
 /// Time for the gossip traffic caused by startup to subside.
 pub const SETTLE: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_mins(10);
-/// Duration of the churn benchmark, and the interval at which it checks propagation.
+/// Duration of the benchmark with continuous endpoint changes (churn).
 const CHURN: Duration = Duration::from_secs(10);
+/// How often the churn benchmark checks whether changes have reached every node.
 const TICK: Duration = Duration::from_millis(10);
 /// Number of endpoint names that each node adds and removes in the churn benchmark.
 const NAMES: u64 = 100;
-/// Maximum number of changes tracked concurrently.
+/// Maximum number of endpoint changes whose propagation is timed concurrently.
 const TRACKED_MAX: usize = 8;

@@ -15,13 +15,15 @@ pub struct Memory {
     pub routes: u64,
 }
 
-/// Fetches the directories of `nodes` nodes with `endpoints` endpoints each, and returns the growth
-/// in resident memory per endpoint.
+/// Replicates the endpoint directories of other nodes, and returns the growth in resident memory
+/// per endpoint. `nodes` is the number of nodes, and `endpoints` is the number of endpoints on
+/// each.
 ///
 /// Returns `None` if the operating system does not report resident memory, or if there are no
 /// endpoints. The result includes allocator overhead, so it matches what an operator observes.
 pub fn memory(nodes: usize, endpoints: usize, names: Names) -> Option<Memory> {
-    // Keep the sources alive, so that the measured allocations cannot reuse their memory.
+    // Keep the original directories allocated, so that the measured copies cannot reuse their
+    // memory.
     let sources: Vec<Replica> = (0..nodes).map(|node| source(node, endpoints, names)).collect();
     let total = u64::try_from(nodes * endpoints).ok().filter(|total| *total > 0)?;
     let before = resident()?;
@@ -79,7 +81,7 @@ fn resident() -> Option<u64> {
     Some(kilobytes * 1_024)
 }
 
-/// Size of a directory page, the same as real nodes use.
+/// Size of the pages in which an endpoint directory is transferred, the same as real nodes use.
 const PAGE_BYTES: usize = 64 * 1024;
 
 #[cfg(test)]

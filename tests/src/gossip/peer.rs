@@ -23,10 +23,10 @@ pub enum Order {
     Leave,
 }
 
-/// An event from a peer's gossip state machine, other than a directory change.
+/// An event from a peer's gossip state machine, other than a change to a node's endpoints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Told {
-    /// A member changed to this state.
+    /// A cluster member changed to this membership state.
     Member(Boot, State),
     /// The peer is ready. The flag is `true` if its initial sync was complete.
     Ready(bool),
@@ -47,7 +47,7 @@ pub struct Peer {
     pub told: Vec<(Instant, Told)>,
     /// Bytes of sync requests and responses sent and received, including estimated overhead.
     pub consulted_bytes: u64,
-    /// The endpoints of each member, accumulated from the changes that gossip reported.
+    /// The endpoints of each cluster member, accumulated from the changes that gossip reported.
     pub routes: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
     conns: ConnMap<SyncConn>,
     ids: ConnIds,
@@ -72,7 +72,7 @@ enum Role {
     Requester(AskId),
     /// This peer accepted the connection and waits for a sync request.
     Responder,
-    /// The message has arrived, and the connection only waits to be closed.
+    /// The sync request or response has arrived, and the connection only waits to be closed.
     Done,
 }
 
@@ -205,8 +205,8 @@ impl Peer {
         }
     }
 
-    /// Closes sync requests that have timed out, as a real node does, so that their stale contents
-    /// cannot be delivered later.
+    /// Closes the connections of sync requests that have timed out, as a real node does, so that an
+    /// outdated request cannot be delivered later.
     fn give_up(&mut self, now: Instant) {
         while let Some((due, conn)) = self.due.front().copied() {
             let open = self.conns.get(conn).is_some();
@@ -317,8 +317,9 @@ const fn wire_bytes(bytes: u64) -> u64 {
 
 /// Approximate size of an HTTP head on the gossip port: a POST, or its shorter response.
 const HEAD: u64 = 160;
-/// Payload bytes per TCP segment, and the size of its TCP and IP headers.
+/// Payload bytes per TCP segment.
 const SEGMENT: u64 = 1_448;
+/// Size of the TCP and IP headers of a segment.
 const TCP: u64 = 52;
 /// Half the number of packets needed to open and close a TCP connection.
 const HANDSHAKE_PACKETS: u64 = 4;

@@ -7,7 +7,7 @@ use pico_core::{Instant, Wall};
 pub(super) struct Clock {
     /// The clock's reading in nanoseconds at the start of the simulation.
     offset: u64,
-    /// Clock rate, in local microseconds per simulated second.
+    /// The clock's rate: how many microseconds it advances per second of simulation time.
     rate: u32,
 }
 
@@ -41,7 +41,7 @@ impl Clock {
     }
 }
 
-/// A host's wall clock, which faults can offset for a period.
+/// A host's wall clock, which an injected fault can set ahead or behind for a period.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WallClock(Vec<ClockError>);
 

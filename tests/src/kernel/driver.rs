@@ -32,21 +32,23 @@ pub(super) struct Sockets<L> {
     pub(super) rng: Rng,
     pub(super) conns: ConnMap<Conn>,
     pub(super) ids: ConnIds,
-    /// Closed connections whose IDs are released in the next turn, because the state machine may
-    /// still refer to them in this one.
+    /// IDs of closed connections. They are released only in the driver's next turn, because the
+    /// state machine may still refer to them in the current turn.
     freed: Vec<ConnId>,
     /// Ports to report as closed once their pending connections and handshakes are done.
     pub(super) closing: Vec<Port>,
     /// Established connections that wait to be accepted.
     pub(super) backlog: VecDeque<Incoming>,
-    /// Pending inputs, each with the number of the turn that caused it.
+    /// Inputs that wait for delivery to the state machine, each with the number of the driver turn
+    /// that caused it.
     pub(super) inbox: VecDeque<(Input<L>, u64)>,
     /// Connections that may be readable or writable.
     pub(super) ready: VecDeque<ConnId>,
     /// Delivery time of the last message sent to each mailbox, used to keep messages in order.
     pub(super) posted: BTreeMap<Address, Instant>,
-    /// The address of the UDP socket, if any, and the datagrams in its receive buffer.
+    /// The address of the UDP socket, if the driver has one.
     pub(super) bound: Option<SocketAddr>,
+    /// The datagrams in the receive buffer of the UDP socket.
     pub(super) datagrams: VecDeque<Datagram>,
     datagram_bytes: usize,
     pub(super) done: bool,
@@ -63,9 +65,10 @@ pub(super) struct Sockets<L> {
 pub(super) struct Conn {
     pub(super) channel: Channel,
     pub(super) line: Line,
-    /// The turn that sent the most recently read data.
+    /// For tracing: the number of the sender's driver turn that wrote the most recently read data.
     pub(super) cause: u64,
-    /// Whether the connection is in the driver's ready queue.
+    /// Whether the connection is in the driver's queue of connections that may be readable or
+    /// writable.
     ready: bool,
     /// Whether the state machine has announced data to write with `Action::Write`.
     pub(super) writing: bool,
@@ -87,9 +90,9 @@ pub(super) enum Delivery {
     Wake(ConnId),
 }
 
-/// The result of one driver turn.
+/// The result of one driver turn (one iteration of its event loop).
 pub(super) struct TurnResult {
-    /// When the next turn is needed, if at all.
+    /// When the driver must run again, or `None` if it only waits for events.
     pub(super) next: Option<Instant>,
     /// The inputs and bytes processed, which determine the turn's CPU time.
     pub(super) inputs: u64,
@@ -100,7 +103,7 @@ pub(super) struct TurnResult {
 pub(super) trait AnyDriver {
     /// Gives the driver a UDP socket bound to `addr`.
     fn bind(&mut self, addr: SocketAddr);
-    /// Replaces the driver's transport configuration with the result of `change`.
+    /// Applies the function `change` to the driver's transport configuration.
     fn update_wires(&mut self, change: &mut dyn FnMut(Wires) -> Wires);
     /// Sets the RNG that the driver uses for TLS.
     fn set_tls_rng(&mut self, rng: Rng);
@@ -216,8 +219,8 @@ where
         turn.drop_late_handshakes();
         let deadline = settle(&mut self.host, clock.local(now), &mut turn);
         let (spent, inputs, bytes) = (turn.is_spent(), turn.inputs, turn.bytes);
-        // Schedule an immediate turn only if this one exhausted its budget. Anything else that
-        // `settle` left undone waits for an event, as in a real driver.
+        // Run again immediately only if this turn reached its limit of socket inputs. Any other
+        // work that `settle` left undone waits for an event, as in a real driver.
         let sockets = &self.sockets;
         let more = spent && !(sockets.ready.is_empty() && sockets.datagrams.is_empty());
         let deadline = deadline.map(|at| clock.world(at).max(now));
@@ -312,7 +315,7 @@ impl<L> Sockets<L> {
         self.backlog.remove(at)
     }
 
-    /// Removes and returns a closing port that has no handshakes in progress.
+    /// Removes and returns a port that is being closed and has no handshakes left in progress.
     pub(super) fn closed(&mut self) -> Option<Port> {
         let over = |port: &Port| self.handshakes.count(*port) == 0;
         let at = self.closing.iter().rposition(over)?;
@@ -344,7 +347,8 @@ impl<L> Sockets<L> {
         Some(datagram)
     }
 
-    /// Removes a connection, and schedules its ID for release if the driver issued it.
+    /// Removes a connection. If the connection was accepted, the driver issued its ID and schedules
+    /// that ID for release.
     pub(super) fn drop_conn(&mut self, conn: ConnId) -> Option<Conn> {
         let held = self.conns.remove(conn)?;
         if let Origin::Accepted(..) = held.channel.origin() {
@@ -357,6 +361,7 @@ impl<L> Sockets<L> {
     }
 }
 
-/// Size of the UDP receive buffer, and the overhead charged per datagram, in bytes.
+/// Size of the UDP receive buffer, in bytes.
 const SOCKET_MAX: usize = 208 * 1024;
+/// Bytes of the UDP receive buffer that each datagram occupies in addition to its payload.
 const DATAGRAM_COST: usize = 768;

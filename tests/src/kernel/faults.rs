@@ -8,19 +8,20 @@ use core::time::Duration;
 use pico_core::Instant;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The part of a simulation case that the kernel applies.
+/// The faults and settings of a simulation case that the simulator's kernel applies.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     faults: Vec<Fault>,
     shape: Shape,
-    /// The heal time, after which no new fault takes effect.
+    /// The end of the fault phase (the heal time), after which no new fault takes effect.
     pub(super) heal: Instant,
 }
 
 /// The faults planned for one connection attempt and the resulting TCP stream.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ConnFaults {
-    /// Index in the case of the fault that refuses or blackholes the attempt, if any.
+    /// If a fault refuses or blackholes this connection attempt, its index in the case's list of
+    /// faults.
     pub(super) refused: Option<usize>,
     pub(super) blackholed: Option<usize>,
     /// Faults on the data sent by the connecting side, sorted by byte offset.
@@ -29,7 +30,7 @@ pub(super) struct ConnFaults {
     pub(super) down: VecDeque<(u64, ByteFault)>,
 }
 
-/// A fault triggered at a byte offset of a stream, with its index in the case.
+/// A fault triggered at a byte offset of a stream, with its index in the case's list of faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ByteFault {
     pub(super) fault_index: usize,
@@ -47,8 +48,9 @@ pub(super) enum StreamFault {
 /// A period in which a host's DNS lookups fail or return wrong results.
 #[derive(Clone, Debug)]
 pub(super) struct DnsFault {
-    /// The fault's index in the case, and whether it has affected any lookup.
+    /// The fault's index in the case's list of faults.
     pub(super) fault_index: usize,
+    /// Whether the fault has had an effect so far.
     pub(super) triggered: Cell<bool>,
     pub(super) from: Instant,
     pub(super) to: Instant,
@@ -58,8 +60,9 @@ pub(super) struct DnsFault {
 /// A period in which some network paths are partitioned or degraded.
 #[derive(Clone, Debug)]
 pub(super) struct PathFault {
-    /// The fault's index in the case, and whether it has affected any traffic.
+    /// The fault's index in the case's list of faults.
     pub(super) fault_index: usize,
+    /// Whether the fault has had an effect so far.
     pub(super) triggered: Cell<bool>,
     pub(super) from: Instant,
     pub(super) to: Instant,
@@ -70,8 +73,8 @@ pub(super) struct PathFault {
 /// The effect of a fault on a network path.
 #[derive(Clone, Debug)]
 pub(super) enum PathEffect {
-    /// Drops the selected traffic. With `flaps`, the partition toggles at that interval, in
-    /// nanoseconds.
+    /// A partition that drops the selected traffic. If `flaps` is set, the partition turns on and
+    /// off at that interval, in nanoseconds.
     Cut {
         only: Traffic,
         flaps: Option<u64>,
@@ -79,7 +82,8 @@ pub(super) enum PathEffect {
     Weather(Link),
 }
 
-/// Whether a host is in the source group and the destination group of a path fault.
+/// A path fault affects traffic from one group of hosts to another. This type records which of the
+/// two groups a host belongs to.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sides {
     from: bool,
@@ -96,7 +100,8 @@ impl Plan {
         self.shape.zone(member)
     }
 
-    /// Returns the start and end of a fault. The end is capped at the heal time.
+    /// Returns the start and end times of a fault. No fault lasts beyond the end of the fault
+    /// phase.
     fn span(&self, at: Span, lasts: Span) -> (Instant, Instant) {
         let from = Instant::ZERO + at.0;
         (from, (from + lasts.0).min(self.heal))
@@ -179,7 +184,8 @@ impl Plan {
         faults_by_dial
     }
 
-    /// Returns all path faults. [`sides`](Self::sides) determines which hosts each one affects.
+    /// Returns all faults that partition or degrade network paths. [`sides`](Self::sides)
+    /// determines which hosts each fault affects.
     pub(super) fn path_faults(&self) -> Vec<PathFault> {
         let all = self.faults.iter().enumerate().filter_map(|(fault_index, fault)| {
             let (at, lasts, both, what) =
@@ -204,7 +210,8 @@ impl Plan {
         all.collect()
     }
 
-    /// Returns a host's group membership for each path fault.
+    /// Returns, for each fault on network paths, whether a host is among its sources and among its
+    /// destinations.
     pub(super) fn sides(&self, member: Member) -> Vec<Sides> {
         let all = self.faults.iter().filter_map(|fault| {
             let (Fault::Cut { from, to, .. } | Fault::Weather { from, to, .. }) = fault else {
@@ -228,7 +235,8 @@ impl ConnFaults {
     }
 }
 
-/// Returns the host selector and attempt number if the fault targets one connection attempt.
+/// If the fault targets a single connection attempt, returns which hosts it applies to and the
+/// number of the attempt.
 fn targeted_dial(fault: &Fault) -> Option<(&str, u64)> {
     match fault {
         Fault::Reset { who, dial, .. }
@@ -266,7 +274,7 @@ impl PathFault {
         (self.from..self.to).contains(&at)
     }
 
-    /// Returns whether this fault drops traffic of type `what` at time `at`.
+    /// Returns whether this fault drops the given type of traffic at time `at`.
     pub(super) fn cuts(&self, at: Instant, what: Traffic) -> bool {
         let PathEffect::Cut { only, flaps } = &self.what else { return false };
         let concerned = *only == Traffic::All || *only == what;

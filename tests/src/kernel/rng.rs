@@ -13,7 +13,8 @@ impl Rng {
         Self(key)
     }
 
-    /// Derives an independent stream for `name`. Call this only on a stream that is still unused.
+    /// Derives an independent random stream, identified by `name`. The result depends on the
+    /// current state, so call this only before drawing any number from the parent stream.
     pub(super) const fn fork(self, name: u64) -> Self {
         Self(mix(self.0 ^ mix(name.wrapping_add(STEP))))
     }

@@ -8,7 +8,8 @@ use pico_core::Instant;
 use pico_core::host::{Action, Input};
 use pico_core::id::ConnId;
 
-/// A running hash of each (time, state machine, input or action), with an optional full log.
+/// A running hash of every input and action, with its time and state machine. Can also keep a full
+/// log.
 #[derive(Debug, Default)]
 pub struct Trace {
     hash: Hash,
@@ -45,7 +46,8 @@ pub struct Entry {
     pub conn: Option<ConnId>,
     /// Number of bytes received or sent.
     pub bytes: usize,
-    /// For an input, the number of the turn that caused it, if any.
+    /// For an input, the number of the driver turn that caused it, such as the sender's turn for
+    /// received data.
     pub cause: Option<u64>,
 }
 
@@ -80,7 +82,8 @@ impl Trace {
         self.steps().iter().flat_map(Step::lines).collect()
     }
 
-    /// Starts a turn and returns its number, which tags everything that the turn sends.
+    /// Starts a driver turn and returns its number. Everything that the turn sends carries this
+    /// number, so that the trace can link effects to causes.
     pub(super) const fn begin(&mut self, now: Instant, seat: SeatId) -> u64 {
         self.turn += 1;
         self.place = (now, seat);
@@ -98,7 +101,8 @@ impl Trace {
             let said = match input {
                 Input::Datagram { from, bytes } => words::said(bytes)
                     .map(|said| format!("Datagram {{ from: {from}, gossip: {said} }}")),
-                // Gossip-only nodes put a four-byte length before each sync message.
+                // Skip the four-byte length prefix that gossip-only nodes put before each sync
+                // message.
                 Input::Received { conn, bytes } => words::said(bytes.get(4..).unwrap_or_default())
                     .map(|said| format!("Received {{ conn: {conn:?}, gossip: {said} }}")),
                 Input::Accepted { .. }

@@ -22,14 +22,16 @@ pub(super) struct DriverTurn<'a, L> {
     pub(super) now: Instant,
     pub(super) sockets: &'a mut Sockets<L>,
     pub(super) out: &'a mut Shared,
-    /// The turn number, which tags everything that this turn sends.
+    /// The number of this turn. Everything that the turn sends carries the number, so that the
+    /// trace can link effects to causes.
     pub(super) turn: u64,
     left: usize,
     pub(super) inputs: u64,
     pub(super) bytes: u64,
 }
 
-/// Adapts a simulated socket to the transport layer's socket trait for one turn.
+/// A simulated socket, borrowed for one driver turn, that implements the transport layer's socket
+/// trait.
 struct Stream<'a> {
     now: Instant,
     turn: u64,
@@ -38,7 +40,7 @@ struct Stream<'a> {
     /// RNG for occasional short reads. `None` for encrypted transports, which already split the
     /// input into their own records.
     rng: Option<&'a mut Rng>,
-    /// The turn that sent the most recently read data.
+    /// For tracing: the number of the sender's driver turn that wrote the most recently read data.
     cause: &'a mut u64,
 }
 
@@ -48,7 +50,7 @@ impl<'a, L> DriverTurn<'a, L> {
         Self { now, sockets, out, turn, left: TURN_MAX, inputs: 0, bytes: 0 }
     }
 
-    /// Returns whether this turn has exhausted its budget of socket inputs.
+    /// Returns whether this driver turn has reached its limit on the number of socket inputs.
     pub(super) const fn is_spent(&self) -> bool {
         self.left == 0
     }
@@ -112,8 +114,8 @@ where
 }
 
 impl<L: Debug + 'static> DriverTurn<'_, L> {
-    /// Accepts the oldest pending connection with probability `chance / of`, which interleaves
-    /// accepts randomly with socket inputs.
+    /// Accepts the oldest pending connection, but only with probability `chance / of`. This
+    /// interleaves new connections randomly with inputs from existing ones.
     fn accept(&mut self, chance: u64, of: u64) -> Option<(Input<L>, u64)> {
         if self.sockets.backlog.is_empty() || !self.sockets.rng.chance(chance, of) {
             return None;
@@ -181,7 +183,8 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         None
     }
 
-    /// Returns a connection's channel and socket, or `None` while it is still connecting.
+    /// Returns a connection's transport state (`Channel`) and socket, or `None` while it is still
+    /// connecting.
     fn stream(&mut self, conn: ConnId) -> Option<(&mut Channel, Stream<'_>)> {
         let Sockets { conns, rng, .. } = &mut *self.sockets;
         let Conn { channel, line: Line::Open(socket), cause, .. } = conns.get_mut(conn)? else {
@@ -217,7 +220,8 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     fn write(&mut self, host: &impl Host<Letter = L>, conn: ConnId) -> Option<(Input<L>, u64)> {
         let outbox = host.outbox(conn).filter(|outbox| !outbox.is_empty());
         let held = self.sockets.conns.get_mut(conn)?;
-        // Ignore data not announced by `Action::Write`, as a real driver may.
+        // Send buffered data only after the state machine has emitted `Action::Write`, because a
+        // real driver may not notice the data otherwise.
         if outbox.is_some() && !held.writing {
             return None;
         }
@@ -260,7 +264,8 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         }
     }
 
-    /// Emits a rate-limited event if the connection's handshake failed.
+    /// Reports a failed handshake on this connection, if there was one, as a rate-limited log
+    /// event.
     fn report_handshake(&mut self, conn: ConnId, why: Option<Distrust>) {
         let Sockets { id, conns, handshakes, .. } = &mut *self.sockets;
         if let Some(held) = conns.get_mut(conn)

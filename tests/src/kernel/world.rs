@@ -38,7 +38,7 @@ pub struct World {
     handled: u64,
 }
 
-/// The location of a state machine in the simulation.
+/// The location of a state machine in the simulation: its process and its mailbox address.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
     /// The process that runs the state machine.
@@ -74,9 +74,9 @@ struct Seat {
     turning: bool,
     /// The earliest timer in the event queue for this state machine.
     alarm: Option<Instant>,
-    /// The deadline that the driver returned from its last turn.
+    /// When the driver next needs to run, as returned from its last turn.
     wanted: Option<Instant>,
-    /// When the CPU time of the last turn ends.
+    /// Until when the state machine is busy with the simulated CPU time of its last turn.
     busy: Instant,
     rng: Rng,
 }
@@ -92,7 +92,7 @@ pub(super) struct Shared {
 /// An entry in the simulation's event queue.
 pub(super) enum Event {
     Turn(SeatId),
-    /// A state machine's timer for this deadline fires.
+    /// A state machine's timer fires. Carries the deadline for which the timer was set.
     Alarm(SeatId, Instant),
     /// A segment sent by this socket arrives at the peer.
     Arrive(Socket),
@@ -137,8 +137,8 @@ impl World {
         }
     }
 
-    /// Returns the process of a host in the case, creating it with its address and zone on first
-    /// use.
+    /// Returns the simulated process of a host. On first use, creates the process with the address
+    /// and zone that the case assigns.
     pub fn process(&mut self, member: Member) -> ProcessId {
         if let Some(id) = self.members.get(&member) {
             return *id;
@@ -159,7 +159,8 @@ impl World {
         id
     }
 
-    /// Adds a state machine to a running process. `make` builds it from a seed and the local time.
+    /// Adds a state machine to a running process. The function `make` builds the state machine from
+    /// a seed and the process's local time.
     pub fn seat<H>(
         &mut self,
         place: Place,
@@ -196,8 +197,8 @@ impl World {
         id
     }
 
-    /// Opens a listener at `addr`. Each connection is accepted by one of `seats`, which must belong
-    /// to the same process.
+    /// Opens a listener at `addr`. Each connection is accepted by one of the state machines in
+    /// `seats`, which must all belong to the same process.
     pub fn listen(&mut self, addr: SocketAddr, port: Port, seats: Vec<SeatId>) {
         let process = seats
             .first()
@@ -218,7 +219,8 @@ impl World {
         self.seats[seat.0].driver.update_wires(&mut |_| Wires::of(keys, cluster, seed.clone()));
     }
 
-    /// Enables TLS in a state machine's driver. `change` adds TLS to its transport configuration.
+    /// Enables TLS in a state machine's driver. The function `change` must add TLS to the driver's
+    /// transport configuration.
     pub fn secure(&mut self, seat: SeatId, change: impl Fn(Wires) -> Wires) {
         let mut dice = self.seed.fork_at("tls", seat.0 as u64).roll();
         let driver = &mut self.seats[seat.0].driver;
@@ -333,7 +335,8 @@ impl World {
                 let held = &mut self.seats[id.0];
                 if held.alarm.take_if(|alarm| *alarm == at).is_some() {
                     match held.wanted {
-                        // The deadline has moved later, so a turn now would do nothing.
+                        // The deadline was postponed after this timer was set, so set a new timer
+                        // instead of running the driver.
                         Some(later) if later > now => self.set_alarm(id, later),
                         Some(_) => self.wake(id),
                         None => {}
@@ -429,7 +432,8 @@ impl World {
         }
     }
 
-    /// Schedules a turn for a state machine, after its previous turn and any process pause end.
+    /// Schedules a state machine's driver to run as soon as its previous turn has ended and its
+    /// process is not paused.
     fn wake(&mut self, id: SeatId) {
         let held = &mut self.seats[id.0];
         if held.alive && !std::mem::replace(&mut held.turning, true) {
@@ -461,7 +465,8 @@ impl Rng {
 
 /// Minimum scheduling latency for waking a thread.
 const WAKE: Duration = Duration::from_nanos(100);
-/// Limit on events per simulated second, above what the largest simulation needs.
+/// Maximum number of events per simulated second, used to detect busy loops. It exceeds what the
+/// largest simulation needs.
 const EVENT_RATE_MAX: u64 = 20_000_000;
 const SECOND: Duration = Duration::from_secs(1);
 /// Maximum initial reading of a monotonic clock, in nanoseconds.

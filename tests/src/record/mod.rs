@@ -19,7 +19,8 @@ use std::sync::mpsc::Sender;
 /// One recorded interaction between a driver and a state machine.
 #[derive(Debug)]
 pub enum Step<L> {
-    /// The driver called `tick` at this time, when the state machine had this deadline.
+    /// The driver called `tick`. Holds the time of the call and the state machine's deadline at
+    /// that time.
     Tick(Instant, Option<Instant>),
     /// A socket accepted these bytes. The corresponding `Input::Sent` is the next step.
     Wrote(ConnId, Vec<u8>),
@@ -136,7 +137,7 @@ where
     Ok(())
 }
 
-/// Returns up to `count` bytes from the front of an outbox.
+/// Returns up to `count` bytes from the front of a connection's send buffer.
 fn front(outbox: Option<&Outbox>, count: usize) -> Vec<u8> {
     let pieces = outbox.into_iter().flat_map(Outbox::pieces);
     pieces.flatten().copied().take(count).collect()

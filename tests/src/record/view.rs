@@ -17,7 +17,8 @@ pub type Names = Vec<(SocketAddr, &'static str)>;
 
 /// A message type that can be added to a normalized recording.
 pub trait Spoken {
-    /// Adds the message to `view`, in the event sequence `lane` or in one derived from it.
+    /// Adds the message to the normalized recording. `lane` names the event sequence to append to,
+    /// or is the prefix of that name.
     fn spoken(&self, lane: &str, view: &mut View<'_>);
 }
 
@@ -59,7 +60,8 @@ pub fn seen<L: Spoken>(steps: &[Step<L>], names: &Names) -> Seen {
 pub struct View<'a> {
     names: &'a Names,
     conns: BTreeMap<ConnId, Conn>,
-    /// Number of connections seen so far for each role.
+    /// Number of connections seen so far for each connection role, used to give connections stable
+    /// names.
     counts: BTreeMap<String, usize>,
     seen: Seen,
 }
@@ -136,8 +138,8 @@ impl View<'_> {
         self.event(&lane, &what);
     }
 
-    /// Records an action on a connection. It gets its own event sequence, because bytes queued
-    /// before the action may be written after it.
+    /// Records an action on a connection. Actions have their own event sequence, separate from the
+    /// written bytes, because bytes queued before an action may be written after it.
     fn action_event(&mut self, conn: ConnId, what: &str) {
         let lane = format!("{} asked", self.conn(conn).name);
         self.event(&lane, &what);
@@ -166,7 +168,8 @@ impl View<'_> {
         self.seen.event(lane, &text);
     }
 
-    /// Returns `text` with assigned addresses replaced by names and slot numbers removed.
+    /// Returns `text` without the details that vary between drivers: addresses assigned by the
+    /// operating system become stable names, and connection slot numbers are removed.
     fn masked(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for (address, name) in self.names {
@@ -182,7 +185,8 @@ impl View<'_> {
     }
 }
 
-/// Returns a copy of an event without its timing and location fields.
+/// Returns a copy of an event with the fields that vary between drivers cleared, such as durations
+/// and source ports.
 #[expect(clippy::wildcard_enum_match_arm, reason = "few events contain times or addresses")]
 fn normalize_note(note: &Note) -> Note {
     let mut note = note.clone();
@@ -215,7 +219,8 @@ impl Spoken for server::Letter {
                 let lane = view.masked(&format!("{lane} call {call:?}"));
                 view.word(&lane, word);
             }
-            // Several state machines send these messages to the node, in no fixed order.
+            // Drain notifications come from several state machines in no fixed order, so they get
+            // separate event sequences.
             Self::Quiet(worker) => view.event(&format!("{lane} {worker:?}"), self),
             Self::Draining(_) | Self::Parted(_) => view.event(&format!("{lane} the drained"), self),
             Self::Seek(_)
@@ -269,8 +274,8 @@ impl View<'_> {
         }
     }
 
-    /// Records a head and its end flag separately, because the end may also arrive as a later
-    /// event.
+    /// Records a request or response head. If the head also ends the message, records the end as a
+    /// separate event, because on another driver the end may arrive later.
     fn head(&mut self, lane: &str, head: &dyn Debug, end: bool) {
         self.event(lane, head);
         if end {

@@ -96,7 +96,7 @@ fn frame(bytes: &[u8]) -> Option<(FrameHeader, Vec<u8>, &[u8])> {
 /// A frame of Pico's multiplexing (RPC) protocol.
 struct CallFrame<'a> {
     kind: u8,
-    /// Whether this is the last frame in its direction of the stream.
+    /// Whether this is the sender's last frame on the stream.
     end: bool,
     stream: u64,
     payload: &'a [u8],

@@ -24,7 +24,7 @@ pub(super) enum StartAs {
     Own,
     /// The process uses a new name that has never been used.
     Renamed,
-    /// The process uses this other member's name, creating a duplicate node ID.
+    /// The node uses the name of this other node, creating a duplicate node ID.
     Of(Member),
     /// The process is a node of a different cluster.
     Foreign,
@@ -54,7 +54,7 @@ impl Run {
         }
     }
 
-    /// Starts the process of a member that is not running.
+    /// Starts the process of a simulated host that is not running.
     pub(super) fn boot(&mut self, member: Member, start_as: StartAs) {
         let number = self.cast.lives(member);
         let name = match start_as {
@@ -162,8 +162,8 @@ impl Run {
         self.enable_tls_client(seat)
     }
 
-    /// Starts the clients, with the requests of the fault phase or, if `late`, those made after
-    /// recovery.
+    /// Starts the clients. They make the requests of the fault phase or, if `late` is set, the
+    /// requests that follow recovery.
     pub(super) fn add_clients(&mut self, late: bool) {
         if self.broken.is_some() {
             return;
@@ -202,7 +202,8 @@ impl Run {
     pub fn limits(&self) -> Arc<Limits> {
         let shape = &self.case.shape;
         let usual = Limits::default();
-        // The defaults allow minutes of inactivity, which is longer than simulated clients wait.
+        // Shorten the inactivity timeouts: the defaults are minutes long, and simulated clients
+        // would give up first.
         let timeout = Duration::from_secs(30);
         Arc::new(Limits {
             response_timeout: timeout,
@@ -217,8 +218,9 @@ impl Run {
     }
 }
 
-/// The interval between the operator's requests, and how long they continue after the heal time.
+/// The interval between the simulated operator's admin API requests.
 const OPERATOR_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the simulated operator keeps sending requests after the fault phase has ended.
 const OPERATOR_AFTER_HEAL: Duration = Duration::from_mins(1);
 /// The port on which services listen.
 pub(super) const SERVICE: u16 = 3000;

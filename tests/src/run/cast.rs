@@ -1,41 +1,41 @@
-//! The record of every process instance that took part in a run.
+//! Records every process that took part in a run. A host that restarts has one record per start.
 
 use crate::case::{Member, Role};
 use crate::kernel::{ProcessId, SeatId};
 use pico_core::Instant;
 
-/// All process instances of a run, both running and exited.
+/// The records of all processes of a run, both running and exited.
 #[derive(Debug, Default)]
 pub struct Cast {
     lives: Vec<Life>,
 }
 
-/// One instance of a member's process, from its start to its exit.
+/// One lifetime of a simulated host's process, from its start to its exit.
 #[derive(Clone, Debug)]
 pub struct Life {
-    /// The member that this is an instance of.
+    /// The simulated host on which the process ran.
     pub member: Member,
-    /// Number of earlier instances of the same member.
+    /// Number of times that the host's process was started before this one.
     pub number: usize,
-    /// The name that this instance used.
+    /// The name under which the process ran, which can change at a restart.
     pub name: String,
-    /// Whether this is a node of another cluster that has taken over the member's address.
+    /// Whether the process is a node of another cluster that has taken over the host's address.
     pub foreign: bool,
-    /// The simulated process, which is the same for all instances of a member.
+    /// The simulator's ID for the process, which stays the same when the host restarts.
     pub process: ProcessId,
-    /// The instance's state machines. A node has its control plane first, then its workers. Other
-    /// roles have one.
+    /// The process's state machines. For a node, the control plane comes first, then the workers.
+    /// Other roles have one state machine.
     pub seats: Vec<SeatId>,
-    /// When the instance started.
+    /// When the process started.
     pub born: Instant,
-    /// When the instance was asked to shut down gracefully.
+    /// When the process was asked to shut down gracefully.
     pub told: Option<Instant>,
-    /// When the instance exited.
+    /// When the process exited.
     pub ended: Option<Instant>,
 }
 
 impl Life {
-    /// Returns whether the instance is still running.
+    /// Returns whether the process is still running.
     pub const fn is_alive(&self) -> bool {
         self.ended.is_none()
     }
@@ -50,27 +50,27 @@ impl Life {
 }
 
 impl Cast {
-    /// Returns all process instances with this role, in start order.
+    /// Returns all running and exited processes with this role, in start order.
     pub fn of(&self, role: Role) -> impl Iterator<Item = &Life> {
         self.lives.iter().filter(move |life| life.member.role == role)
     }
 
-    /// Returns the running process instances.
+    /// Returns the running processes.
     pub fn alive(&self) -> impl Iterator<Item = &Life> {
         self.lives.iter().filter(|life| life.is_alive())
     }
 
-    /// Returns a member's running instance, if any.
+    /// Returns the process that is running on a simulated host, if any.
     pub fn now(&self, member: Member) -> Option<&Life> {
         self.alive().find(|life| life.member == member)
     }
 
-    /// Returns the number of times a member has been started.
+    /// Returns the number of times that a simulated host's process has been started.
     pub fn lives(&self, member: Member) -> usize {
         self.lives.iter().filter(|life| life.member == member).count()
     }
 
-    /// Returns the process instance that owns this state machine.
+    /// Returns the process that owns this state machine.
     pub fn whose(&self, seat: SeatId) -> Option<&Life> {
         self.lives.iter().find(|life| life.seats.contains(&seat))
     }

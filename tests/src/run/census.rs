@@ -15,11 +15,12 @@ pub struct Census {
     pub agents: usize,
     /// The name and tunnel count of each running node, in node order.
     pub nodes: Vec<(String, usize)>,
-    /// Gossip statistics for all node instances, or `None` if no node runs gossip.
+    /// Gossip statistics for all running and exited node processes, or `None` if no node runs
+    /// gossip.
     pub gossip: Option<Gossip>,
 }
 
-/// Gossip statistics, summed over all node instances of a run.
+/// Gossip statistics, summed over all running and exited node processes of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Gossip {
     /// Number of times a node was started.
@@ -47,17 +48,19 @@ pub struct Return {
     pub told: bool,
     /// Number of agents that had a tunnel to the node.
     pub agents: usize,
-    /// Number of those agents that regained their previous tunnel count.
+    /// Number of the node's agents that have as many tunnels again as before the node was lost.
     pub back: usize,
-    /// When the last of those agents regained its tunnel count.
+    /// When the last of the reconnected agents regained its previous number of tunnels.
     pub last: Option<Instant>,
 }
 
-/// The history of an agent's tunnels: the time of each change and the resulting set.
+/// The history of an agent's tunnels: the time of each change, and the tunnels that the agent had
+/// afterward.
 type TunnelHistory = Vec<(Instant, Tunnels)>;
 
 impl Run {
-    /// Returns the snapshot taken after the load ended, or a current one if it has not ended.
+    /// Returns the cluster snapshot taken after the load ended. If the load has not ended, takes a
+    /// snapshot now.
     pub fn census(&self) -> Census {
         self.census.clone().unwrap_or_else(|| self.count())
     }
@@ -139,7 +142,7 @@ impl Run {
         returns
     }
 
-    /// Returns the tunnel history of each agent instance.
+    /// Returns the tunnel history of each agent process.
     fn agents_at(&self) -> Vec<(&Life, TunnelHistory)> {
         let mut agents: BTreeMap<_, _> = self
             .cast

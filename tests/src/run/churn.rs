@@ -23,8 +23,8 @@ impl Run {
         }
     }
 
-    /// Returns when change `id` is due. Changes are evenly spaced during the fault phase, and a few
-    /// more follow after the heal time.
+    /// Returns when the endpoint change with number `id` is due. Changes are evenly spaced during
+    /// the fault phase, and a few more follow after it.
     fn due(&self, id: u64) -> Instant {
         let load = &self.case.load;
         if let Some(late) = id.checked_sub(load.requests) {
@@ -46,7 +46,7 @@ impl Run {
         self.serve(member, &name, upstreams);
     }
 
-    /// Adds `endpoints` endpoints to a node at once.
+    /// Adds the given number of endpoints to a node at once.
     pub(super) fn burst(&mut self, member: Member, endpoints: u32) {
         for endpoint in 0..endpoints {
             self.serve(member, &format!("burst-{endpoint}"), 1);
@@ -66,5 +66,5 @@ impl Run {
 
 /// Number of distinct endpoint names that random changes pick from.
 const ENDPOINTS: u64 = 40;
-/// Interval between endpoint changes after the heal time.
+/// Interval between endpoint changes after the fault phase has ended.
 const LATE: Span = Span::millis(300);

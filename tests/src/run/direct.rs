@@ -11,7 +11,7 @@ use pico_core::server::Letter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
-/// The schedule of pending process-level actions.
+/// The pending actions on processes, such as crashes and restarts, ordered by time.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     orders: BTreeMap<(Instant, usize), ScheduledAction>,
@@ -22,7 +22,8 @@ pub(super) struct Schedule {
     stopping: Vec<(Member, Option<Span>)>,
 }
 
-/// A scheduled action on one member, with the index of the fault that it starts, if any.
+/// An action scheduled for one simulated host. If the action starts one of the case's faults,
+/// includes that fault's index.
 #[derive(Clone, Copy, Debug)]
 struct ScheduledAction {
     member: Member,
@@ -45,9 +46,10 @@ enum Order {
     Start {
         renamed: bool,
     },
-    /// Crash the node and restart it under another identity.
+    /// Crash the node and restart it under another identity, such as another node's name or as part
+    /// of another cluster.
     RestartAs(StartAs),
-    /// Crash the node and restart it under its own identity.
+    /// Crash the node and restart it under its usual name and in its usual cluster.
     Resume,
     /// Add this many endpoints to a gossip-only node.
     Burst(u32),
@@ -73,8 +75,8 @@ impl Schedule {
                 Fault::Namesake { who, of, at: from, lasts } => {
                     let meant = |host: &&Member| case.shape.means(of, **host);
                     let Some(of) = hosts.iter().find(meant).copied() else { continue };
-                    // Restart a node that exited over the duplicate node ID once the duplicate is
-                    // gone.
+                    // The original node may exit when it detects the duplicate of its node ID.
+                    // Restart it once the duplicate is gone.
                     let over = at(*from) + lasts.0 + Duration::from_secs(1);
                     schedule.add(
                         over.min(at(case.heal)),
@@ -167,7 +169,7 @@ impl Run {
         }
     }
 
-    /// Runs the simulation for `span`, or until an invariant is violated.
+    /// Runs the simulation for the given duration, or until an invariant is violated.
     pub(super) fn advance(&mut self, span: Duration) {
         let now = self.world.now().since(Instant::ZERO);
         self.until(Span(now + span));
@@ -180,7 +182,8 @@ impl Run {
         let all = || Role::ALL.into_iter().flat_map(|role| self.cast.of(role));
         for (of, fault) in self.case.faults.iter().enumerate() {
             let felt = match fault {
-                // These faults affect any matching process that ran during their period.
+                // A pause, slowdown or wrong date has had an effect if a targeted process ran while
+                // the fault was active.
                 Fault::Pause { who, at: from, lasts }
                 | Fault::Slow { who, at: from, lasts, .. }
                 | Fault::WrongDate { who, at: from, lasts, .. } => {
@@ -191,7 +194,7 @@ impl Run {
                     };
                     all().any(there)
                 }
-                // This fault affects only processes started after it.
+                // Setting the clock back affects only processes that start afterward.
                 Fault::ClockBack { who, at: from, .. } => all()
                     .any(|life| self.case.shape.means(who, life.member) && life.born >= at(*from)),
                 Fault::Drift { .. } => true,
@@ -218,8 +221,8 @@ impl Run {
         triggered
     }
 
-    /// Ends the fault phase: performs pending restarts and token grants now, and drops all other
-    /// scheduled actions.
+    /// Ends the fault phase. Pending restarts and replacements of revoked tokens happen now, and
+    /// all other scheduled actions are dropped.
     pub(super) fn heal(&mut self) {
         let orders = core::mem::take(&mut self.schedule.orders);
         for ScheduledAction { member, order, .. } in orders.into_values() {
@@ -292,7 +295,8 @@ impl Run {
         }
     }
 
-    /// Starts a graceful shutdown of a process. Roles that cannot drain exit immediately.
+    /// Starts a graceful shutdown of a process. A process whose role has no graceful shutdown exits
+    /// immediately.
     fn stop(&mut self, member: Member, back: Option<Span>) {
         let now = self.world.now();
         let Some(life) = self.cast.now_mut(member).filter(|life| life.told.is_none()) else {
@@ -337,7 +341,7 @@ impl Run {
         self.reap_unrequested();
     }
 
-    /// Terminates nodes that finished without a shutdown request, as after a duplicate node ID.
+    /// Terminates nodes that stopped on their own, for example after detecting a duplicate node ID.
     fn reap_unrequested(&mut self) {
         let nodes = self.cast.alive().filter(|life| life.member.role == Role::Node);
         let done = |life: &&super::Life| {

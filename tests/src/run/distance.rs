@@ -27,7 +27,7 @@ pub struct Distance {
     pub window: usize,
     /// Which side sends the body.
     pub talks: Talks,
-    /// Which of Pico's connections crosses the zones.
+    /// Whether the tunnel or a node-to-node link spans the high-latency path between the zones.
     pub by: By,
 }
 
@@ -45,7 +45,7 @@ pub enum Talks {
 pub enum By {
     /// The tunnel between the agent and the entry node.
     Tunnel,
-    /// The link between the entry node and the owning node.
+    /// The link between the node that the client connected to and the node that holds the tunnel.
     Link,
 }
 
@@ -59,7 +59,8 @@ pub struct Carried {
 }
 
 impl Distance {
-    /// Measures the bytes delivered during `lasts`, after the stream has reached full speed.
+    /// Measures the bytes delivered in a period of length `lasts`, which starts after the stream
+    /// has reached full speed.
     pub fn carries(&self, lasts: Duration) -> Carried {
         Carried { alone: self.measure(true, lasts), through: self.measure(false, lasts) }
     }
@@ -92,8 +93,8 @@ impl Distance {
         received(&run) - before
     }
 
-    /// Builds the case. Agent 1 and service 1 (serving endpoint 1) and node 1 are in the zone
-    /// opposite the client.
+    /// Builds the simulation case for the measurement. The agent, service and node with index 1 are
+    /// in the remote zone, away from the client. That agent and service serve endpoint 1.
     fn case(&self) -> Case {
         let nodes = match self.by {
             By::Tunnel => 1,
@@ -182,8 +183,9 @@ impl Machine for End {
             Input::Received { conn, bytes } => {
                 let is_first = self.received == 0;
                 self.received += bytes.len() as u64;
-                // A sending service responds to the first bytes. A receiving service never
-                // responds, because the request does not end.
+                // A service that sends the body starts its response when the first request bytes
+                // arrive. A service that receives the body never responds, because the request
+                // never ends.
                 if is_first && self.talks {
                     self.begin(conn);
                 }
@@ -238,11 +240,13 @@ const DOWNLOAD: &[u8] = b"GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: endpoint
 const UPLOAD: &[u8] = b"PUT / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: endpoint-1\r\n\
                         content-length: 1000000000000\r\n\r\n";
 const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";
-/// Warm-up time for flow-control windows that double each round trip to reach their maximum.
+/// Warm-up time for a stream through Pico. Its flow-control windows double each round trip, and
+/// need this long to reach their maximum.
 const SETTLE: Duration = Duration::from_millis(2_500);
-/// Warm-up time for the direct connection, whose window is fixed, to start delivering data.
+/// Warm-up time for the direct connection. Its TCP window is fixed, so it only needs time to start
+/// delivering data.
 const SETTLE_ALONE: Duration = Duration::from_secs(1);
-/// Number of bytes that the sender keeps queued in its outbox.
+/// Number of bytes that the sender keeps queued in its send buffer.
 const AHEAD: usize = 1024 * 1024;
 const PIECE: usize = 64 * 1024;
 const ROOM: usize = 64 * 1024;

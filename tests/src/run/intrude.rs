@@ -57,8 +57,9 @@ impl Run {
 
     /// Forges one datagram for the node with this gossip address.
     ///
-    /// It forges only datagrams that a cluster without keys can recognize as invalid. A cluster
-    /// with keys also rejects well-formed forgeries that use its name.
+    /// The receiver must be able to recognize the forgery. If the cluster has no keys, only invalid
+    /// datagrams are therefore forged. A cluster with keys also rejects well-formed forgeries that
+    /// use its cluster name.
     fn forge(&mut self, how: Intrusion, gossip_addr: SocketAddr) -> Option<Forged> {
         let dice = &mut self.intruder.dice;
         let captured = self.world.net().overheard();
@@ -103,7 +104,8 @@ impl Run {
                     // Use an unknown protocol version.
                     bytes.iter_mut().take(1).for_each(|version| *version = 2);
                 } else {
-                    // Replace all messages with one of an unknown type.
+                    // Replace all gossip messages in the datagram with a single message of an
+                    // unknown type.
                     let (envelope, _) = open(&sample.bytes).ok()?;
                     bytes.truncate(envelope_bytes(&envelope));
                     let len = dice.index(60);
@@ -120,7 +122,7 @@ fn byte(dice: &mut Dice) -> u8 {
     u8::try_from(dice.below(256)).expect("the value is below 256")
 }
 
-/// Returns the encoded size of the envelope that precedes the messages.
+/// Returns the encoded size of a gossip datagram's envelope, the header that precedes its messages.
 fn envelope_bytes(envelope: &Envelope<'_>) -> usize {
     let mut bytes = BytesMut::new();
     envelope.put(&mut bytes);
@@ -129,5 +131,5 @@ fn envelope_bytes(envelope: &Envelope<'_>) -> usize {
 
 /// Number of forged datagrams sent to each node per simulation step.
 const DATAGRAMS_PER_STEP: usize = 4;
-/// A length in bytes that is shorter than any valid envelope.
+/// A datagram length, in bytes, that is too short to hold a valid gossip header (envelope).
 const ENVELOPE: usize = 10;

@@ -52,7 +52,7 @@ pub struct Run {
     pub case: Case,
     /// The simulated processes, network and time.
     pub world: World,
-    /// All process instances that have taken part.
+    /// The records of all processes that have run so far, including those that have exited.
     pub cast: Cast,
     /// The requests that the clients make.
     pub work: Workload,
@@ -66,7 +66,7 @@ pub struct Run {
     tokens_due: Instant,
     /// The token revocations so far.
     revocations: Vec<Ended>,
-    /// Number of endpoint changes processed for gossip-only nodes.
+    /// Number of endpoint changes processed so far, in a run whose nodes run only gossip.
     churned: u64,
     /// The cluster snapshot taken after the load ended.
     census: Option<Census>,
@@ -137,7 +137,7 @@ impl Run {
     }
 
     /// Returns whether the case has no packet loss and no faults other than certificate renewals.
-    /// Clients and services may still misbehave.
+    /// Clients and services may still abort or fail requests on purpose.
     pub fn is_calm(&self) -> bool {
         let harmless = |fault: &Fault| matches!(fault, Fault::Renewal { .. });
         self.case.faults.iter().all(harmless) && self.case.link.loss.millionths() == 0
@@ -146,11 +146,14 @@ impl Run {
     /// Returns whether the warm-up is too short to guarantee that agents register before clients
     /// start.
     ///
-    /// A load balancer admits agents only after its readiness check, which runs every second, finds
-    /// a ready node. In a cluster, a node is ready once it has synced with another, which takes 3 s
-    /// when 16 start together, and it must then advertise its endpoints. An agent that the load
-    /// balancer has rejected for 4 s may back off for three times as long, 12 s, before it
-    /// reconnects.
+    /// The required warm-up has three parts:
+    ///
+    /// - A load balancer admits agents only after its readiness check, which runs every second,
+    ///   finds a ready node.
+    /// - In a cluster, a node is ready once it has synced with another node, which takes 3 s when
+    ///   16 nodes start together. The node must then advertise its endpoints.
+    /// - An agent that the load balancer has rejected for 4 s may back off for three times as long,
+    ///   12 s, before it reconnects.
     pub fn is_cold(&self) -> bool {
         let shape = &self.case.shape;
         self.case.warm_up
@@ -171,8 +174,8 @@ impl Run {
         self.until_clients_are_done();
         self.add_clients(true);
         self.until_clients_are_done();
-        // Detecting a half-open tunnel takes two heartbeats, and a half-open client the idle
-        // timeout.
+        // Stay idle until half-open connections are closed. That takes two heartbeats for a tunnel,
+        // and the idle timeout for a client connection.
         let stable_period = STABLE_PERIOD + check::gossipers::bound(self);
         self.advance(if self.case.shape.gossip_only { stable_period } else { REST });
         // A process detects undeliverable data only when TCP retransmission times out, so wait for
@@ -197,7 +200,7 @@ impl Run {
         self.until(self.case.warm_up);
     }
 
-    /// Runs the warm-up and the fault phase, up to the heal time.
+    /// Runs the warm-up and the fault phase, and stops at the time when the faults end.
     pub fn disturb(&mut self) {
         self.warm_up();
         self.add_clients(false);
@@ -216,8 +219,8 @@ impl Run {
         clients.map(|seat| self.world.host::<Client>(*seat).records().len()).sum()
     }
 
-    /// Runs until the clients finish, or until no request has finished for the case's `patience`.
-    /// If all nodes are down, each request takes minutes to fail.
+    /// Runs until the clients finish, or until no request has finished within the case's time limit
+    /// (`patience`). If all nodes are down, each request takes minutes to fail.
     fn until_clients_are_done(&mut self) {
         let mut moved = (self.world.now(), self.finished_requests());
         while self.broken.is_none()
@@ -232,18 +235,18 @@ impl Run {
         }
     }
 
-    /// Returns the control plane of a node instance, or `None` for a gossip-only node.
+    /// Returns the control plane of a node process, or `None` for a gossip-only node.
     pub fn node(&self, life: &Life) -> Option<&Node> {
         let seat = life.seats.first().filter(|_| life.member.role == Role::Node)?;
         (!self.case.shape.gossip_only).then(|| self.world.host::<Node>(*seat))
     }
 
-    /// Returns the node control plane at `seat`, if that state machine is one.
+    /// Returns the state machine with ID `seat` if it is a node's control plane.
     pub fn node_at(&self, seat: SeatId) -> Option<&Node> {
         self.cast.whose(seat).filter(|life| life.seats[0] == seat).and_then(|life| self.node(life))
     }
 
-    /// Returns the gossip state machine of a node instance, or `None` for a standalone node.
+    /// Returns the gossip state machine of a node process, or `None` for a standalone node.
     pub fn gossip(&self, life: &Life) -> Option<&gossip::Machine> {
         let seat = life.seats.first().filter(|_| life.member.role == Role::Node)?;
         if self.case.shape.gossip_only {
@@ -252,13 +255,14 @@ impl Run {
         self.world.host::<Node>(*seat).gossip()
     }
 
-    /// Returns the agent state machine if this process instance is an agent.
+    /// Returns the agent state machine if this process is an agent.
     pub fn agent(&self, life: &Life) -> Option<&Agent> {
         let seat = life.seats.first().filter(|_| life.member.role == Role::Agent)?;
         Some(self.world.host::<Agent>(*seat))
     }
 
-    /// Returns the member at the other end of a connection, looking through the load balancer.
+    /// Returns the simulated host at the other end of a connection. If that is the load balancer,
+    /// returns the host behind it.
     pub fn peer(&self, seat: SeatId, conn: ConnId) -> Option<Member> {
         let (far, other) = self.world.net().other_end(seat, conn)?;
         let life = self.cast.whose(far)?;
@@ -281,7 +285,8 @@ impl Run {
         &self.revocations
     }
 
-    /// Returns the number of datagrams that the intruder has sent.
+    /// Returns the number of forged and replayed gossip datagrams that the simulated intruder has
+    /// sent.
     pub const fn intrusions(&self) -> u64 {
         self.intruder.sent()
     }
@@ -320,5 +325,5 @@ const REST: Duration = Duration::from_mins(6);
 const RETRANSMIT_MAX: Duration = Duration::from_mins(16);
 /// Extra idle time for the invariant checkers to verify that a gossip-only cluster stays stable.
 const STABLE_PERIOD: Duration = Duration::from_mins(1);
-/// Time that a drain may take beyond its grace period.
+/// Time that a graceful shutdown may take beyond its grace period.
 const DRAIN_SLACK: Duration = Duration::from_secs(10);

@@ -95,7 +95,7 @@ impl Run {
         seat
     }
 
-    /// Returns the node ID for `name`, padded to the length that the case requires.
+    /// Returns the node ID for a node name, padded to the name length that the case specifies.
     pub(super) fn node_name(&self, name: &str) -> String {
         pad(name, self.case.shape.name_bytes)
     }
@@ -110,7 +110,8 @@ impl Run {
         Boot(seed.fork("boot").roll().long().max(1))
     }
 
-    /// Returns the cluster keys, which differ for a foreign cluster and are empty if disabled.
+    /// Returns the keys that encrypt traffic between nodes, or none if the case disables them. A
+    /// node of another cluster gets different keys.
     fn keys(&self, foreign: bool) -> gossip::Ring {
         let key = || gossip::Key::new([if foreign { 8 } else { 7 }; 32]);
         self.case.shape.keys.then(key).into_iter().collect()
@@ -138,8 +139,8 @@ impl Run {
         }
     }
 
-    /// Returns a node's Unix time in milliseconds, including `clock-back` faults, for use as its
-    /// gossip generation.
+    /// Returns a node's Unix time in milliseconds, which becomes its gossip generation.
+    /// `clock-back` faults make this time earlier.
     fn unix_millis(&self, member: Member) -> u64 {
         let now = self.world.now().as_nanos() / 1_000_000;
         let back = self.case.faults.iter().filter_map(|fault| {
@@ -150,7 +151,8 @@ impl Run {
         (GENERATION + now).saturating_sub(back.sum())
     }
 
-    /// Returns the seed nodes: the first three for a static join list, or all nodes for DNS.
+    /// Returns the seed nodes through which a node joins: the first three nodes with a static join
+    /// list, or all nodes when joining by DNS.
     fn seeds(&self) -> Vec<Member> {
         let hosts = self.case.shape.hosts();
         let nodes = hosts.into_iter().filter(|host| host.role == Role::Node);
@@ -191,7 +193,7 @@ pub(super) fn pad(name: &str, bytes: usize) -> String {
     name
 }
 
-/// Returns the cluster name for a local or foreign node.
+/// Returns the name of the simulated cluster, or a different name for a node of another cluster.
 const fn cluster(foreign: bool) -> &'static str {
     if foreign { "other" } else { CLUSTER }
 }

@@ -54,8 +54,8 @@ impl Run {
     }
 }
 
-/// A worker's connection limit, from which its handshake limit derives. It is small so that
-/// simulations reach it.
+/// A worker's connection limit, which also determines its limit on concurrent TLS handshakes. The
+/// value is small so that simulations reach the limit.
 const CONNECTIONS: usize = 64;
 /// Maximum number of concurrent TLS handshakes on one port of a worker.
 pub const HANDSHAKES: usize = CONNECTIONS / 2;

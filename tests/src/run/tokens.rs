@@ -56,7 +56,8 @@ impl Run {
     /// Issues a token for an agent, if the case uses tokens.
     pub(super) fn agent_token(&self, member: Member) -> Option<String> {
         let endpoint = &self.work.endpoints[member.at % self.work.endpoints.len()];
-        // After the heal time, use long-lived tokens so that tunnels can become idle too.
+        // After the fault phase, issue long-lived tokens, so that token renewals do not keep
+        // tunnels from becoming idle.
         let healed = self.world.now() >= at(self.case.heal);
         let lasts = if healed { LONG } else { self.case.shape.token_lifetime.0 };
         self.requires_tokens().then(|| self.token("upstream", &member.name(), endpoint, lasts))
@@ -87,8 +88,8 @@ impl Run {
     fn token(&self, port: &str, subject: &str, endpoint: &str, lasts: Duration) -> String {
         let now = self.unix();
         let from = if lasts.is_zero() { now - 2 * LEEWAY } else { now };
-        // Timestamps have one-second resolution. Add a second to `iat` so that a token issued just
-        // after a revocation is newer than the revocation.
+        // Timestamps have one-second resolution. Add a second to the issue time (`iat`), so that a
+        // token issued just after a revocation is newer than the revocation.
         let claims = json!({
             "aud": format!("pico-{port}"),
             "sub": subject,
@@ -121,7 +122,7 @@ impl Run {
         }
     }
 
-    /// Gives an agent a new token, ending any revocation period.
+    /// Gives an agent a new token, which restores its access if its tokens were revoked.
     pub(super) fn issue_token(&mut self, member: Member) {
         let now = self.world.now();
         for ended in self.revocations.iter_mut().filter(|ended| ended.who == member) {

@@ -2,7 +2,7 @@
 
 use pico_core::note::Note;
 
-/// The nodes to which a single-listener agent has tunnels, oldest tunnel first.
+/// The nodes to which an agent with a single listener has tunnels, oldest tunnel first.
 ///
 /// A node can appear twice if it restarted and the agent has not yet detected that the old tunnel
 /// is dead.
@@ -18,7 +18,8 @@ impl Tunnels {
             Note::Online { node, .. } => self.0 = vec![node.clone()],
             Note::TunnelUp { node, .. } => self.0.push(node.clone()),
             Note::TunnelDown { node, .. } => self.remove(node),
-            // An agent's last tunnel keeps serving until its replacement is connected.
+            // An agent that moves away from a node keeps the tunnel if it is the only one, until
+            // the replacement is connected.
             Note::Moving { node, .. } if self.0.len() > 1 => self.remove(node),
             Note::Offline { .. } => self.0.clear(),
             _ => {}

@@ -1,4 +1,4 @@
-//! Detects cluster-related coverage points in a finished run.
+//! Detects which cluster-related situations (coverage points) a finished run reached.
 
 use super::{Point, Reached};
 use crate::case::{Fault, Intrusion, Role, Traffic};
@@ -44,7 +44,8 @@ fn add(reached: &mut Reached, point: Point, yes: bool) {
     }
 }
 
-/// Returns whether a node saw the same instance of a member as dead and later as alive.
+/// Returns whether a node marked another node as dead and later as alive, although that node had
+/// not restarted.
 fn saw_revival(peer: &Peer) -> bool {
     let mut dead: BTreeSet<Boot> = BTreeSet::new();
     peer.told.iter().any(|(_, told)| match told {
@@ -104,5 +105,5 @@ fn survived_udp_block(run: &Run, fault: &Fault) -> bool {
     others && nodes && begins + LONG <= ends && !run.world.notes().iter().any(dead)
 }
 
-/// A duration that exceeds the suspicion timeout.
+/// How long UDP must be blocked to count as a long outage. Exceeds the gossip suspicion timeout.
 const LONG: Duration = Duration::from_secs(10);

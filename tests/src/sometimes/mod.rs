@@ -1,5 +1,5 @@
-//! Coverage points: situations that at least some runs of a swarm must reach. A point that no run
-//! reaches is untested.
+//! Coverage points: situations that at least one run in a batch of random simulations (a swarm)
+//! must reach. A point that no run reaches is untested.
 //!
 //! Most points are detected from the records of a finished run (`observe`). Situations that leave
 //! no record are reported with [`sometimes!`](crate::sometimes!) when they occur.

@@ -13,8 +13,8 @@ use pico_core::note::{Note, Why};
 use pico_core::{Instant, Reason};
 use std::collections::BTreeMap;
 
-/// For each request ID, its arrivals at services, each with the index of the service's state
-/// machine.
+/// For each request ID, the records of the services that received the request, each with the index
+/// of the service's state machine.
 type Arrivals<'a> = BTreeMap<u64, Vec<(usize, &'a Arrival)>>;
 /// For each agent, the times at which it came online and the node that it connected to.
 type Tunnels = BTreeMap<usize, Vec<(Instant, String)>>;
@@ -204,7 +204,8 @@ impl RequestObserver<'_> {
         self.add(Point::LinkLost, self.came.iter().any(lost));
     }
 
-    /// Returns the request's entry node and owning node, if they differ.
+    /// Returns the node that the client connected to and the node that held the tunnel, if they
+    /// differ.
     fn hop(&self, service: usize, arrival: &Arrival) -> Option<[String; 2]> {
         let words = arrival.via.iter().flat_map(|via| via.split([' ', ',']));
         let first = words.into_iter().find(|word| word.starts_with("node-"))?;
@@ -273,7 +274,8 @@ fn names_fail(run: &Run, life: &Life, now: Instant) -> bool {
         let Fault::Names { who, at, lasts, answer } = fault else { return false };
         let from = Instant::ZERO + at.0;
         let failing = matches!(answer, Answer::Fails | Answer::Never);
-        // Exclude a connection whose lookup may have completed just before the fault.
+        // Ignore the first second of the fault: a connection made then may use a DNS lookup that
+        // completed just before the fault.
         let began = from + Duration::from_secs(1) < now;
         failing
             && began
@@ -283,7 +285,8 @@ fn names_fail(run: &Run, life: &Life, now: Instant) -> bool {
     run.case.faults.iter().any(fails)
 }
 
-/// Adds the coverage point for a load balancer that sent a connection to a node that had left.
+/// Adds the coverage point for a load balancer that routed a connection to a node that had already
+/// exited or started to shut down.
 fn balancers(run: &Run, reached: &mut Reached) {
     for balancer in run.cast.of(Role::Balancer) {
         for passage in run.world.host::<Balancer>(balancer.seats[0]).passages() {

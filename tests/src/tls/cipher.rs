@@ -37,7 +37,8 @@ const TAG: usize = 8;
 /// Implements the hash, HMAC and AEAD algorithms with one non-cryptographic checksum.
 struct Checksum;
 
-/// A checksum state, used either as a running hash or as a key that prefixes later input.
+/// The state of the fake checksum. Serves as a running hash, or as a key: the state after hashing
+/// the key bytes, to which the data is then added.
 #[derive(Clone)]
 struct ChecksumState(Hash);
 

@@ -9,7 +9,7 @@ use pico_core::host::{Action, Fault, Raw};
 use pico_core::id::{AskId, ConnId};
 
 impl Http1Client {
-    /// Starts a new connection for a lane.
+    /// Starts a new connection for one of the client's connection slots (lanes).
     pub(super) fn connect(&mut self, lane: usize) -> ConnId {
         let conn = self.io.reserve(Raw::default(), Visit::new(lane));
         self.lanes[lane].conn = Some(conn);
@@ -34,7 +34,7 @@ impl Http1Client {
         }
     }
 
-    /// Starts trying the addresses, one at a time.
+    /// Starts connecting to the target's addresses, one at a time, until an attempt succeeds.
     fn try_all(&mut self, conn: ConnId, addresses: Vec<SocketAddr>) {
         let left = self.addresses.order(self.io.clock.now(), addresses);
         if let Some(visit) = self.io.conns.get_mut(conn) {

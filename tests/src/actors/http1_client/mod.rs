@@ -27,7 +27,8 @@ pub struct Http1Client {
     seed: Seed,
     watch: Watch,
     lanes: Vec<Lane>,
-    /// Open-loop requests that wait for their scheduled start time.
+    /// Requests that wait for their scheduled start time. Used for open-loop load, in which
+    /// requests start at a fixed rate.
     due: VecDeque<u64>,
     /// Requests that are due but wait for a free connection.
     waiting: VecDeque<(u64, Instant)>,
@@ -48,9 +49,9 @@ struct Lane {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Key {
-    /// The next open-loop request is due.
+    /// The next request of a fixed-rate (open-loop) load is due.
     Due,
-    /// This lane starts its next request.
+    /// The connection slot (lane) with this index starts its next request.
     Begin(usize),
     /// The DNS lookup or connection attempt timed out.
     Connect(ConnId),
@@ -101,7 +102,7 @@ impl Http1Client {
         &self.records
     }
 
-    /// Returns the unsolicited data that the client received.
+    /// Returns the data that the client received while it expected no response.
     pub fn strays(&self) -> &[Stray] {
         &self.strays
     }
@@ -114,7 +115,7 @@ impl Http1Client {
             && self.io.conns.iter().all(|(_, visit)| visit.in_flight.is_empty())
     }
 
-    /// Schedules a lane's next request after a short random delay.
+    /// Schedules the next request of a connection slot (lane) after a short random delay.
     fn pause(&mut self, lane: usize) {
         let Some(id) = self.lanes[lane].queue.front() else { return self.close_if_unneeded(lane) };
         let mut dice = self.seed.fork_at("pause", *id).roll();
@@ -123,7 +124,7 @@ impl Http1Client {
         self.io.timers.set(Key::Begin(lane), self.io.clock.now() + span);
     }
 
-    /// Sets the timer for the next open-loop request.
+    /// Sets the timer for the next request of a fixed-rate (open-loop) load.
     fn await_due(&mut self) {
         let every = self.orders.work.load.every.0;
         if let Some(id) = self.due.front() {
@@ -135,7 +136,7 @@ impl Http1Client {
         }
     }
 
-    /// Closes a lane's connection if no more requests need it.
+    /// Closes the connection in a connection slot (lane) if no more requests need it.
     fn close_if_unneeded(&mut self, lane: usize) {
         let needed = !self.due.is_empty() || !self.waiting.is_empty() || self.lanes[lane].busy;
         if !needed && let Some(conn) = self.lanes[lane].conn {
@@ -143,7 +144,8 @@ impl Http1Client {
         }
     }
 
-    /// Starts the open-loop request that is due, or queues it if no lane is free.
+    /// Starts the next request of a fixed-rate (open-loop) load, or queues the request if all
+    /// connection slots are busy.
     fn start_due(&mut self) {
         if let Some(id) = self.due.pop_front() {
             let now = self.io.clock.now();
@@ -174,7 +176,7 @@ impl Http1Client {
         false
     }
 
-    /// Returns an idle lane, preferring one with an open connection.
+    /// Returns an idle connection slot (lane), preferring one whose connection is open.
     fn free_lane(&mut self) -> Option<usize> {
         let lanes = || self.lanes.iter().enumerate().filter(|(_, lane)| !lane.busy);
         let connected = lanes().find(|(_, lane)| lane.conn.is_some());
@@ -188,7 +190,7 @@ impl Http1Client {
         Some(self.lanes.len() - 1)
     }
 
-    /// Starts a lane's next request, along with any requests pipelined after it.
+    /// Starts the next request of a connection slot (lane), and any requests pipelined after it.
     fn next(&mut self, lane: usize) {
         if let Some(id) = self.lanes[lane].queue.pop_front() {
             self.begin(lane, id, self.io.clock.now());
@@ -221,7 +223,7 @@ impl Http1Client {
         self.pump(conn);
     }
 
-    /// Marks a lane as idle and gives it the next request, if any.
+    /// Marks a connection slot (lane) as idle and gives it the next request, if any.
     fn set_idle(&mut self, lane: usize) {
         self.lanes[lane].busy = false;
         if self.orders.work.load.every.0.is_zero() {
@@ -295,8 +297,9 @@ const ROOM: usize = 64 * 1024;
 /// How long the client waits for the peer's FIN after sending its own.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// The client stops queuing request bytes when the outbox reaches this size.
+/// The client stops queuing request bytes when a connection's send buffer reaches this size.
 const OUTBOX_MAX: usize = 16 * 1024;
 
-/// Connection limit for open-loop load, unless the client is configured with more lanes.
+/// Maximum number of connections under fixed-rate (open-loop) load, unless the client is configured
+/// with more.
 const OPEN_LOOP_LANES_MAX: usize = 64;

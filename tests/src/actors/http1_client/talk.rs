@@ -43,7 +43,7 @@ impl Http1Client {
             }
             self.handle_event(conn, event);
         }
-        // No data may follow the last response.
+        // The last response on this connection has ended, so any further data is an error.
         if let Some(visit) = self.io.conns.get(conn)
             && visit.leaving == Some(true)
             && !visit.reader.is_between()
@@ -74,8 +74,9 @@ impl Http1Client {
             }
             Event::End(trailers) => {
                 let outcome = front.outcome(&trailers);
-                // If the upgrade was refused, bytes sent ahead of it look like an invalid request,
-                // so an error response may still follow.
+                // If the client sent data ahead of an upgrade that was then refused, the peer
+                // parses that data as an invalid request. An extra error response may therefore
+                // follow.
                 let leave = Exit::Leave { clean: !front.plan.eager };
                 let parting = if front.is_reusable() { Exit::Keep } else { leave };
                 self.finish_request(conn, outcome, parting);
@@ -91,7 +92,7 @@ impl Http1Client {
         }
     }
 
-    /// Resumes reading after a pause.
+    /// Resumes reading the response after a deliberate pause.
     pub(super) fn wake(&mut self, conn: ConnId) {
         let now = self.io.clock.now();
         if let Some(visit) = self.io.conns.get_mut(conn) {

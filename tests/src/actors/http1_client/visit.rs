@@ -22,10 +22,12 @@ pub struct Visit {
     /// Requests in flight, oldest first. The next response belongs to the first.
     pub(super) in_flight: VecDeque<Exchange>,
     pub(super) paused: bool,
-    /// Set while the client waits for the peer's FIN. `Some(true)` makes any further data an error.
+    /// `Some` while the client has sent its FIN and waits for the peer's. The value is `true` if
+    /// any further data from the peer is an error.
     pub(super) leaving: Option<bool>,
-    /// Number of requests made on this connection, and the ID of the last finished one.
+    /// Number of requests made on this connection.
     asked: usize,
+    /// The ID of the last request that finished on this connection.
     last: Option<u64>,
     /// Number of additional requests that may be pipelined after the first in flight.
     pipeline_slots: usize,
@@ -43,7 +45,7 @@ pub(super) struct Place {
 pub(super) enum Exit {
     /// Keep the connection open for reuse.
     Keep,
-    /// Close gracefully with a FIN. If `clean` is set, the peer must send no more data.
+    /// Close gracefully with a FIN. If `clean` is set, any further data from the peer is an error.
     Leave { clean: bool },
     /// Close immediately, so that the peer receives a reset.
     Cut,
@@ -100,7 +102,7 @@ impl Http1Client {
         visit.prepare_reader();
     }
 
-    /// Queues more request bytes in the connection's outbox.
+    /// Queues more request bytes in the connection's send buffer.
     pub(super) fn pump(&mut self, conn: ConnId) {
         let now = self.io.clock.now();
         while self.io.timers.get(Key::Write(conn)).is_none()
@@ -128,7 +130,8 @@ impl Http1Client {
         self.tell(conn);
     }
 
-    /// Sends a FIN after a half-close request, or at the end of the client's upgraded stream.
+    /// Sends a FIN once the client has nothing more to write: after a request that is planned to
+    /// half-close, or at the end of an upgraded stream.
     fn finish_if_due(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
         if visit.in_flight.back().is_some_and(Exchange::is_finished) {
@@ -152,7 +155,7 @@ impl Http1Client {
         }
     }
 
-    /// Aborts the current request, as its plan requires.
+    /// Aborts the current request on purpose, because the request's plan includes a client abort.
     pub(super) fn abort(&mut self, conn: ConnId) {
         let Some(visit) = self.io.conns.get(conn) else { return };
         let rude = visit.in_flight.front().is_none_or(|front| front.plan.rude);
@@ -184,20 +187,22 @@ impl Http1Client {
         self.set_idle(lane);
     }
 
-    /// Removes and records a connection's oldest request. `None` records it as broken.
+    /// Removes a connection's oldest request and records its outcome. Without an outcome (`None`),
+    /// the request is recorded as broken.
     fn record_outcome(&mut self, conn: ConnId, outcome: Option<Outcome>) {
         let (now, watch) = (self.io.clock.now(), self.watch);
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         let Some(exchange) = visit.in_flight.pop_front() else { return };
         visit.last = Some(exchange.plan.id);
-        // Attribute failed connection attempts to the first request only.
+        // Failed connection attempts appear only in the record of the connection's first request.
         let tried = std::mem::take(&mut visit.place.tried);
         let place = ConnInfo { conn, tried, to: visit.place.to };
         let outcome = outcome.unwrap_or_else(|| exchange.broken());
         self.records.push(exchange.record(place, now, outcome, |at| watch.read(at)));
     }
 
-    /// Applies `parting` to a connection with no requests in flight. Closing frees its lane.
+    /// Keeps or closes a connection that has no requests in flight, as `parting` specifies. Closing
+    /// frees the connection's slot (lane).
     pub(super) fn release_conn(&mut self, conn: ConnId, parting: Exit) {
         let Some(visit) = self.io.conns.get_mut(conn) else { return };
         match parting {
@@ -234,7 +239,7 @@ impl Http1Client {
         self.io.forget(conn)
     }
 
-    /// Cancels a closed connection's timers and DNS lookup, and frees its lane.
+    /// Cancels a closed connection's timers and DNS lookup, and frees its connection slot (lane).
     fn clear(&mut self, conn: ConnId) {
         self.asks.retain(|_, asker| *asker != conn);
         for key in [Key::Connect, Key::Write, Key::Read, Key::Abort, Key::GiveUp, Key::Leave] {
@@ -246,7 +251,7 @@ impl Http1Client {
         }
     }
 
-    /// Records unsolicited data received on a connection.
+    /// Records data that arrived on a connection while the client expected no response.
     pub(super) fn record_stray(&mut self, conn: ConnId, what: &str) {
         let at = self.watch.read(self.io.clock.now());
         let behind = self.io.conns.get(conn).and_then(|visit| visit.last);

@@ -36,7 +36,7 @@ pub struct Http2Client {
     limits: Arc<Limits>,
     /// Requests that have not started yet.
     due: VecDeque<u64>,
-    /// Started requests that wait for a stream.
+    /// Requests that have started but do not have an HTTP/2 stream yet.
     waiting: VecDeque<u64>,
     calls: BTreeMap<u64, Call>,
     /// Maps each stream to its request ID.
@@ -54,7 +54,8 @@ pub struct Http2Client {
 struct Call {
     exchange: Exchange,
     at: Option<(ConnId, StreamId)>,
-    /// Received bytes whose flow-control credit is withheld while the reader pauses.
+    /// Received response bytes for which the client withholds flow-control credit while it pauses
+    /// reading.
     pending_credit: usize,
 }
 
@@ -110,8 +111,9 @@ impl Http2Client {
         self.due.is_empty() && self.calls.is_empty()
     }
 
-    /// Sets the timer for the next request: its scheduled time under open-loop load, or otherwise a
-    /// short random delay once concurrency is below the limit.
+    /// Sets the timer for the next request. Under fixed-rate (open-loop) load, the request starts
+    /// at its scheduled time. Otherwise it starts after a short random delay, once concurrency is
+    /// below the limit.
     fn await_due(&mut self) {
         let (now, every) = (self.io.clock.now(), self.orders.work.load.every.0);
         let Some(id) = self.due.front().copied() else { return };
@@ -251,7 +253,8 @@ impl Http2Client {
         }
     }
 
-    /// Aborts the request if its plan requires it, or completes it if `ended` holds the trailers.
+    /// Aborts the request if its planned abort is due. Otherwise completes the request if the
+    /// response has ended, in which case `ended` holds the trailers.
     fn check_end(&mut self, id: u64, ended: Option<Vec<(String, String)>>) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         if call.exchange.should_abort() {
@@ -296,7 +299,8 @@ impl Http2Client {
         }
         self.waiting.retain(|other| *other != id);
         self.streams.retain(|_, other| *other != id);
-        // A request that never got a stream was waiting for the newest connection.
+        // If the request never got a stream, record the newest connection, which it was waiting
+        // for.
         let conn = call.at.map(|(conn, _)| conn).or(self.latest);
         let conn = conn.expect("starting a request creates a connection");
         call.exchange.shared = self.streams.keys().any(|(other, _)| *other == conn);
@@ -432,7 +436,7 @@ fn as_text(fields: &Fields) -> Vec<(String, String)> {
     fields.iter().map(|(name, value)| (text(name).to_ascii_lowercase(), text(value))).collect()
 }
 
-/// Concurrent requests per lane. An HTTP/1.1 client would use one connection per lane.
+/// Number of concurrent HTTP/2 requests that replace each connection (lane) of an HTTP/1.1 client.
 const STREAMS_PER_LANE: usize = 4;
 
 /// Initial flow-control credit for a response body, in bytes.

@@ -10,7 +10,8 @@ use pico_core::host::App as _;
 use pico_core::id::ConnId;
 
 impl Service {
-    /// Sends `100 Continue`, or the final response if the plan declines the request body.
+    /// Answers `Expect: 100-continue`: sends `100 Continue`, or the final response if the request's
+    /// plan declines the body.
     pub(super) fn send_continue(&mut self, conn: ConnId) {
         let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(current_job) else {
             return;
@@ -25,7 +26,7 @@ impl Service {
         self.tell(conn);
     }
 
-    /// Starts the planned response or failure.
+    /// Starts sending the response, or fails on purpose, as the request's plan specifies.
     pub(super) fn answer(&mut self, conn: ConnId) {
         let now = self.watch.read(self.io.clock.now());
         let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(current_job) else {
@@ -51,7 +52,8 @@ impl Service {
         job.put += head.len() as u64;
         job.answer = Some(writing(&shown));
         if job.plan.is_upgrade() {
-            // The upgraded stream follows, and the request is complete only at its FIN.
+            // After an upgrade, the client keeps sending data, so the request is complete only when
+            // the client's FIN arrives.
             job.complete = false;
             if let Some(visit) = self.io.conns.get_mut(conn) {
                 visit.reader.upgrade();
@@ -65,7 +67,7 @@ impl Service {
         }
     }
 
-    /// Queues more response bytes in the connection's outbox.
+    /// Queues more response bytes in the connection's send buffer.
     pub(super) fn pump(&mut self, conn: ConnId) {
         let now = self.io.clock.now();
         let defect = self.defect;
@@ -80,7 +82,8 @@ impl Service {
                     *put += bytes.len() as u64;
                 }
                 Step::Pause(pause) => self.io.timers.set(Key::Write(conn), now + pause),
-                // Delay the reset until the outbox is empty, because it would discard unsent bytes.
+                // Delay the reset until the send buffer is empty, because a reset would discard
+                // unsent bytes.
                 Step::Cut if plan.rude && !outbox.is_empty() => break,
                 Step::Cut => {
                     let rude = plan.rude;
@@ -150,7 +153,8 @@ impl Service {
         }
     }
 
-    /// Sends the same response a second time. Returns whether it did.
+    /// Sends the same response a second time, to simulate a faulty service. Returns whether the
+    /// response was repeated.
     fn repeat(&mut self, conn: ConnId) -> bool {
         let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(current_job) else {
             return false;
@@ -180,7 +184,7 @@ fn writing(plan: &Plan) -> BodyWriter {
 }
 
 impl Defect {
-    /// Returns the plan as modified by this defect.
+    /// Returns a copy of the request's plan, with any changes that this deliberate bug makes.
     fn applied(self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         if self == Self::PretendsComplete {
@@ -189,7 +193,8 @@ impl Defect {
         plan
     }
 
-    /// Returns `len` response bytes from offset `at`, as modified by this defect.
+    /// Returns `len` bytes of the response body from offset `at`, with any corruption that this
+    /// deliberate bug causes.
     fn bytes(self, plan: &Plan, at: usize, len: usize) -> Vec<u8> {
         let mut bytes = plan.response_bytes(at, len);
         let middle = plan.response.len / 2;

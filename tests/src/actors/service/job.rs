@@ -29,10 +29,12 @@ pub(super) struct Job {
     /// Whether the response has started.
     pub(super) begun: bool,
     pub(super) answer: Option<BodyWriter>,
-    /// Whether this is the duplicate response of `Defect::AnswersTwice`.
+    /// Whether the service is sending its response a second time, because of the deliberate bug
+    /// `Defect::AnswersTwice`.
     pub(super) is_duplicate: bool,
-    /// Response bytes queued for sending (`put`) and accepted by the socket (`taken`).
+    /// Number of response bytes queued for sending.
     pub(super) put: u64,
+    /// Number of response bytes that the socket has accepted.
     pub(super) taken: u64,
     /// Index of this request's record in `Service::arrivals`.
     pub(super) arrival: usize,
@@ -204,7 +206,7 @@ impl Service {
         }
     }
 
-    /// Records how the requests in flight on a connection ended.
+    /// Records the outcome of each request that is still in flight on a connection.
     pub(super) fn end(&mut self, conn: ConnId, end: End) {
         let at = self.watch.read(self.io.clock.now());
         let Some(visit) = self.io.conns.get(conn) else { return };
@@ -233,8 +235,8 @@ impl Service {
                 self.completed(conn, &[]);
                 self.settle(conn);
             }
-            // A half-close after a complete request is fine. If the service hangs, the FIN means
-            // that the peer gave up.
+            // A half-close after a complete request is not an error. But if the service is scripted
+            // never to respond, the FIN means that the peer gave up waiting.
             Some(job) if job.complete && !job.plan.is(Kind::ServiceHangs) => {}
             Some(job) if job.is_written() && visit.machine.outbox.is_empty() => {
                 self.end(conn, End::Answered);
@@ -254,7 +256,8 @@ impl Service {
     }
 }
 
-/// Describes how a request head differs from its plan, if it does.
+/// Describes how a received request head differs from the one that the client was scripted to send.
+/// Returns `None` if they match.
 fn head_mismatch(plan: &Plan, head: &Head) -> Option<String> {
     let Plan { id, method, .. } = plan;
     if *id == u64::MAX || head.method != *method {
@@ -275,7 +278,7 @@ fn head_mismatch(plan: &Plan, head: &Head) -> Option<String> {
         .then(|| format!("X-Request-Id differs from the plan: {head:?}"))
 }
 
-/// Returns the current request and the outbox, unless the connection is closing.
+/// Returns a connection's current request and send buffer, unless the connection is closing.
 pub(super) fn current_job(visit: &mut Held<Service>) -> Option<(&mut Job, &mut Outbox)> {
     let job = visit.own.job.as_mut().filter(|_| !visit.own.leaving)?;
     Some((job, &mut visit.machine.outbox))

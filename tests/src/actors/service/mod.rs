@@ -48,15 +48,16 @@ pub struct Visit {
     job: Option<Job>,
     /// Number of requests received on this connection.
     served: usize,
-    /// The connection is closing, and incoming data is discarded.
+    /// Whether the connection is closing, in which case incoming data is discarded.
     leaving: bool,
-    /// A request that `Defect::Reorders` holds back until the next one has its response.
+    /// A request whose response is withheld until the next request has been answered, because of
+    /// the deliberate bug `Defect::Reorders`.
     held: Option<Job>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Key {
-    /// Time to send `100 Continue`.
+    /// The timer for sending `100 Continue`.
     Continue(ConnId),
     Answer(ConnId),
     Write(ConnId),
@@ -92,7 +93,8 @@ impl Service {
         &self.arrivals
     }
 
-    /// Returns the instance identifier that the service sends in `X-Served`.
+    /// Returns the name and restart count that identify this service process in the `X-Served`
+    /// response header.
     pub fn served(&self) -> &Served {
         &self.served
     }
@@ -164,7 +166,7 @@ impl App for Service {
     }
 }
 
-/// The service stops queuing response bytes when the outbox reaches this size.
+/// The service stops queuing response bytes when a connection's send buffer reaches this size.
 const OUTBOX_MAX: usize = 16 * 1024;
 
 /// How long the service waits for the peer's FIN after sending its own.

@@ -84,7 +84,8 @@ impl Net {
 }
 
 impl Link {
-    /// Returns when the sender in direction `way` last received a packet from its peer.
+    /// Returns when the end of the connection that sends in direction `way` last received a packet
+    /// from the other end.
     const fn last_received(&self, way: Way) -> Instant {
         self.flow(way.other()).last_received
     }
@@ -99,9 +100,9 @@ impl Flow {
     }
 }
 
-/// Idle time before the first keepalive probe, and the interval between probes. Both match the
-/// socket options that `core/shell` sets.
+/// Idle time before the first keepalive probe. Matches the socket option that `core/shell` sets.
 const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
+/// Interval between keepalive probes. Matches the socket option that `core/shell` sets.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of unanswered keepalive probes after which the connection fails (the Linux default).
 const KEEPALIVE_PROBES: u32 = 9;

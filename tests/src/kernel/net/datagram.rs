@@ -10,8 +10,8 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Instant;
 
-/// A datagram's arrival time, the arrival time of its duplicate, and its corruption (byte offset
-/// and XOR mask).
+/// What the network does to one datagram: when it arrives, when a duplicate arrives (if any), and
+/// how it is corrupted (if at all, as byte offset and XOR mask).
 #[derive(Debug)]
 struct Flight {
     land: Instant,
@@ -25,7 +25,7 @@ pub(in crate::kernel) struct Datagram {
     pub(in crate::kernel) from: SocketAddr,
     pub(in crate::kernel) to: SocketAddr,
     pub(in crate::kernel) bytes: BytesMut,
-    /// The driver turn that sent the datagram.
+    /// For tracing: the number of the driver turn that sent the datagram.
     pub(in crate::kernel) cause: u64,
 }
 
@@ -64,7 +64,7 @@ impl Net {
         }
     }
 
-    /// Delivers datagrams for `addr` to the state machine `seat`.
+    /// Binds a UDP socket, so that datagrams sent to `addr` reach the state machine with ID `seat`.
     pub(in crate::kernel) fn bind(&mut self, addr: SocketAddr, seat: SeatId) {
         self.bound.insert(addr, seat);
     }
@@ -145,6 +145,7 @@ impl Net {
 
 /// Maximum extra delay of a reordered datagram.
 const REORDER_MAX: Duration = Duration::from_millis(50);
-/// Capacity of the capture buffer, and the sampling interval once it is full.
+/// Maximum number of captured datagrams that are kept.
 const OVERHEARD: usize = 512;
+/// Once the capture buffer is full, one datagram in this many replaces an older entry.
 const OVERHEARD_EVERY: usize = 7;

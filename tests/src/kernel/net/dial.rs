@@ -20,7 +20,8 @@ pub(super) struct Dial {
     process: ProcessId,
     peer: SocketAddr,
     to: SocketAddr,
-    /// The target process and the forward and return paths. `None` if no host has the address.
+    /// The target process, and the network paths to and from it. `None` if no host has the target
+    /// address.
     ways: Option<(ProcessId, PathId, PathId)>,
     conn_faults: ConnFaults,
     rng: Rng,
@@ -28,7 +29,7 @@ pub(super) struct Dial {
     tries: u32,
     /// When the SYN is retransmitted if the current one gets no response.
     again: Instant,
-    /// The driver turn that started the attempt.
+    /// For tracing: the number of the driver turn that started the connection attempt.
     cause: u64,
 }
 

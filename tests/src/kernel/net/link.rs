@@ -26,12 +26,12 @@ pub(super) struct Link {
     pub(super) peer: SocketAddr,
     /// Address of the accepting side.
     pub(super) to: SocketAddr,
-    /// The driver turn that opened the connection.
+    /// For tracing: the number of the driver turn that opened the connection.
     pub(super) cause: u64,
     /// Whether the connection occupies a slot in a listener's backlog.
     pub(super) queued: bool,
     pub(super) hit: bool,
-    /// RNG for the loss of keepalive probes.
+    /// The RNG that decides which keepalive probes are lost.
     pub(super) keepalive_rng: Rng,
 }
 
@@ -44,7 +44,8 @@ pub(super) struct End {
     pub(super) open: bool,
     /// Whether the socket was closed abortively instead of with a FIN.
     pub(super) aborted: bool,
-    /// The error that broke the socket, and the driver turn that caused it.
+    /// The error that broke the socket, with the number of the driver turn that caused it (for
+    /// tracing).
     pub(super) broken: Option<(Fault, u64)>,
 }
 
@@ -56,11 +57,13 @@ pub(super) struct Flow {
     pub(super) rng: Rng,
     /// The TCP window: maximum bytes in flight or unread at the receiver.
     pub(super) window: u64,
-    /// Total bytes written by the sender, and total bytes read by the receiver.
+    /// Total bytes written by the sender.
     pub(super) sent: u64,
+    /// Total bytes read by the receiver.
     pub(super) read: u64,
-    /// The offset up to which the sender may write, and the window updates in transit.
+    /// The stream offset up to which flow control allows the sender to write.
     pub(super) send_limit: u64,
+    /// TCP window updates in transit to the sender, each with its arrival time and new send limit.
     pub(super) window_updates: VecDeque<(Instant, u64)>,
     pub(super) flights: VecDeque<Flight>,
     /// When the receiver last got a packet from the sender, either data or an acknowledgment.
@@ -71,7 +74,8 @@ pub(super) struct Flow {
     pub(super) arrived: VecDeque<BytesMut>,
     pub(super) held: usize,
     pub(super) cause: u64,
-    /// The turn that sent the FIN, once the FIN has arrived. It follows the data in `arrived`.
+    /// `Some` once the sender's FIN has arrived, with the number of the driver turn that sent it.
+    /// The receiver sees the FIN only after reading all buffered data.
     pub(super) ended: Option<u64>,
     /// Whether the sender has sent its FIN.
     pub(super) finished: bool,
@@ -79,9 +83,10 @@ pub(super) struct Flow {
     pub(super) blocked: bool,
     pub(super) wake_pending: bool,
     pub(super) burst: bool,
-    /// Time of the pending retransmission. Segments lost before then are retransmitted with it.
+    /// Time of the next scheduled retransmission. Further segments that are lost before then are
+    /// retransmitted at the same time.
     pub(super) retransmit_at: Instant,
-    /// No segment is sent before this time, because of a stall fault.
+    /// An injected stall prevents the sender from sending any segment before this time.
     pub(super) stalled: Instant,
     /// Whether this direction drops all further segments.
     pub(super) silent: bool,
@@ -93,7 +98,7 @@ pub(super) struct Flow {
 /// A TCP segment in transit.
 #[derive(Debug)]
 pub(super) struct Flight {
-    /// When the successful transmission of this segment is sent.
+    /// When the segment leaves the sender, counting only the transmission that is not lost.
     pub(super) leave: Instant,
     pub(super) land: Instant,
     pub(super) what: Segment,
@@ -106,7 +111,8 @@ pub(super) enum Segment {
     Open,
     Bytes(BytesMut),
     Fin,
-    /// A TCP reset. `purge` also discards unread data in the receive buffer.
+    /// A TCP reset. If `purge` is set, the receiver also discards unread data in its receive
+    /// buffer.
     Reset {
         purge: bool,
     },
@@ -195,7 +201,7 @@ impl Link {
         }
     }
 
-    /// Returns the flow in direction `way` and the opposite flow.
+    /// Returns the state of both directions of the connection, with direction `way` first.
     pub(super) const fn both_ways(&mut self, way: Way) -> (&mut Flow, &mut Flow) {
         match way {
             Way::Up => (&mut self.up, &mut self.down),
@@ -234,10 +240,11 @@ impl Flow {
             if left == 0 {
                 break;
             }
-            // Join the pending retransmission if there is one, or else wait for the timeout.
+            // Retransmit together with an already scheduled retransmission, if there is one.
+            // Otherwise wait for the retransmission timeout.
             at = if self.retransmit_at > at { self.retransmit_at } else { at + wait };
             wait = (wait * 2).min(RETRY_MAX);
-            // A loss burst does not outlast the retransmission timeout.
+            // Any burst of packet loss is assumed to have ended by the time of the retransmission.
             self.burst = false;
             if at.since(depart) > RETRY_TOTAL {
                 return None;
@@ -250,8 +257,9 @@ impl Flow {
         Some((at, self.last))
     }
 
-    /// Cancels segments whose successful transmission is still in the future, and all segments
-    /// after them, which could not be delivered in order. Resets are kept: they need no ordering.
+    /// Cancels the segments that still wait for a (re)transmission. Also cancels all later
+    /// segments, because TCP could not deliver them in order. Resets are kept, because they need no
+    /// ordering.
     pub(super) fn cancel_unsent(&mut self, now: Instant) {
         let mut whole = true;
         self.flights.retain(|flight| {
@@ -261,7 +269,8 @@ impl Flow {
         self.last = self.flights.back().map_or(now, |flight| flight.land);
     }
 
-    /// Drops all segments in flight because no reply can come, and starts retransmitting.
+    /// Drops all segments in flight when the peer cannot acknowledge them, for example after a
+    /// power loss, and starts retransmitting.
     pub(super) fn drop_and_retransmit(
         &mut self,
         since: Instant,
@@ -294,8 +303,8 @@ impl Flow {
         }
     }
 
-    /// Schedules a window update that reaches the sender at `at` and raises its limit to
-    /// `send_limit`.
+    /// Schedules a TCP window update. It reaches the sender at time `at`, and allows writing up to
+    /// the stream offset `send_limit`.
     pub(super) fn send_window_update(&mut self, now: Instant, at: Instant, send_limit: u64) {
         self.apply_window_updates(now);
         // Acknowledgments are cumulative, so this one supersedes any that would arrive later.
@@ -355,7 +364,8 @@ pub(super) fn narrow(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// Fork key that gives keepalive probes an independent RNG stream.
+/// The value from which the RNG for keepalive probes is derived, so that it is independent of the
+/// connection's other RNGs.
 const KEEPALIVE_FORK: u64 = 1;
 /// Payload bytes per packet (the maximum segment size).
 const SEGMENT: usize = 1400;

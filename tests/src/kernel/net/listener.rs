@@ -25,12 +25,12 @@ pub(in crate::kernel) struct Incoming {
     pub(in crate::kernel) socket: Socket,
     pub(in crate::kernel) peer: SocketAddr,
     pub(in crate::kernel) port: Port,
-    /// The driver turn that opened the connection.
+    /// For tracing: the number of the driver turn that opened the connection.
     pub(in crate::kernel) cause: u64,
 }
 
 impl Net {
-    /// Opens a listener at `addr` whose connections are accepted by `seats`.
+    /// Opens a listener at `addr`, shared by the state machines listed in `seats`.
     pub(in crate::kernel) fn listen(
         &mut self,
         process: ProcessId,
@@ -61,7 +61,7 @@ impl Net {
         Some((seat, Incoming { socket, peer: found.peer, port: listener.port, cause: found.cause }))
     }
 
-    /// Accepts a connection on behalf of `owner`.
+    /// Accepts a connection. `owner` is the accepting state machine and its ID for the connection.
     pub(in crate::kernel) fn accept(&mut self, socket: Socket, owner: (SeatId, ConnId)) {
         self.leave_queue(socket.link);
         let Some(link) = self.links.get_mut(socket.link) else { return };
@@ -84,7 +84,7 @@ impl Net {
         }
     }
 
-    /// Resets a connection that no state machine remains to accept.
+    /// Resets a pending connection because no state machine is left to accept it.
     pub(in crate::kernel) fn reject(
         &mut self,
         now: Instant,

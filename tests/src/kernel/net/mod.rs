@@ -43,7 +43,8 @@ pub struct Net {
     listeners: BTreeMap<SocketAddr, Listener>,
     bound: Table<SocketAddr, SeatId>,
     names: BTreeMap<String, Vec<IpAddr>>,
-    /// The range, in bytes, from which each direction of a connection picks its TCP window.
+    /// The range of TCP window sizes, in bytes. Each direction of a connection gets a random size
+    /// from this range.
     windows: (usize, usize),
     heal: Instant,
     rng: Rng,
@@ -145,7 +146,8 @@ impl Net {
         self.names.insert(name.to_owned(), ips);
     }
 
-    /// Resolves a host name for `process`. Returns `None` if the lookup never completes.
+    /// Resolves a host name on behalf of a simulated process. Returns `None` if the lookup never
+    /// completes.
     pub(super) fn resolve(
         &self,
         now: Instant,

@@ -15,7 +15,8 @@ pub(super) struct Paths {
     /// must be cheap.
     rows: Vec<Vec<Option<Path>>>,
     baseline: Wire,
-    /// All path faults, each with the link parameters that it substitutes, if any.
+    /// All faults that partition or degrade paths. A degrading fault comes with the link parameters
+    /// that apply while it is active.
     path_faults: Vec<(PathFault, Option<Wire>)>,
     rng: Rng,
 }
@@ -31,7 +32,8 @@ pub(super) struct PathId {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PathEnd<'a> {
     pub(super) process: ProcessId,
-    /// RNG fork key for this host, independent of which other hosts exist.
+    /// The value from which the RNGs of this host's paths are derived. It does not depend on which
+    /// other hosts exist.
     pub(super) key: u64,
     pub(super) zone: usize,
     pub(super) sides: &'a [Sides],
@@ -42,9 +44,11 @@ struct Path {
     /// Whether this is a loopback path, which has no loss, rate limit or partitions.
     inside: bool,
     between_zones: bool,
-    /// Indexes of the path faults that apply to this path.
+    /// Indexes of the partitions and degradations that apply to this path, in the list of all path
+    /// faults.
     faults: Vec<usize>,
-    /// Until when TCP traffic occupies the path. Datagrams are tracked in `datagrams_busy`.
+    /// When the path finishes transmitting the TCP data queued so far. Datagrams are tracked
+    /// separately, in `datagrams_busy`.
     busy: Instant,
     /// Arrival time of the last in-order datagram.
     last: Instant,
@@ -198,7 +202,7 @@ impl Paths {
         changed.last().unwrap_or(&self.baseline)
     }
 
-    /// Returns whether a partition drops traffic of type `what` at time `at`.
+    /// Returns whether a partition drops the given type of traffic at time `at`.
     pub(super) fn is_cut(&self, id: PathId, at: Instant, what: Traffic) -> bool {
         self.path_faults(id).any(|(path_fault, _)| path_fault.cuts(at, what))
     }
@@ -225,7 +229,7 @@ impl Paths {
         self.path(id).faults.iter().map(|at| &self.path_faults[*at])
     }
 
-    /// Returns how many of `packets` TCP packets sent at time `at` are lost.
+    /// Simulates sending a number of TCP packets at time `at`, and returns how many are lost.
     pub(super) fn losses(
         &self,
         id: PathId,
@@ -272,8 +276,8 @@ impl Paths {
         end
     }
 
-    /// Returns when `len` bytes that start transmitting at `at` finish, allowing for changes of the
-    /// link rate in between.
+    /// Returns when a transmission of `len` bytes that starts at time `at` finishes. Accounts for
+    /// changes of the link rate during the transmission.
     fn serialise(&self, id: PathId, mut at: Instant, len: u64) -> Instant {
         let mut left = len;
         loop {
@@ -316,7 +320,8 @@ impl Paths {
         Some(end + streams)
     }
 
-    /// Returns the RNG for the next datagram and the path's loss-burst state.
+    /// Returns the RNG for the next datagram, and the flag that records whether the path is in a
+    /// burst of packet loss.
     pub(super) fn datagram_rng(&mut self, id: PathId) -> (Rng, &mut bool) {
         let path = self.path_mut(id);
         (path.rng.split(), &mut path.burst)

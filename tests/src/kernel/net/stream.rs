@@ -25,7 +25,8 @@ pub(in crate::kernel) struct Socket {
     pub(in crate::kernel) way: Way,
 }
 
-/// The result of reading from a socket, with the number of the driver turn that caused it.
+/// The result of reading from a socket. For tracing, results carry the number of the driver turn
+/// that caused them.
 #[derive(Debug)]
 pub(in crate::kernel) enum Read {
     Bytes(BytesMut, u64),
@@ -35,7 +36,7 @@ pub(in crate::kernel) enum Read {
     Lost(Fault, u64),
 }
 
-/// The notification that results from a segment's arrival.
+/// What the receiving driver must be notified of after a TCP segment arrives.
 #[derive(Debug)]
 pub(in crate::kernel) enum Landed {
     Nothing,
@@ -94,7 +95,7 @@ impl Net {
         Ok(count)
     }
 
-    /// Applies the faults planned for the stream's current byte offset.
+    /// Injects the faults that are planned for the byte offset that the stream has now reached.
     fn inject_faults(&mut self, now: Instant, socket: Socket, cause: u64, events: EventQueue<'_>) {
         loop {
             let Some(link) = self.links.get_mut(socket.link) else { return };
@@ -445,7 +446,8 @@ impl Net {
         self.hit(socket.link);
     }
 
-    /// Clears a socket's pending wakeup and returns its owner, if the socket is open.
+    /// Returns the state machine and connection ID to wake for a socket, or `None` if the socket is
+    /// closed. Also marks the socket's scheduled wakeup as delivered.
     pub(in crate::kernel) fn owner(&mut self, socket: Socket) -> Option<(SeatId, ConnId)> {
         let link = self.links.get_mut(socket.link)?;
         link.flow_mut(socket.way).wake_pending = false;

@@ -16,40 +16,40 @@ impl World {
         self.now
     }
 
-    /// Returns the state machine at `seat`, which must be an `H`. It remains available after its
-    /// process exits.
+    /// Returns the state machine with ID `seat`, which must be of type `H`. The state machine
+    /// remains available after its process exits.
     pub fn host<H: Host + 'static>(&self, seat: SeatId) -> &H {
         let seat = self.seats[seat.0].driver.any().downcast_ref::<Driver<H>>();
         &seat.expect("the state machine has the requested type").host
     }
 
-    /// Returns the number of connections that the driver of `seat` holds, or held when its state
-    /// machine finished.
+    /// Returns the number of connections that a state machine's driver holds. For a finished state
+    /// machine, returns the number held when it finished.
     pub fn connections(&self, seat: SeatId) -> usize {
         self.seats[seat.0].driver.connections()
     }
 
-    /// Returns the number of TLS handshakes in progress on one port of the driver of `seat`.
+    /// Returns the number of TLS handshakes in progress on one port of a state machine's driver.
     pub fn handshakes(&self, seat: SeatId, port: Port) -> usize {
         self.seats[seat.0].driver.handshakes().count(port)
     }
 
-    /// Returns the earliest deadline of the handshakes in progress in the driver of `seat`.
+    /// Returns the earliest deadline among the handshakes in progress in a state machine's driver.
     pub fn handshake_deadline(&self, seat: SeatId) -> Option<Instant> {
         self.seats[seat.0].driver.handshakes().deadline()
     }
 
-    /// Returns the IDs of the connections that the driver of `seat` holds.
+    /// Returns the IDs of the connections that a state machine's driver holds.
     pub fn conns(&self, seat: SeatId) -> Vec<ConnId> {
         self.seats[seat.0].driver.conns()
     }
 
-    /// Returns the size in bytes of the largest outbox of the state machine at `seat`.
+    /// Returns the size in bytes of the largest send buffer among a state machine's connections.
     pub fn waiting_max(&self, seat: SeatId) -> usize {
         self.seats[seat.0].driver.waiting_max()
     }
 
-    /// Returns whether the state machine at `seat` has finished or its process has exited.
+    /// Returns whether a state machine has finished or its process has exited.
     pub fn is_done(&self, seat: SeatId) -> bool {
         self.seats[seat.0].driver.is_done()
     }
