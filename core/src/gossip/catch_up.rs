@@ -1,8 +1,9 @@
 //! The initial sync, in which a starting node catches up with the cluster's state.
 //!
-//! The node asks a ready member for the heads of all logs, and becomes ready when its replicas
-//! reach those heads. A member that is still syncing marks its response with `Joining`. Such
-//! responses are used only if no ready member is found, as when all nodes start at once.
+//! The node asks a ready cluster member for the head (last sequence number) of every node's
+//! endpoint log. The node becomes ready when its own replicas of those logs reach those heads. A
+//! member that is still syncing marks its response with `Joining`. Such responses are used only if
+//! no ready member is found, as when all nodes start at once.
 
 use super::consult::SyncPurpose;
 use super::hear::{PacketBuilder, Source};
@@ -18,7 +19,7 @@ use core::time::Duration;
 pub(super) enum Stage {
     /// The node is searching for a member that has finished its own initial sync.
     Searching(Searching),
-    /// The node is waiting for each replica to reach the given head.
+    /// The node is waiting for its replica of each endpoint log to reach the given sequence number.
     CatchingUp(BTreeMap<Boot, u64>),
     Ready,
 }
@@ -30,11 +31,13 @@ pub(super) struct Searching {
     since: Option<Instant>,
     /// The number of join requests in flight.
     open: usize,
-    /// The members already tried, which are skipped until the next contact interval.
+    /// The nodes that were already sent a join request. They are skipped until the periodic retry
+    /// clears this set.
     tried: BTreeSet<Boot>,
-    /// The tried members that reported that they are still joining.
+    /// The nodes that responded to a join request but have not finished their own initial sync.
     joining: BTreeSet<Boot>,
-    /// The highest head of each log among the responses of the joining members.
+    /// The highest sequence number of each endpoint log that nodes in their own initial sync have
+    /// reported. These become the sync targets if no ready node is found.
     goals: BTreeMap<Boot, u64>,
 }
 
@@ -45,8 +48,8 @@ impl Default for Stage {
 }
 
 impl Machine {
-    /// Sends a join request to a member that answered a discovery ping, unless one is in flight or
-    /// the member was already tried.
+    /// Sends a join request to a node that answered a discovery ping. Does nothing if a join
+    /// request is in flight or that node was already tried.
     pub(super) fn join_through(&mut self, from: Source) {
         let Stage::Searching(search) = &self.join.stage else { return };
         if search.open == 0 && !search.tried.contains(&from.boot) {
@@ -65,8 +68,8 @@ impl Machine {
         search.open += usize::from(asked);
     }
 
-    /// Sends a join request to a random untried live member. Returns `false` if there is none or
-    /// the limit of attempts is reached.
+    /// Sends a join request to a random live node that has not been tried yet. Returns `false` if
+    /// there is no such node or the limit of attempts is reached.
     fn try_next_member(&mut self) -> bool {
         let Stage::Searching(search) = &self.join.stage else { return false };
         if search.tried.len() >= TRIED_MAX {
@@ -78,7 +81,7 @@ impl Machine {
         true
     }
 
-    /// Retries the join at each contact interval, even if earlier join requests are still in
+    /// Retries joining the cluster. Runs periodically, even if earlier join requests are still in
     /// flight.
     pub(super) fn retry_join(&mut self) {
         let Stage::Searching(search) = &self.join.stage else { return };
@@ -104,7 +107,8 @@ impl Machine {
         self.try_next_member();
     }
 
-    /// Handles the response to a join request, whose log heads become the initial sync's targets.
+    /// Handles the response to a join request. The response lists the last sequence number of each
+    /// endpoint log, which this node must reach to finish its initial sync.
     pub(super) fn handle_join_response(&mut self, from: Boot, messages: Messages<'_>) {
         let Stage::Searching(search) = &mut self.join.stage else { return };
         search.open = search.open.saturating_sub(1);
@@ -130,20 +134,22 @@ impl Machine {
         }
     }
 
-    /// Prepares to handle a sync response during the initial sync, by allowing all missing ops to
-    /// be requested again. Returns the number of missing ops, or `None` outside the initial sync.
+    /// Prepares for a sync response during the initial sync: clears the request deadlines, so that
+    /// all missing log entries can be requested again. Returns the number of missing entries, or
+    /// `None` outside the initial sync.
     pub(super) fn prepare_catch_up(&mut self, why: SyncPurpose) -> Option<u64> {
         let joins = matches!(why, SyncPurpose::Join | SyncPurpose::FollowUp(_));
         if !joins || self.is_ready() {
             return None;
         }
         self.replicas.clear_request_deadlines();
-        // The number of missing ops is unknown before the first response.
+        // The number of missing log entries is unknown until the join response has been handled.
         Some(if why == SyncPurpose::Join { u64::MAX } else { self.replicas.lag().ops })
     }
 
-    /// Requests all ops that are still missing from the responding member, if its response reduced
-    /// the number of missing ops below `before`. Returns `true` if it did.
+    /// Requests the log entries that are still missing from the node that sent a sync response, if
+    /// that response made progress. `before` is the number of entries that were missing before the
+    /// response. Returns `true` if it made progress.
     pub(super) fn request_remaining_ops(
         &mut self,
         before: Option<u64>,
@@ -158,8 +164,9 @@ impl Machine {
         progressed
     }
 
-    /// Detects a cold start of the cluster: enough members report that they are also joining, and
-    /// no ready member was found in time. If so, syncs to those members' heads and returns `true`.
+    /// Detects a cold start, in which all nodes of the cluster start at once. A cold start is
+    /// assumed if no ready node was found in time and enough nodes report that they are also
+    /// joining. In that case, syncs to the state that those nodes reported and returns `true`.
     fn check_cold_start(&mut self) -> bool {
         let now = self.now();
         let Stage::Searching(search) = &mut self.join.stage else { return false };
@@ -175,8 +182,8 @@ impl Machine {
         true
     }
 
-    /// Marks this node as ready if the replicas of all live members have reached their target
-    /// heads.
+    /// Marks this node as ready if its replica of every live node's endpoint log has reached the
+    /// sequence number that the initial sync requires.
     pub(super) fn check_ready(&mut self) {
         let Stage::CatchingUp(goals) = &self.join.stage else { return };
         let behind = |(boot, goal): (&Boot, &u64)| {
@@ -202,10 +209,11 @@ impl Machine {
     }
 }
 
-/// The maximum number of members tried per contact interval. This many `Joining` responses also
-/// suffice to assume a cold start of the cluster.
+/// The maximum number of nodes that are sent a join request before the search starts over. If this
+/// many nodes respond that they are also joining, the whole cluster is assumed to be starting.
 const TRIED_MAX: usize = 8;
 /// The maximum number of concurrent join requests.
 const JOINS_MAX: usize = 3;
-/// How long a node searches for a ready member before it assumes a cold start of the cluster.
+/// How long a node searches for a ready peer to sync from before it assumes that the whole cluster
+/// is starting at once.
 const COLD_START_WAIT: Duration = Duration::from_secs(2);

@@ -11,8 +11,8 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 impl Machine {
-    /// Starts an anti-entropy comparison with a random member and schedules the next one. Stops if
-    /// no member is live.
+    /// Starts an anti-entropy comparison with a random live node and schedules the next comparison.
+    /// Schedules nothing if no other node is live.
     pub(super) fn compare(&mut self) {
         self.full_scans = 0;
         let Some(boot) = self.members.sample(&mut self.rng, 1, |_| true).pop() else { return };
@@ -27,7 +27,8 @@ impl Machine {
         self.send_messages(boot, addr, &[Message::Root(hash)]);
     }
 
-    /// Returns the anti-entropy digest of all live members' incarnation numbers and log heads.
+    /// Returns the anti-entropy digest: a hash of every live node's incarnation number and the last
+    /// sequence number of its endpoint log.
     fn digest(&mut self) -> u64 {
         if let Some(digest) = self.digest {
             return digest;
@@ -39,7 +40,8 @@ impl Machine {
         digest
     }
 
-    /// Returns a member's incarnation number and log head, or `None` if its log is unknown.
+    /// Returns a node's incarnation number and the last sequence number of its endpoint log, or
+    /// `None` if this node has no copy of that log.
     pub(super) fn head_of(&self, boot: Boot) -> Option<Head> {
         if boot == self.me.boot {
             let (incarnation, head) = (self.me.incarnation, self.own.log().head());
@@ -49,7 +51,8 @@ impl Machine {
         Some(Head { boot, incarnation, head: self.replicas.head(boot)? })
     }
 
-    /// Returns the log heads of this node and all live members, most recently changed member first.
+    /// Returns the endpoint log positions of this node and all live peers. The peers are sorted by
+    /// most recent change first.
     fn heads(&self) -> Vec<Head> {
         let mut live: Vec<_> = self.members.live_members().collect();
         live.sort_unstable_by_key(|known| core::cmp::Reverse(known.changed));
@@ -57,8 +60,8 @@ impl Machine {
         self.head_of(self.me.boot).into_iter().chain(others).collect()
     }
 
-    /// Handles a peer's anti-entropy digest. If it differs from this node's, replies with log
-    /// heads.
+    /// Handles a peer's anti-entropy digest. If it differs from this node's digest, replies with
+    /// the positions of the endpoint logs, so that the peer can find the difference.
     pub(super) fn handle_digest(&mut self, from: Source, hash: u64, reply: &mut PacketBuilder) {
         if hash == self.digest() {
             return self.replicas.settle(from.boot);
@@ -75,7 +78,7 @@ impl Machine {
         }
     }
 
-    /// Sends a member a sync request that lists all log heads known to this node.
+    /// Starts a full sync: sends a peer this node's position in every endpoint log, over TCP.
     pub(super) fn sync_heads(&mut self, boot: Boot, purpose: SyncPurpose) -> Option<AskId> {
         let heads = self.heads();
         let mut packet = self.packet(boot, None);
@@ -97,7 +100,8 @@ impl Machine {
         }
         match scope {
             Scope::All => self.reply_with_missing(heads, reply),
-            // The recently changed heads match, so the difference is older and needs a full sync.
+            // The digests differ, but the entries of the recently changed nodes match. The
+            // difference must be older, so only a full sync can find it.
             Scope::Latest if !differs && self.now() >= self.last_full_sync + FULL_SYNC_INTERVAL => {
                 self.last_full_sync = self.now();
                 self.sync_heads(from.boot, SyncPurpose::Compare);
@@ -106,10 +110,12 @@ impl Machine {
         }
     }
 
-    /// Consumes budget for a response that scans all members, and returns `false` if none is left.
-    /// The budget is per packet and, for datagrams, also per comparison interval. Sync requests are
-    /// exempt from the latter, because they cost their sender more than the response costs this
-    /// node.
+    /// Rate-limits the responses that require a scan of the whole membership table. Returns `false`
+    /// if the limit is reached.
+    ///
+    /// One limit applies per packet. Datagrams have a second limit per anti-entropy interval. Sync
+    /// requests (TCP) are exempt from the second limit, because they cost their sender more than
+    /// the response costs this node.
     fn allow_full_scan(&mut self, reply: &mut PacketBuilder) -> bool {
         let few = !reply.is_datagram() || self.full_scans < FULL_SCANS_MAX;
         if !few || reply.scans_left == 0 {
@@ -120,7 +126,8 @@ impl Machine {
         true
     }
 
-    /// Handles a peer's complete list of heads by replying with the live members that it lacks.
+    /// Handles a peer's complete list of live nodes. Replies with the records of the live nodes
+    /// that are missing from that list.
     fn reply_with_missing(&mut self, heads: &[Head], reply: &mut PacketBuilder) {
         if !self.allow_full_scan(reply) {
             return;
@@ -139,8 +146,8 @@ impl Machine {
         }
     }
 
-    /// Reconciles one member's head from a peer with the local state. Returns `true` if they
-    /// differ.
+    /// Reconciles a peer's view of one node (incarnation number and log position) with this node's
+    /// view. Returns `true` if the views differ.
     fn reconcile_head(&mut self, from: Source, head: &Head, reply: &mut PacketBuilder) -> bool {
         if head.boot == self.me.boot {
             return self.compare_heads(head, self.own.log().head(), reply);
@@ -151,8 +158,8 @@ impl Machine {
         };
         let (state, incarnation) = (known.member.state, known.member.incarnation);
         match state {
-            // The dead member is the sender. `piggyback_updates` adds its state to the reply, so it can
-            // refute it.
+            // The sender itself is recorded as dead. `piggyback_updates` adds that record to the
+            // reply, so that the sender can refute it.
             State::Dead if head.boot == from.boot => return true,
             State::Dead => {
                 let addr = known.member.addr;
@@ -179,8 +186,9 @@ impl Machine {
         self.compare_heads(head, mine, reply) || head.incarnation != incarnation
     }
 
-    /// Requests the missing ops if the peer's log head is ahead, or replies with the local head if
-    /// the peer is behind. Returns `true` if the heads differ.
+    /// Compares a peer's position in one endpoint log with this node's. Requests the missing
+    /// entries if the peer is ahead, or replies with the local position if the peer is behind.
+    /// Returns `true` if the positions differ.
     fn compare_heads(&mut self, theirs: &Head, mine: u64, reply: &mut PacketBuilder) -> bool {
         if theirs.head > mine {
             self.want(theirs.boot, theirs.head, reply);
@@ -192,7 +200,7 @@ impl Machine {
     }
 }
 
-/// Hashes one member's instance ID, incarnation number and log head.
+/// Hashes one node's instance ID, incarnation number and log position for the anti-entropy digest.
 fn hash(head: &Head) -> u64 {
     mix(head.boot.0 ^ mix(head.incarnation ^ mix(head.head)))
 }
@@ -205,11 +213,13 @@ const fn mix(number: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The maximum number of `Heads` messages in response to a digest.
+/// The maximum number of `Heads` messages (lists of log positions) in the reply to an anti-entropy
+/// digest that does not match.
 const DIGEST_REPLY_MESSAGES: usize = 4;
-/// The maximum number of datagram responses that scan all members, per comparison interval. Each
-/// node sends one digest per interval to a random member, so exceeding this limit indicates abuse.
+/// The maximum number of UDP responses per anti-entropy interval that require a scan of the whole
+/// membership table. Each node sends only one digest per interval, to a random peer, so exceeding
+/// this limit indicates abuse.
 const FULL_SCANS_MAX: u32 = 32;
-/// The minimum interval between full syncs caused by a digest mismatch that the recently changed
-/// heads do not explain.
+/// The minimum interval between full syncs over TCP. A node starts one when anti-entropy digests
+/// differ although the entries of the recently changed nodes match.
 const FULL_SYNC_INTERVAL: core::time::Duration = core::time::Duration::from_secs(5);

@@ -15,17 +15,18 @@ pub(super) enum SyncPurpose {
     Compare,
     /// Fetches a member's state for the initial sync.
     Join,
-    /// Fetches part of a snapshot of the given member's log.
+    /// Fetches part of a snapshot of the endpoints that the given node serves.
     Fetch(Boot),
-    /// Finds out which instance is at an address.
+    /// Discovers which node, if any, is listening at an address.
     Identify,
     /// Announces that this node is leaving.
     Leave,
-    /// Follows up on a sync response. Holds the number of further follow-ups allowed.
+    /// Sends the messages that an earlier sync response made necessary, such as requests for
+    /// missing log entries. Holds the number of further follow-up requests allowed.
     FollowUp(u8),
 }
 
-/// A sync request in flight.
+/// A sync request (a gossip packet sent over TCP) that awaits its response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingSync {
     peer: Boot,
@@ -73,8 +74,8 @@ impl Machine {
         self.send_sync_to(packet, addr, SyncPurpose::Compare)
     }
 
-    /// Sends a discovery ping to an address over TCP. This works when UDP is blocked, and a failed
-    /// handshake reveals mismatched cluster keys.
+    /// Pings an address over TCP to discover which node is there. Unlike a UDP ping, this works
+    /// when UDP is blocked, and a failed handshake reveals mismatched cluster keys.
     pub(super) fn identify_over_tcp(&mut self, addr: SocketAddr) {
         let mut packet = self.packet(Boot(0), None);
         self.append(&mut packet, &Message::Member(self.me.clone()));
@@ -84,7 +85,8 @@ impl Machine {
 
     /// Handles an incoming sync request. Always responds, so that the requester need not time out.
     pub(super) fn handle_sync_request(&mut self, ask: AskId, bytes: &[u8]) {
-        // A requester from another cluster gets only the header, which has this cluster's name.
+        // A requester from another cluster gets only the packet header, which contains this
+        // cluster's name.
         let mut reply = self.packet(Boot(0), None);
         if let Some((boot, messages)) = self.parse_packet(bytes) {
             reply = self.packet(boot, None);
@@ -148,8 +150,9 @@ impl Machine {
         self.act(Action::Missed { addr, why });
     }
 
-    /// Sends a nonempty `reply` as a follow-up sync request, up to a limited number of times. A
-    /// response that advanced the initial sync does not count toward the limit.
+    /// Sends the messages in `reply`, if any, as a follow-up sync request to the node that
+    /// responded. The number of consecutive follow-ups is limited, but a response that advanced the
+    /// initial sync does not count toward the limit.
     fn follow_up(&mut self, reply: PacketBuilder, purpose: SyncPurpose, progressed: bool) {
         let times = match purpose {
             SyncPurpose::FollowUp(times) if progressed => times.saturating_add(1),
@@ -167,5 +170,6 @@ impl Machine {
 
 /// The maximum number of sync requests in flight.
 pub(super) const SYNCS_MAX: usize = 64;
-/// The maximum number of follow-ups to one sync request.
+/// The maximum number of follow-up requests that one sync request can trigger, so that two nodes
+/// cannot keep replying to each other forever.
 const FOLLOW_UPS: u8 = 4;

@@ -17,8 +17,8 @@ pub(super) struct Source {
     pub(super) boot: Boot,
     /// The datagram's source address, or `None` for a sync request or response.
     pub(super) addr: Option<SocketAddr>,
-    /// `false` if the datagram was encrypted for any node at this address. Such a datagram may be a
-    /// replay of one that was sent to a previous instance.
+    /// `false` if the datagram was encrypted for any node, rather than for this node's instance ID.
+    /// Such a datagram may be a replay of one that was sent before this node restarted.
     pub(super) ours: bool,
 }
 
@@ -27,8 +27,8 @@ pub(super) struct Source {
 #[derive(Debug)]
 pub(super) struct PacketBuilder {
     pub(super) to: Boot,
-    /// The instance for which datagrams are encrypted: `to`, or `Boot(0)` for any node at the
-    /// address.
+    /// The instance ID for which datagrams are encrypted. This is the same as `to`, or `Boot(0)` if
+    /// any node at the address may decrypt them.
     pub(super) recipient: Boot,
     addr: Option<SocketAddr>,
     bytes: BytesMut,
@@ -38,7 +38,8 @@ pub(super) struct PacketBuilder {
     start: usize,
     /// The number of additional datagrams that this builder may send.
     pub(super) left: usize,
-    /// The remaining number of responses in this packet that may scan all members.
+    /// The number of further responses in this packet that may scan the whole membership table.
+    /// This limits the CPU time that one incoming packet can cost.
     pub(super) scans_left: u8,
 }
 
@@ -92,8 +93,8 @@ impl Machine {
         self.send(reply);
     }
 
-    /// Decrypts a datagram if the cluster has keys. Returns the plaintext and whether the datagram
-    /// was addressed to this instance.
+    /// Decrypts a datagram if the cluster has keys. Returns the plaintext, and whether the datagram
+    /// was encrypted for this node's instance ID rather than for any node.
     fn unseal(&mut self, from: SocketAddr, bytes: Bytes) -> Option<(Bytes, bool)> {
         let Some(seal) = &mut self.seal else { return Some((bytes, true)) };
         match seal.open(&bytes) {
@@ -146,8 +147,8 @@ impl Machine {
         reply: &mut PacketBuilder,
     ) {
         for message in messages {
-            // The previous message may have acknowledged the leave announcement and stopped this
-            // node.
+            // This node stops once its leave announcement is acknowledged, which the previous
+            // message may have done.
             if self.has_left() {
                 return;
             }
@@ -159,17 +160,17 @@ impl Machine {
     }
 
     fn handle_message(&mut self, from: Source, message: Message, reply: &mut PacketBuilder) {
-        // A datagram that is not addressed to this instance may be a replay of one sent to a
-        // previous instance. Accept only messages that are safe to replay: a `Ping`, or a claim
-        // about this node, which it can refute.
+        // A datagram that is not encrypted for this node's instance ID may be a replay from before
+        // a restart. Accept only messages that are safe to replay: a `Ping`, or a claim about this
+        // node's state, which this node can refute.
         let harmless = matches!(message, Message::Ping { .. })
             || matches!(&message, Message::Standing(claim) if claim.boot == self.me.boot);
         if !from.ours && !harmless {
             return;
         }
         match message {
-            // These messages have large responses. Ignore them in datagrams from non-members, to
-            // prevent amplification attacks.
+            // Digests, log positions and requests for log entries can trigger large responses.
+            // Ignore them in datagrams from unknown senders, to prevent amplification attacks.
             Message::Root(_) | Message::Heads { .. } | Message::Want { .. }
                 if from.addr.is_some() && self.members.get(from.boot).is_none() => {}
             Message::Ping { seq, target } => self.handle_ping(from, seq, target, reply),
@@ -190,15 +191,17 @@ impl Machine {
             Message::PageWant { boot, after } => {
                 self.handle_page_request(boot, after.as_ref(), reply);
             }
-            // These messages are valid only in a sync response, whose handler processes them
+            // `Page` and `Joining` are valid only in a sync response, whose handler processes them
             // separately.
             Message::Page { .. } | Message::Joining => {}
         }
     }
 
-    /// Returns the highest generation that this node accepts. The limit grows with uptime: a node
-    /// that finds a higher generation under its own ID adopts that generation plus one, and every
-    /// node that accepted the former must also accept the latter.
+    /// Returns the highest generation (a node's start time) that this node accepts in a member
+    /// record.
+    ///
+    /// The limit grows with uptime. A node that finds a higher generation under its own node ID
+    /// adopts that generation plus one, which a fixed limit could reject.
     pub(super) fn max_generation(&self) -> u64 {
         let up = self.now().since(self.booted).as_millis();
         let up = u64::try_from(up).unwrap_or(u64::MAX);
@@ -229,8 +232,8 @@ impl Machine {
         }
     }
 
-    /// Starts a packet for `to`: datagrams if `addr` is given, otherwise a sync request or
-    /// response.
+    /// Starts a packet for the node `to`. The packet is sent as UDP datagrams if `addr` is given,
+    /// and otherwise becomes the body of a sync request or response.
     pub(super) fn packet(&mut self, to: Boot, addr: Option<SocketAddr>) -> PacketBuilder {
         let mut bytes = BytesMut::with_capacity(PACKET_BYTES);
         let sealed = self.seal.is_some() && addr.is_some();
@@ -297,9 +300,9 @@ impl Machine {
         }
     }
 
-    /// Piggybacks membership updates on a packet. A recipient that is recorded as suspect, dead or
-    /// departed gets that claim first, so that it can refute it (Lifeguard's buddy system). Only
-    /// live recipients get the queued rumors.
+    /// Piggybacks membership updates on a packet. If this node has recorded the recipient as
+    /// suspect, dead or departed, that record comes first, so that the recipient can refute it
+    /// (Lifeguard's buddy system). Only live recipients get the other queued updates.
     pub(super) fn piggyback_updates(&mut self, packet: &mut PacketBuilder) {
         let stored = self.members.record_of_instance(packet.to);
         if let Some(stored) = stored.filter(|stored| stored.state >= State::Suspect) {
@@ -337,9 +340,11 @@ impl Machine {
 
 /// The start of 2026, in milliseconds since the Unix epoch. A clock that reads earlier is wrong.
 const EARLIEST_CLOCK: u64 = 1_767_225_600_000;
-/// How far another node's clock may be ahead: thirty years, in milliseconds.
+/// How far another node's clock may be ahead before its member record is rejected: thirty years, in
+/// milliseconds.
 const CLOCK_SKEW_MAX: u64 = 946_728_000_000;
-/// The highest generation with which a node starts, regardless of its clock. Every node accepts it.
+/// The upper limit on a node's initial generation (its start time in milliseconds since the Unix
+/// epoch). Every node accepts generations up to this value, even if its own clock is wrong.
 pub const GENERATION_MAX: u64 = EARLIEST_CLOCK + CLOCK_SKEW_MAX;
 /// The minimum interval between two [`Action::Unopened`] reports of undecryptable datagrams.
 pub const QUIET: Duration = Duration::from_mins(1);
@@ -347,7 +352,8 @@ pub const QUIET: Duration = Duration::from_mins(1);
 const PACKET_BYTES: usize = 96;
 /// The maximum number of datagrams in a reply, not counting the first.
 const REPLY_DATAGRAMS: usize = 16;
-/// The maximum number of responses per packet that may scan all members.
+/// The maximum number of responses to one packet that may scan the whole membership table.
 const FULL_SCANS_PER_PACKET: u8 = 2;
-/// The maximum bytes of rumors piggybacked on a packet. The largest `Member` message fits.
+/// The maximum bytes of membership updates that are piggybacked on a packet. This is enough for the
+/// largest `Member` message.
 const RUMOURS_BYTES: usize = 660;

@@ -45,11 +45,11 @@ held! { node:
     floors <= members::TOMBSTONES_MAX, node.members.tombstones.len();
     /// Membership updates queued for dissemination.
     rumours <= rumours::RUMOURS_MAX, node.rumours.all.len();
-    /// Replicas of other members' logs.
+    /// Replicas of other nodes' endpoint logs.
     replicas <= members::MEMBERS_MAX, node.replicas.all.len();
     /// Snapshot fetches in progress.
     fetches <= snapshots::FETCHES, node.replicas.fetches.len();
-    /// Snapshot fetches waiting for a free slot.
+    /// Snapshot fetches that are queued because of the limit on concurrent fetches.
     waiting <= members::MEMBERS_MAX, node.replicas.waiting.len();
     /// Sync requests in flight.
     consults <= consult::SYNCS_MAX, node.syncs.len();
@@ -57,19 +57,21 @@ held! { node:
     probes <= probe::PROBES_MAX, node.probes.active.len();
     /// Entries in the round-robin probe order.
     order <= probe::ORDER_MAX, node.probes.order.len();
-    /// Pings and ping-reqs that may still be acknowledged.
+    /// Direct and indirect pings that may still be acknowledged.
     questions <= probe::PENDING_MAX, node.probes.pending.len();
-    /// Unacknowledged pings sent on behalf of other members. These also count in `questions`.
+    /// Unacknowledged pings sent on behalf of other nodes. These are also counted in the
+    /// `questions` field.
     relays <= probe::RELAYS_MAX, node.probes.relays.len();
     /// Entries in the list of members that most recently sent this node a datagram.
     heard <= probe::RECENT_SENDERS_MAX, node.probes.recent_senders.len();
     /// Dead members queued for a ping because another node reports them alive.
     doubtful <= join::DISPUTED_MAX, node.join.disputed_deaths.len();
-    /// Log heads and logs with new ops that are queued for dissemination.
+    /// Endpoint logs whose new entries or new sequence numbers are queued for dissemination.
     news <= 2 * (members::MEMBERS_MAX + 1), node.spread.unpushed.len() + node.spread.heads.len();
     /// Senders that have an anti-replay window.
     senders <= SENDERS_MAX, node.seal.as_ref().map_or(0, |seal| seal.senders.all.len());
-    /// Timers: nine for the whole node, and one per probe, ping-req, sync request and member.
+    /// Timers: nine for the whole node, plus one for each probe, relayed ping, sync request and
+    /// member.
     timers
         <= 9 + probe::PROBES_MAX + probe::RELAYS_MAX + consult::SYNCS_MAX + members::MEMBERS_MAX,
         node.timers.len();

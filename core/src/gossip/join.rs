@@ -19,9 +19,11 @@ use core::time::Duration;
 pub(super) struct Join {
     seeds: Vec<SocketAddr>,
     pub(super) stage: Stage,
-    /// The liveness check of another instance that has this node's ID and outranks this instance.
+    /// The liveness check of another process that has this node's ID. If that process is alive, its
+    /// record takes precedence and this node must exit.
     duplicate: Option<DuplicateCheck>,
-    /// Whether a live duplicate was confirmed. This node must then exit, and starts no more checks.
+    /// Whether another live process with this node's ID was confirmed. This node must then exit,
+    /// and starts no more duplicate checks.
     superseded: bool,
     /// The members to ping because this node considers them dead but another node reports them
     /// alive.
@@ -34,7 +36,7 @@ struct DuplicateCheck {
     boot: Boot,
     generation: u64,
     addr: SocketAddr,
-    /// The number of remaining attempts to contact the duplicate.
+    /// The number of remaining attempts to contact the process that has this node's ID.
     left: u8,
 }
 
@@ -42,9 +44,9 @@ struct DuplicateCheck {
 #[derive(Debug)]
 struct Leaving {
     until: crate::time::Instant,
-    /// The members that have not yet acknowledged the announcement.
+    /// The selected nodes that have not yet acknowledged the leave announcement.
     to: Vec<Boot>,
-    /// The number of times that the announcement was sent.
+    /// The number of times that the leave announcement was sent.
     attempts: u8,
     over: bool,
 }
@@ -74,11 +76,13 @@ impl Machine {
         }
     }
 
-    /// Contacts a seed and a dead member, so that a partitioned cluster merges again.
+    /// Periodically pings a seed address and a node that is recorded as dead, so that a partitioned
+    /// cluster merges again.
     pub(super) fn contact(&mut self) {
         self.members.reap(self.clock.now(), self.settings.pace.gone);
         let alone = self.members.live.is_empty();
-        // A node that is not ready has seeds, even if their DNS lookups have not finished.
+        // Retry soon while this node is not ready. The seed list may still be empty then, because
+        // the DNS lookups have not finished.
         let soon = !self.is_ready() || alone && !self.join.seeds.is_empty();
         let span = self.settings.pace.contact;
         // Add jitter, so that nodes that start together do not retry in lockstep.
@@ -112,8 +116,8 @@ impl Machine {
         self.join.seeds.iter().filter(|seed| !live(seed)).copied().collect()
     }
 
-    /// Queues a ping to a dead member that another node reports alive. If the member is alive, it
-    /// will refute its death.
+    /// Queues a ping to a node that is recorded as dead here but that a peer reports alive. If that
+    /// node is alive, the ping makes it refute its death.
     pub(super) fn dispute_death(&mut self, boot: Boot, addr: SocketAddr) {
         let known = self.join.disputed_deaths.iter().any(|(disputed, _)| *disputed == boot);
         if !known && self.join.disputed_deaths.len() < DISPUTED_MAX {
@@ -122,8 +126,8 @@ impl Machine {
         }
     }
 
-    /// Pings a batch of the dead members that other nodes report alive. Returns `true` if more
-    /// remain.
+    /// Pings a batch of the nodes that are recorded as dead here but that peers report alive.
+    /// Returns `true` if more remain queued.
     pub(super) fn ping_disputed(&mut self) -> bool {
         for _ in 0..DISPUTED_PER_ROUND {
             let Some((boot, addr)) = self.join.disputed_deaths.pop_front() else { break };
@@ -134,8 +138,9 @@ impl Machine {
         !self.join.disputed_deaths.is_empty()
     }
 
-    /// Handles a response to a discovery ping. If the responder is the suspected duplicate of this
-    /// node, reports the node ID conflict.
+    /// Handles the response to a ping that was sent to discover a node. If the responder is another
+    /// process with this node's ID, reports the conflict. Otherwise tries to join the cluster
+    /// through the responder.
     pub(super) fn handle_contact_ack(&mut self, from: Source) {
         let is_duplicate = |duplicate: &mut DuplicateCheck| duplicate.boot == from.boot;
         if let Some(duplicate) = self.join.duplicate.take_if(is_duplicate) {
@@ -146,7 +151,8 @@ impl Machine {
         self.join_through(from);
     }
 
-    /// Handles the record of another instance that has this node's ID.
+    /// Handles a member record that has this node's ID but another instance ID, and so comes from a
+    /// different process.
     pub(super) fn handle_duplicate_id(
         &mut self,
         from: Source,
@@ -161,7 +167,8 @@ impl Machine {
                 self.ping_duplicate();
             }
         } else if from.boot == boot {
-            // The outranked duplicate is alive. Send it this node's record, so that it exits.
+            // The other process is alive, but this node's record takes precedence. Send it this
+            // node's record, so that it exits.
             self.append(reply, &Message::Member(self.me.clone()));
         }
     }
@@ -175,19 +182,21 @@ impl Machine {
         self.after(Key::DuplicateCheck, DUPLICATE_INTERVAL);
     }
 
-    /// Contacts a silent duplicate of this node again. After the last attempt, takes over the node
-    /// ID with a higher generation.
+    /// Pings the process that has this node's ID again, because it has not responded. After the
+    /// last attempt, takes over the node ID by raising this node's generation (its advertised start
+    /// time).
     pub(super) fn step_duplicate_check(&mut self) {
         let Some(duplicate) = &self.join.duplicate else { return };
         if duplicate.left > 0 {
             return self.ping_duplicate();
         }
-        // The duplicate never responded, so it was a previous instance of this node, and the clock
-        // has moved backward since.
+        // The other process never responded, so it was an earlier run of this node. Its start time
+        // is higher only because the clock has moved backward since.
         let generation = duplicate.generation;
         self.join.duplicate = None;
         if generation >= self.me.generation {
-            // Every node that accepted that generation accepts the next one by now. See `max_generation`.
+            // Peers accept the incremented generation, because their upper limit grows with time.
+            // See `max_generation`.
             self.me.generation = generation.saturating_add(1);
             self.broadcast_self();
         }
@@ -251,20 +260,25 @@ impl Machine {
     }
 }
 
-/// The interval between contact attempts while a node is not ready or has found no peer.
+/// The interval between pings to seed addresses while a node is not ready or has found no peer.
 pub(super) const JOIN_RETRY: Duration = Duration::from_secs(1);
-/// The maximum number of seed addresses, and the number pinged at once while no peer is known.
+/// The maximum number of seed addresses.
 const SEEDS_MAX: usize = 256;
+/// The number of seed addresses that are pinged at once while no peer is known.
 const SEEDS_AT_ONCE: usize = 16;
-/// The maximum number of dead members queued for a ping, and the number pinged per gossip round.
+/// The maximum number of nodes that are queued for a ping because they are recorded as dead here
+/// but a peer reports them alive.
 pub(super) const DISPUTED_MAX: usize = 1_024;
+/// The maximum number of dead nodes that are pinged per gossip round because a peer reports them
+/// alive.
 const DISPUTED_PER_ROUND: usize = 16;
-/// The interval between attempts to contact an instance with a duplicate node ID, and the number of
-/// attempts.
+/// The interval between attempts to contact another process that has this node's ID.
 const DUPLICATE_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of attempts to contact another process that has this node's ID.
 const DUPLICATE_ATTEMPTS: u8 = 3;
-/// The number of members that must acknowledge the leave announcement, and its retry interval.
+/// The number of nodes that must acknowledge this node's leave announcement.
 const LEAVE_ACKS: usize = 3;
+/// The interval between retransmissions of the leave announcement.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(200);
 /// The attempt at which the leave announcement is also sent over TCP.
 const LEAVE_TCP_ATTEMPT: u8 = 3;

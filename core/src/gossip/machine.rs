@@ -36,8 +36,8 @@ pub enum Input {
         /// The complete datagram.
         bytes: BytesMut,
     },
-    /// A sync request arrived from another node. The machine responds immediately with
-    /// [`Action::Answer`].
+    /// A sync request (a gossip packet over TCP) arrived from another node. The state machine
+    /// responds immediately with [`Action::Answer`].
     #[doc(alias = "SyncRequest")]
     Asked {
         /// The request ID.
@@ -87,8 +87,8 @@ pub enum Action {
     Consult {
         /// The request ID.
         ask: AskId,
-        /// The instance that is expected to respond, or `Boot(0)` for any. A response from another
-        /// instance is ignored.
+        /// The instance ID of the node that is expected to respond, or `Boot(0)` for any node. A
+        /// response with another instance ID is ignored.
         to: Boot,
         /// The address of the node's gossip port.
         addr: SocketAddr,
@@ -127,7 +127,7 @@ pub enum Action {
     Missed {
         /// The address that was contacted.
         addr: SocketAddr,
-        /// Which node responded instead.
+        /// Whether the responder is this node itself or a node of another cluster.
         why: Missed,
     },
     /// Duplicate node ID: a live process at this address has this node's ID and takes precedence,
@@ -142,7 +142,8 @@ pub enum Action {
     Left,
 }
 
-/// The unexpected responder at an address where a cluster peer was expected.
+/// Why the node at a seed address is not a peer: it is this node itself, or it belongs to another
+/// cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[doc(alias = "UnexpectedPeer")]
 pub enum Missed {
@@ -166,16 +167,17 @@ pub struct Counts {
     pub received_bytes: u64,
     /// The number of packets received from another cluster.
     pub strange: u64,
-    /// The number of malformed packets, plus member records with an implausibly high generation.
+    /// The number of malformed packets, plus member records whose generation (start time) is
+    /// implausibly far in the future.
     pub malformed: u64,
-    /// The number of datagrams that failed decryption: wrong cluster or key, modified in transit,
-    /// or meant for a previous instance.
+    /// The number of datagrams that failed decryption. Such a datagram has the wrong cluster or
+    /// key, was modified in transit, or was meant for this node before it restarted.
     pub unopened: u64,
     /// The number of datagrams dropped as replays or as older than the anti-replay window.
     pub replayed: u64,
     /// The number of members that this node declared dead after a suspicion timeout.
     pub deaths: u64,
-    /// The number of suspicions that this node raised.
+    /// The number of times that this node started to suspect a peer after a failed probe.
     pub suspicions: u64,
     /// The number of times that this node refuted a claim that it is suspect or dead.
     pub refuted: u64,
@@ -190,23 +192,24 @@ pub(super) enum Key {
     Probe(Boot),
     /// Times out a ping that was sent on behalf of another member.
     Relay(u64),
-    /// Expires the suspicion of a member.
+    /// Declares a suspected node dead when its suspicion timeout expires.
     Suspicion(Boot),
-    /// Runs a gossip round.
+    /// Runs a gossip round, which sends pending updates to a few random nodes.
     Round,
-    /// Pushes batched ops to other members.
+    /// Pushes the batched new endpoint log entries to other nodes.
     Push,
     /// Commits debounced endpoint changes to this node's log.
     Commit,
     /// Starts an anti-entropy comparison.
     Compare,
-    /// Contacts a seed and a dead member.
+    /// Pings a seed address and a node that is recorded as dead, to join the cluster or heal a
+    /// partition.
     Contact,
     /// Times out the initial sync.
     Ready,
     /// Times out a sync request.
     SyncTimeout(AskId),
-    /// Retries or ends the liveness check of another instance that has this node's ID.
+    /// Retries or ends the liveness check of another process that has this node's ID.
     DuplicateCheck,
     /// Retransmits the leave announcement, or times it out.
     Leave,
@@ -243,8 +246,8 @@ pub struct Machine {
     pub(super) digest: Option<u64>,
     /// When a digest mismatch last made this node start a full sync.
     pub(super) last_full_sync: Instant,
-    /// The number of datagram responses that scanned all members since this node's last
-    /// anti-entropy comparison.
+    /// The number of UDP responses in the current anti-entropy interval that required a scan of the
+    /// whole membership table. Used to rate-limit such responses.
     pub(super) full_scans: u32,
     /// When this state machine was created.
     pub(super) booted: Instant,
@@ -253,7 +256,8 @@ pub struct Machine {
 impl Machine {
     /// Creates the state machine of a node that has no known peers yet.
     pub fn new(now: Instant, mut settings: Settings, seed: &Seed) -> Self {
-        // Cap the generation: other nodes would reject a start time so far in the future.
+        // Cap the generation (this node's start time): other nodes would reject a value that is too
+        // far in the future.
         settings.generation = settings.generation.min(GENERATION_MAX);
         assert!(settings.boot != Boot(0), "the instance ID must not be 0");
         let fits = (1..=CLUSTER_MAX).contains(&settings.cluster.len());
@@ -353,14 +357,14 @@ impl Machine {
         self.members.known.values().map(|known| &known.member)
     }
 
-    /// Returns the highest-ranked record of a node ID, which may be a tombstone. Incoming records
-    /// that do not outrank it are ignored.
+    /// Returns the member record that has the highest precedence for a node ID. It may be the
+    /// tombstone of a removed member. Incoming records without a higher precedence are ignored.
     pub fn last_of(&self, id: &super::NodeId) -> Option<&Member> {
         self.members.last_of(id)
     }
 
-    /// Returns this node's replica of the endpoints that `boot` serves. For this node's own
-    /// instance ID, returns its own log.
+    /// Returns this node's replica of the endpoints that the node with instance ID `boot` serves.
+    /// For this node's own instance ID, returns its own log.
     pub fn directory(&self, boot: Boot) -> Option<&Replica> {
         if boot == self.me.boot { Some(self.own.log()) } else { self.replicas.get(boot) }
     }
@@ -449,5 +453,6 @@ impl crate::Machine for Machine {
 pub const CONSULT_MAX: usize = 1 << 20;
 /// The maximum (least healthy) value of the local health multiplier (Lifeguard's S).
 pub const HEALTH_MAX: u32 = 8;
-/// The timer delay from which this node assumes that it was suspended or starved of CPU time.
+/// If a timer fires at least this late, this node assumes that it was suspended or starved of CPU
+/// time.
 const STALL_THRESHOLD: Duration = Duration::from_millis(200);

@@ -63,7 +63,8 @@ impl State {
         }
     }
 
-    /// Returns `true` if a member in this state is probed and its endpoints are in the directory.
+    /// Returns `true` for the live states: `Alive`, `Leaving` and `Suspect`. Only live nodes are
+    /// probed and have their endpoints in the directory.
     pub const fn is_live(self) -> bool {
         match self {
             Self::Alive | Self::Leaving | Self::Suspect => true,

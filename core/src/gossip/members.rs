@@ -51,7 +51,7 @@ pub(super) struct Known {
     pub(super) since: Instant,
     /// The value of the table's change counter when this member last changed.
     pub(super) changed: u64,
-    /// The member's index in the list of live members.
+    /// The member's index in the list of live members, or `None` if it is not live.
     at: Option<usize>,
 }
 
@@ -63,11 +63,13 @@ impl Known {
 }
 
 impl Members {
-    /// Merges a member record that is not in the `Suspect` state. Returns whether the record was
-    /// accepted as new, and the live instance with the same node ID that it replaced, if any.
+    /// Merges a member record that is not in the `Suspect` state. Returns whether it was stored as
+    /// the member's current record. If it replaces a live member with the same node ID, as after a
+    /// restart, also returns the replaced record.
     pub(super) fn merge(&mut self, now: Instant, member: &Member) -> (bool, Option<Member>) {
         let boot = member.boot;
-        // An instance never changes its node ID, so reject a record that claims otherwise.
+        // A process never changes its node ID, so reject a record that pairs a known instance ID
+        // with another node ID.
         let renamed = self.known.get(boot).is_some_and(|known| known.member.id != member.id);
         if renamed
             || self.stored_record(member).is_some_and(|stored| stored.rank() >= member.rank())
@@ -106,8 +108,8 @@ impl Members {
         (true, replaced)
     }
 
-    /// Sets a member's incarnation number and state if they outrank the current ones. Returns the
-    /// previous state, or `None` if nothing changed.
+    /// Sets a member's incarnation number and state, if the new pair takes precedence over the
+    /// current one. Returns the previous state, or `None` if nothing changed.
     pub(super) fn set(
         &mut self,
         now: Instant,
@@ -191,28 +193,30 @@ impl Members {
         }
     }
 
-    /// Returns the highest-ranked record of a node ID, which may be a tombstone.
+    /// Returns the record that has the highest precedence for a node ID. It may be a tombstone.
     pub(super) fn last_of(&self, id: &NodeId) -> Option<&Member> {
         // A record in the table always outranks the tombstone of its node ID.
         let known = self.names.get(id).and_then(|boot| self.known.get(*boot));
         known.map(|known| &known.member).or_else(|| self.tombstones.get(id))
     }
 
-    /// Returns the highest-ranked stored record that has the same node ID as the given record.
+    /// Returns the stored record, possibly a tombstone, that has the same node ID as the incoming
+    /// record `claim`.
     pub(super) fn stored_record(&self, claim: &Member) -> Option<&Member> {
-        // Fast path: most messages are about a known instance, and a lookup by instance ID is
-        // cheaper than one by node ID.
+        // Fast path: most messages are about a member that is already in the table, and a lookup by
+        // instance ID is cheaper than one by node ID.
         let known = self.known.get(claim.boot).filter(|known| known.member.id == claim.id);
         known.map(|known| &known.member).or_else(|| self.last_of(&claim.id))
     }
 
-    /// Returns the latest record of an instance, which may be a tombstone.
+    /// Returns the latest record with the given instance ID. It may be a tombstone.
     pub(super) fn record_of_instance(&self, boot: Boot) -> Option<&Member> {
         let known = self.known.get(boot).map(|known| &known.member);
         known.or_else(|| self.tombstones.get(self.tombstone_ids.get(&boot)?))
     }
 
-    /// Replaces members that have been dead or departed for at least `kept` with tombstones.
+    /// Replaces the records of long-dead and departed members with tombstones. `kept` is how long
+    /// such records are retained.
     pub(super) fn reap(&mut self, now: Instant, kept: Duration) {
         while let Some(oldest) = self.gone.front().copied()
             && self.known.get(oldest).is_none_or(|known| known.since + kept <= now)
@@ -225,7 +229,7 @@ impl Members {
         self.known.get(boot)
     }
 
-    /// Returns `true` if `boot` is a live member.
+    /// Returns `true` if the member with instance ID `boot` is live.
     pub(super) fn is_live(&self, boot: Boot) -> bool {
         self.known.get(boot).is_some_and(|known| known.member.state.is_live())
     }
@@ -256,7 +260,8 @@ impl Members {
         dead.get(random_index(rng, dead.len())).copied()
     }
 
-    /// Returns up to `count` distinct random live members that satisfy `fit`.
+    /// Returns up to `count` distinct random live members for which the predicate `fit` returns
+    /// `true`.
     pub(super) fn sample(
         &self,
         rng: &mut Dice,

@@ -71,8 +71,8 @@ pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
     Ok(entries)
 }
 
-/// The high bit. In a prefix-length byte it means that a weight follows; in a name it marks the
-/// last byte.
+/// The high bit of a byte, which has two uses. In a prefix-length byte, it means that a weight
+/// follows. In an endpoint name, it marks the last byte.
 const MARK: u8 = 0x80;
 /// The default weight, which is omitted from the encoding.
 const DEFAULT_WEIGHT: u8 = 1;

@@ -19,7 +19,7 @@ pub(super) struct Probes {
     pub(super) order: Vec<Boot>,
     next: usize,
     pub(super) active: BTreeMap<Boot, Probe>,
-    /// The unacknowledged pings and ping-reqs, by sequence number.
+    /// The unacknowledged direct pings and indirect ping requests, by sequence number.
     pub(super) pending: BTreeMap<u64, PendingPing>,
     /// The sequence numbers of the pings sent on behalf of other members.
     pub(super) relays: BTreeSet<u64>,
@@ -41,10 +41,10 @@ pub(super) struct Probe {
     tcp_ping: Option<AskId>,
 }
 
-/// A ping or ping-req that awaits its `Ack`.
+/// A direct ping, or a request for an indirect ping, that awaits its `Ack`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingPing {
-    /// The instance that must send the `Ack`. `Boot(0)` accepts any sender.
+    /// The instance ID of the node that must send the `Ack`. `Boot(0)` accepts any sender.
     responder: Boot,
     at: Instant,
     purpose: PingPurpose,
@@ -54,13 +54,14 @@ pub(super) struct PendingPing {
 pub(super) enum PingPurpose {
     /// A direct probe of a member.
     Probe,
-    /// An indirect probe of the given member through a helper (SWIM's ping-req).
+    /// An indirect probe: another node was asked to ping the given member (SWIM's ping-req).
     Indirect(Boot),
-    /// An indirect probe of the given member for which the helper has already sent a `Nack`.
+    /// An indirect probe of the given member, for which the relaying node has already reported a
+    /// timeout with a `Nack`.
     Nacked(Boot),
     /// A ping sent on behalf of another member, in response to its ping-req.
     OnBehalf { requester: Boot, addr: SocketAddr, seq: u64 },
-    /// A discovery ping, which finds out which instance is at an address.
+    /// A discovery ping, which finds out which node is listening at an address.
     Contact,
     /// A ping that carries this node's leave announcement, so that the `Ack` confirms delivery.
     Leave,
@@ -74,8 +75,8 @@ impl Probe {
 }
 
 impl Probes {
-    /// Records that a member sent a datagram, which makes it a preferred helper for indirect
-    /// probes.
+    /// Records that a node recently sent a datagram. Such nodes are preferred as relays for
+    /// indirect probes.
     pub(super) fn record_sender(&mut self, boot: Boot) {
         self.recent_senders.retain(|other| *other != boot);
         self.recent_senders.truncate(RECENT_SENDERS_MAX - 1);
@@ -121,8 +122,8 @@ impl Machine {
         }
     }
 
-    /// Inserts a member at a random position in the rest of the probe order. Starts the probe and
-    /// anti-entropy timers for the first live member.
+    /// Inserts a new live member at a random position in the remaining round-robin probe order. If
+    /// it is the only live member, also starts the probe and anti-entropy timers.
     pub(super) fn add_to_round(&mut self, boot: Boot) {
         if self.members.live.len() == 1 {
             let Pace { period, compare, .. } = self.settings.pace;
@@ -211,8 +212,8 @@ impl Machine {
         if contact {
             packet.recipient = Boot(0);
         }
-        // With encryption, a discovery ping omits this node's record: receivers ignore records in
-        // datagrams that are not addressed to their instance.
+        // With encryption, a discovery ping omits this node's record. The ping is encrypted for any
+        // node, and receivers ignore records in such datagrams because they may be replays.
         if matches!(purpose, PingPurpose::Leave) || (contact && self.seal.is_none()) {
             self.append(&mut packet, &Message::Member(self.me.clone()));
         }
@@ -221,7 +222,8 @@ impl Machine {
         seq
     }
 
-    /// Starts indirect probing: sends ping-reqs to helpers, and also pings the target over TCP.
+    /// Starts indirect probing: asks other nodes to ping the target (SWIM's ping-req), and also
+    /// pings the target over TCP.
     fn probe_indirectly(&mut self, target: Boot) {
         let Some(known) = self.members.get(target) else { return };
         let addr = known.member.addr;
@@ -239,9 +241,9 @@ impl Machine {
         }
     }
 
-    /// Selects the helpers for an indirect probe, preferring members that recently sent a datagram.
-    /// After an undetected mass failure, random helpers would not respond, and this node would
-    /// wrongly conclude that it is unhealthy itself.
+    /// Selects the helpers: the nodes that relay an indirect probe. Prefers nodes that recently
+    /// sent a datagram. After an undetected mass failure, random helpers would not respond, and
+    /// this node would wrongly conclude that it is unhealthy itself.
     fn helpers(&mut self, target: Boot) -> Vec<Boot> {
         let fit = |known: &Known| {
             known.member.boot != target
@@ -314,7 +316,8 @@ impl Machine {
         }
         self.probes.pending.remove(&seq);
         // Sample the RTT only from this node's own direct pings. An indirect probe includes a
-        // second round trip, and a relayed ping may target a non-member.
+        // second round trip, and a ping on behalf of another node may target a node that is unknown
+        // here.
         let direct =
             matches!(ping.purpose, PingPurpose::Probe | PingPurpose::Contact | PingPurpose::Leave);
         if direct
@@ -340,7 +343,7 @@ impl Machine {
         }
     }
 
-    /// Completes the probe of a member successfully, which improves this node's local health.
+    /// Completes a successful probe, and decrements Lifeguard's local health multiplier.
     fn probe_succeeded(&mut self, boot: Boot) {
         if self.probes.active.remove(&boot).is_some() {
             self.timers.forget(Key::Probe(boot));
@@ -361,15 +364,17 @@ impl Machine {
 
     fn probe_failed(&mut self, boot: Boot) {
         let Some(probe) = self.probes.active.remove(&boot) else { return };
-        // A `Nack` proves that responses reach this node, so the fault lies with the target
-        // (Lifeguard). One is enough, because the other helpers may be dead too.
+        // A `Nack` from a relaying node proves that responses reach this node, so the fault lies
+        // with the target (Lifeguard). One `Nack` is enough, because the other relaying nodes may
+        // be dead too.
         if probe.nacks > 0 {
             self.raise_health();
         } else if probe.helpers > 0 {
             self.lower_health();
         }
-        // The target may have restarted, and a new instance cannot decrypt pings addressed to the
-        // old one. Send a discovery ping that any instance can decrypt.
+        // The target may have restarted, in which case it cannot decrypt pings that are encrypted
+        // for its old instance ID. Send a discovery ping, which any node of the cluster can
+        // decrypt.
         if let Some(addr) = self.members.get(boot).map(|known| known.member.addr)
             && self.seal.is_some()
         {
@@ -379,17 +384,20 @@ impl Machine {
     }
 }
 
-/// The number of direct pings per probe, and the interval between them.
+/// The maximum number of direct pings per probe.
 const PINGS: u32 = 4;
+/// The interval between the direct pings of one probe.
 const PING_EVERY: Duration = Duration::from_millis(100);
-/// The bounds of the direct ping timeout, after which indirect probing starts.
+/// The lower bound of the direct ping timeout, after which indirect probing starts.
 const WAIT_MIN: Duration = Duration::from_millis(100);
+/// The upper bound of the direct ping timeout, after which indirect probing starts.
 const WAIT_MAX: Duration = Duration::from_millis(300);
-/// The number of helpers per indirect probe (SWIM's k), and the number of recent senders that are
-/// kept as candidates.
+/// The number of nodes that are asked to ping the target in an indirect probe (SWIM's k).
 const HELPERS: usize = 3;
+/// The number of recent datagram senders that are kept as candidates to relay indirect probes.
 pub(super) const RECENT_SENDERS_MAX: usize = 16;
-/// How long a helper waits for the target's `Ack` before it sends a `Nack`.
+/// How long a node that relays an indirect probe waits for the target's `Ack` before it sends the
+/// requester a `Nack`.
 const RELAY_WAIT: Duration = Duration::from_millis(100);
 /// The maximum number of concurrent probes.
 pub(super) const PROBES_MAX: usize = 32;
@@ -397,6 +405,7 @@ pub(super) const PROBES_MAX: usize = 32;
 pub(super) const ORDER_MAX: usize = 2 * super::members::MEMBERS_MAX;
 /// The maximum number of concurrent pings on behalf of other members.
 pub(super) const RELAYS_MAX: usize = 64;
-/// The maximum number of unacknowledged pings and ping-reqs, and how long each is kept.
+/// The maximum number of unacknowledged direct and indirect pings that are tracked.
 pub(super) const PENDING_MAX: usize = 4_096;
+/// How long an unacknowledged direct or indirect ping is tracked.
 const PENDING_TTL: Duration = Duration::from_secs(10);

@@ -1,4 +1,5 @@
-//! Log replication: applies, requests and serves ops, and commits this node's own changes.
+//! Replication of the endpoint logs: applies, requests and serves log entries (ops), and commits
+//! this node's own changes.
 
 use super::directory::{FetchLimits, Op, Replica, RingLimits};
 use super::hear::{PacketBuilder, Source};
@@ -14,33 +15,36 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// This node's replicas of the logs of all live members.
+/// This node's replicas of the endpoint logs of all live peers.
 #[derive(Debug)]
 pub(super) struct Replicas {
-    /// The maximum number of endpoints per replica. Ops that could exceed it are ignored.
+    /// The maximum number of endpoints per replica. Log entries that could exceed this limit are
+    /// ignored.
     entries_max: usize,
     pub(super) all: Table<Entry>,
-    /// The replicas that are behind their target head and whose missing ops are being requested.
+    /// The replicas that are behind and whose missing log entries are being requested.
     behind: BTreeSet<Boot>,
     /// The replicas that are behind but have exhausted their retries. Requests resume when a peer
-    /// advertises a newer head again.
+    /// advertises a higher sequence number for the log again.
     exhausted: BTreeSet<Boot>,
     /// The snapshot fetches in progress, by log owner.
     pub(super) fetches: BTreeMap<Boot, Fetching>,
-    /// The queued snapshot fetches, by log owner, each with the member to fetch from and its head.
+    /// The queued snapshot fetches, by log owner. Each value is the node to fetch from and that
+    /// node's last sequence number for the log.
     pub(super) waiting: BTreeMap<Boot, (Boot, u64)>,
 }
 
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) replica: Replica,
-    /// The deadline of the outstanding request for ops, if any.
+    /// The deadline of the outstanding request for log entries, if any.
     pub(super) request_deadline: Option<Instant>,
-    /// The target head: the highest head that a peer has advertised for this log.
+    /// The sequence number that the replica must reach: the highest that any peer has advertised
+    /// for this log.
     goal: u64,
-    /// The number of retries since the replica last advanced.
+    /// The number of retried requests for log entries since the replica last advanced.
     stalled_retries: u32,
-    /// The number of retries since the replica last reached its target head.
+    /// The number of retried requests for log entries since the replica was last up to date.
     retries: u32,
 }
 
@@ -63,7 +67,8 @@ impl Replicas {
         }
     }
 
-    /// Removes a member's replica. Returns ops that withdraw all of its endpoints.
+    /// Removes a node's replica. Returns a change to weight 0 for each endpoint that the node
+    /// served.
     pub(super) fn remove(&mut self, boot: Boot) -> Vec<Op> {
         self.fetches.remove(&boot);
         self.waiting.remove(&boot);
@@ -83,8 +88,9 @@ impl Replicas {
         self.exhausted.remove(&boot);
     }
 
-    /// Resets the target head of a replica that has exhausted its retries. Called when the log's
-    /// owner confirms the local head, which proves that the advertised higher head was wrong.
+    /// Marks a replica that has exhausted its retries as up to date. Called when the log's owner
+    /// confirms the replica's sequence number, which proves that the higher number advertised
+    /// earlier was wrong.
     pub(super) fn settle(&mut self, boot: Boot) {
         if self.exhausted.remove(&boot)
             && let Some(entry) = self.all.get_mut(boot)
@@ -104,8 +110,8 @@ impl Replicas {
         })
     }
 
-    /// Clears the deadlines of outstanding requests for ops, so that they can be retried
-    /// immediately.
+    /// Clears the deadlines of outstanding requests for log entries, so that the requests can be
+    /// retried immediately.
     pub(super) fn clear_request_deadlines(&mut self) {
         for boot in &self.behind {
             if let Some(entry) = self.all.get_mut(*boot) {
@@ -114,7 +120,8 @@ impl Replicas {
         }
     }
 
-    /// Returns a `Want` for each lagging replica that has no outstanding request or snapshot fetch.
+    /// Returns a request for the missing log entries (`Want`) of each replica that is behind. Skips
+    /// replicas that already have an outstanding request or a snapshot fetch.
     pub(super) fn missing(&mut self, now: Instant, within: Duration) -> Vec<Message> {
         let (fetches, waiting, all) = (&self.fetches, &self.waiting, &mut self.all);
         let ops = |boot: &&Boot| !fetches.contains_key(*boot) && !waiting.contains_key(*boot);
@@ -122,15 +129,15 @@ impl Replicas {
         self.behind.iter().filter(ops).filter_map(ask).collect()
     }
 
-    /// Returns the sequence number of the last op in a member's replica.
+    /// Returns the sequence number of the last entry in the replica of a node's endpoint log.
     pub(super) fn head(&self, boot: Boot) -> Option<u64> {
         self.get(boot).map(Replica::head)
     }
 }
 
 impl Entry {
-    /// Returns a `Want` for the missing ops and sets its timeout to `within`. Returns `None` while
-    /// an earlier request is outstanding.
+    /// Returns a request (`Want`) for the missing log entries, which times out after the duration
+    /// `within`. Returns `None` while an earlier request is outstanding.
     fn request_ops(&mut self, now: Instant, boot: Boot, within: Duration) -> Option<Message> {
         if self.request_deadline.is_some_and(|until| now < until) {
             return None;
@@ -159,11 +166,11 @@ impl Machine {
             return self.want(boot, first, reply);
         }
         if entry.replica.head() > before {
-            // The replica advanced, so the next request for ops may be sent immediately.
+            // The replica advanced, so the next request for log entries may be sent immediately.
             (entry.request_deadline, entry.stalled_retries) = (None, 0);
             self.replica_advanced(boot, before, changes);
-            // Ops applied without a gap make a snapshot unnecessary. Cancel the fetch, unless the
-            // ops came from the member that serves the snapshot.
+            // The log entries applied without a gap, so a snapshot is unnecessary. Cancel the
+            // snapshot fetch, unless the entries came from the node that serves that snapshot.
             let from_source = self.replicas.fetches.get(&boot).is_some_and(|f| f.from == from.boot);
             if !from_source && self.replicas.fetches.remove(&boot).is_some() {
                 self.fetch_next();
@@ -171,8 +178,8 @@ impl Machine {
         }
     }
 
-    /// Handles a replica that advanced past sequence number `before`: disseminates the new ops and
-    /// reports the changed endpoints.
+    /// Handles a replica that advanced past sequence number `before`: disseminates the new log
+    /// entries and reports the changed endpoints.
     pub(super) fn replica_advanced(&mut self, boot: Boot, before: u64, changes: Vec<Op>) {
         if let Some(entry) = self.replicas.all.get_mut(boot)
             && entry.replica.head() >= entry.goal
@@ -188,8 +195,8 @@ impl Machine {
         self.check_ready();
     }
 
-    /// Raises a replica's target head to `goal` and requests the missing ops, unless a request is
-    /// already outstanding.
+    /// Records that a peer has an endpoint log up to sequence number `goal`, and requests the
+    /// missing entries unless a request is already outstanding.
     pub(super) fn want(&mut self, boot: Boot, goal: u64, reply: &mut PacketBuilder) {
         let now = self.clock.now();
         let within = self.ops_timeout(reply.to);
@@ -203,19 +210,21 @@ impl Machine {
         self.schedule_round();
     }
 
-    /// Returns the timeout for a request for ops that is sent to `from`.
+    /// Returns the timeout for requesting log entries from the node `from`: four round-trip times,
+    /// within fixed bounds.
     pub(super) fn ops_timeout(&self, from: Boot) -> Duration {
         let rtt = self.members.get(from).and_then(|known| known.rtt);
         rtt.map_or(WANT_MAX, |rtt| rtt * 4).clamp(WANT_MIN, WANT_MAX)
     }
 
-    /// Retries timed-out requests for ops with a random member. Returns `true` if any replica still
-    /// needs ops.
+    /// Sends timed-out requests for log entries again, to a random node. Returns `true` if any
+    /// replica is still behind.
     pub(super) fn retry_op_requests(&mut self) -> bool {
         let now = self.now();
         let Some(to) = self.members.sample(&mut self.rng, 1, |known| !known.is_tcp_only()).pop()
         else {
-            // No member is reachable over UDP, so anti-entropy over TCP requests the ops.
+            // No node is reachable over UDP. Anti-entropy over TCP will request the missing log
+            // entries instead.
             return !self.replicas.behind.is_empty();
         };
         let within = self.ops_timeout(to);
@@ -227,8 +236,8 @@ impl Machine {
             entry.stalled_retries += u32::from(want.is_some());
             entry.retries += u32::from(want.is_some());
             if entry.stalled_retries > STALLED_RETRIES_MAX || entry.retries > RETRIES_MAX {
-                // Stop retrying, even if the log has grown meanwhile. The advertised head may have
-                // been wrong, and a correct one will be advertised again.
+                // Stop retrying, even if the log has grown meanwhile. The advertised sequence
+                // number may have been wrong. If it was correct, a peer will advertise it again.
                 (entry.stalled_retries, entry.retries) = (0, 0);
                 self.replicas.behind.remove(&boot);
                 self.replicas.exhausted.insert(boot);
@@ -250,8 +259,9 @@ impl Machine {
         }
     }
 
-    /// Returns up to `bytes` of the ops after sequence number `after`, split into messages that
-    /// each fit in a datagram. Returns a `Behind` message if those ops are no longer retained.
+    /// Returns the log entries after sequence number `after`, up to a total size of `bytes`. The
+    /// entries are split into messages that each fit in a datagram. Returns a `Behind` message
+    /// instead if they are no longer retained.
     pub(super) fn ops_after(&self, boot: Boot, after: u64, bytes: usize) -> Vec<Message> {
         let Some(replica) = self.directory(boot) else { return Vec::new() };
         let Ok(ops) = replica.after(after) else {
@@ -285,7 +295,8 @@ impl Machine {
         }
     }
 
-    /// Commits pending local endpoint changes to this node's log and disseminates the new ops.
+    /// Commits pending local endpoint changes to this node's log and disseminates the new log
+    /// entries.
     pub(super) fn commit(&mut self) {
         self.spread.committed = self.now();
         let ops = self.own.commit();
@@ -296,17 +307,20 @@ impl Machine {
     }
 }
 
-/// The bounds of the timeout for a request for ops, which is otherwise four round trips.
+/// The lower bound of the timeout for a request for log entries. Within the bounds, the timeout is
+/// four round-trip times.
 const WANT_MIN: Duration = Duration::from_millis(50);
+/// The upper bound of the timeout for a request for log entries.
 const WANT_MAX: Duration = Duration::from_millis(200);
-/// The maximum number of retries of a request for ops while the replica does not advance.
+/// The maximum number of consecutive retries of a request for log entries while the replica does
+/// not advance.
 const STALLED_RETRIES_MAX: u32 = 16;
-/// The maximum total number of retries to reach a target head. This is more than a transfer of all
-/// retained ops needs.
+/// The maximum total number of retries while a replica catches up. This is more than is needed to
+/// transfer all log entries that a peer retains.
 const RETRIES_MAX: u32 = 64;
-/// The maximum number of logs whose ops are requested again in one gossip round.
+/// The maximum number of logs whose missing entries are requested again in one gossip round.
 const WANTS: usize = 64;
-/// The maximum bytes of ops in one message.
+/// The maximum bytes of log entries in one `Ops` message.
 const OPS_BYTES: usize = 1_000;
 
 #[cfg(test)]

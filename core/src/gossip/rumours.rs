@@ -9,10 +9,12 @@ use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 
-/// Identifies a rumor: the member that it is about and, for a suspicion, the accuser.
+/// Identifies a queued membership update: the node that it is about and, for a suspicion, the node
+/// that raised it.
 type Key = (Boot, Option<Boot>);
 
-/// Membership updates waiting to be gossiped: one per member, or one per accuser of a suspect.
+/// Membership updates (rumors) waiting to be gossiped. The queue holds one update per node. A
+/// suspected node has one update for each node that suspects it.
 #[derive(Default, Debug)]
 pub(super) struct Rumours {
     pub(super) all: BTreeMap<Key, Rumour>,
@@ -36,8 +38,8 @@ impl Rumours {
         self.all.is_empty()
     }
 
-    /// Queues an update about a member. A `Member` message replaces all queued updates about that
-    /// member, whereas `Standing` messages from different accusers accumulate.
+    /// Queues an update about a node. A full record (`Member`) replaces all queued updates about
+    /// that node. Suspicions (`Standing`) that different nodes raised are all kept.
     pub(super) fn put(&mut self, now: Instant, about: Boot, message: &Message) {
         let accuser = if let Message::Standing(update) = message { Some(update.by) } else { None };
         let dead = matches!(message, Message::Member(update) if update.state == State::Dead);
@@ -77,8 +79,8 @@ impl Rumours {
         }
     }
 
-    /// Appends up to `room` bytes of rumors to `out`. Removes rumors that have expired or have been
-    /// sent `times` times.
+    /// Appends queued membership updates to `out`, up to a total size of `room` bytes. Removes
+    /// updates that have expired or have reached the transmission limit `times`.
     pub(super) fn piggyback(&mut self, now: Instant, out: &mut BytesMut, room: usize, times: u64) {
         let end = out.len().saturating_add(room);
         let mut sent_keys = Vec::new();
@@ -114,13 +116,14 @@ impl Rumours {
     }
 }
 
-/// How long a member's death is gossiped. After that, only partitioned nodes would not have the
-/// update, and they would apply it to members that have since recovered.
+/// How long a node's death is gossiped. After that time, only nodes in another partition would
+/// still lack the update, and they would apply it to a node that may have recovered since.
 const DEATH_RUMOR_TTL: Duration = Duration::from_secs(5);
 /// The maximum number of queued rumors.
 pub(super) const RUMOURS_MAX: usize = 16_384;
-/// The number of rumors that may fail to fit before a datagram counts as full. This avoids scanning
-/// the whole queue for each datagram.
+/// The number of queued updates that may be skipped as too large before a datagram counts as full.
+/// This avoids scanning the whole queue for each datagram.
 const MISSES_MAX: u32 = 8;
-/// The size in bytes of the smallest rumor, a `Standing` with a small incarnation number.
+/// The size in bytes of the smallest membership update: a `Standing` message with a small
+/// incarnation number.
 const RUMOR_BYTES_MIN: usize = 20;

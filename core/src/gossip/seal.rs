@@ -20,14 +20,15 @@ pub const OVERHEAD: usize = 2 + PREFIX + COUNTER + TAG;
 /// The first byte of an encrypted datagram.
 pub const SEALED: u8 = 2;
 
-/// Encrypts and decrypts the datagrams of one node instance, with replay protection.
+/// Encrypts and decrypts one node's gossip datagrams, with replay protection.
 #[derive(Debug)]
 #[doc(alias("Cipher", "encryption"))]
 pub struct Seal {
     ring: Ring,
     cluster: String,
     me: Boot,
-    /// The nonce of the last datagram sent: this instance's random prefix, followed by a counter.
+    /// The nonce of the last datagram sent: a random prefix that is generated at startup, followed
+    /// by a counter.
     nonce: Nonce,
     pub(super) senders: Senders,
 }
@@ -38,8 +39,8 @@ pub struct Seal {
 pub struct Opened {
     /// The plaintext.
     pub bytes: Bytes,
-    /// Whether the datagram was encrypted for this instance, rather than for any node at the
-    /// address.
+    /// Whether the datagram was encrypted for this node's instance ID, rather than for any node of
+    /// the cluster.
     pub ours: bool,
 }
 
@@ -48,10 +49,10 @@ pub struct Opened {
 #[doc(alias = "DecryptError")]
 pub enum Unopened {
     /// The datagram failed authentication. It is unencrypted, uses an unknown key, is meant for
-    /// another instance or cluster, or was modified in transit.
+    /// another instance ID or cluster, or was modified in transit.
     Strange {
-        /// `false` if the datagram is addressed to a specific instance. Such failures are expected
-        /// after a restart, while peers still address the previous instance.
+        /// `false` if the datagram is addressed to a specific instance ID. Such failures are
+        /// expected after a restart, while peers still use this node's previous instance ID.
         anyone: bool,
     },
     /// The datagram is a replay, or is older than its sender's anti-replay window.
@@ -59,8 +60,8 @@ pub enum Unopened {
 }
 
 impl Seal {
-    /// Creates the encryption state for instance `me` of `cluster`. Returns `None` if the keyring
-    /// is empty.
+    /// Creates the encryption state for the node with instance ID `me` in the named cluster.
+    /// Returns `None` if the keyring is empty.
     pub fn new(ring: &Ring, cluster: &str, me: Boot, seed: &Seed) -> Option<Self> {
         if ring.is_empty() {
             return None;
@@ -74,8 +75,8 @@ impl Seal {
         Some(Self { ring, cluster, me, nonce, senders: Senders::default() })
     }
 
-    /// Encrypts `inside` with the primary key for instance `to`. If `to` is `Boot(0)`, any node of
-    /// the cluster can decrypt the datagram.
+    /// Encrypts the plaintext `inside` with the primary key, for the node with instance ID `to`. If
+    /// `to` is `Boot(0)`, any node of the cluster can decrypt the datagram.
     pub fn seal(&mut self, to: Boot, inside: &[u8]) -> Bytes {
         // At one datagram per nanosecond, the counter lasts for more than 500 years.
         let count = counter(&self.nonce).saturating_add(1);
@@ -209,14 +210,16 @@ fn bit_position(count: u64) -> (usize, u64) {
     (usize::try_from(at / 64).unwrap_or(0), 1 << (at % 64))
 }
 
-/// The length in bytes of the nonce's random per-instance prefix.
+/// The length in bytes of the nonce's random prefix, which each node generates at startup.
 const PREFIX: usize = 16;
 /// The length in bytes of the nonce's counter.
 const COUNTER: usize = 8;
 /// The length in bytes of the authentication tag.
 const TAG: usize = 16;
-/// The size of the anti-replay window. A sender uses one counter for all of its recipients.
+/// The size of the anti-replay window, in nonce counter values. A sender uses one counter for all
+/// of its recipients, so each recipient sees only some of the values.
 const WINDOW: u64 = 1_024;
+/// The number of 64-bit words in the bitmap of an anti-replay window.
 const WORDS: usize = 16;
 /// The maximum number of senders that have an anti-replay window.
 pub(super) const SENDERS_MAX: usize = super::members::MEMBERS_MAX;

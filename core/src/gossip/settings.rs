@@ -40,25 +40,26 @@ pub struct Pace {
     pub probe: Duration,
     /// The interval between gossip rounds while there are updates to disseminate.
     pub round: Duration,
-    /// How long new ops are batched before they are pushed to other members.
+    /// How long new endpoint log entries are batched before they are pushed to other nodes.
     pub push: Duration,
     /// How long local endpoint changes are debounced, so that changes that cancel out produce no
-    /// op.
+    /// log entry.
     pub debounce: Duration,
     /// The interval between anti-entropy comparisons.
     pub compare: Duration,
-    /// The average interval between attempts to contact a seed and a dead member.
+    /// The average interval between attempts to heal a partition by pinging a seed address and a
+    /// node that is recorded as dead.
     pub contact: Duration,
     /// The timeout of the initial sync. After it, the node becomes ready even if it is still
     /// behind.
     pub catch_up: Duration,
-    /// The timeout of a sync request.
+    /// The timeout of a sync request (a gossip packet sent over TCP).
     pub consult: Duration,
     /// How long a leaving node waits for its leave announcement to be acknowledged.
     pub leave: Duration,
     /// How long the records of dead and departed members are kept.
     pub gone: Duration,
-    /// The rate limit for pushing ops, in bytes per second.
+    /// The rate limit for pushing new endpoint log entries to other nodes, in bytes per second.
     pub push_bytes: usize,
 }
 

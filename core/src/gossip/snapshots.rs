@@ -1,4 +1,5 @@
-//! Snapshot transfer, for replicas that are too far behind to catch up from retained ops.
+//! Snapshot transfer, for replicas that are too far behind to catch up from the log entries that
+//! peers retain.
 
 use super::consult::SyncPurpose;
 use super::directory::{Fetch, FetchLimits, Page, Step};
@@ -35,8 +36,9 @@ impl Machine {
         self.append(reply, &Message::Page { boot, head, last, entries: page.entries });
     }
 
-    /// Starts or queues a snapshot fetch of `boot`'s log from `from`, which no longer has the ops
-    /// that this node requested.
+    /// Starts or queues a snapshot fetch for the endpoint log of the node `boot`. The snapshot is
+    /// requested from the peer `from`, which no longer retains the log entries that this node
+    /// requested.
     pub(super) fn fetch(&mut self, from: Boot, boot: Boot, head: u64) {
         let known = self.replicas.head(boot).is_some_and(|held| held < head);
         if !known || self.replicas.fetches.contains_key(&boot) {
@@ -51,7 +53,7 @@ impl Machine {
         self.continue_fetch(boot);
     }
 
-    /// Starts queued snapshot fetches while there are free slots.
+    /// Starts queued snapshot fetches, up to the limit on concurrent fetches.
     pub(super) fn fetch_next(&mut self) {
         while self.replicas.fetches.len() < FETCHES {
             let Some((boot, (from, head))) = self.replicas.waiting.pop_first() else { return };
@@ -109,7 +111,8 @@ impl Machine {
             };
             let Some(result) = result else { continue };
             progressed = result.is_ok();
-            // Stop once the snapshot is complete. Newer ops arrive through normal dissemination.
+            // Stop once the snapshot is complete. Newer log entries arrive through normal
+            // dissemination.
             if !progressed || fetching.fetch.next() == Ok(Step::Done) {
                 break;
             }
@@ -130,7 +133,8 @@ impl Machine {
         if fetch.finish(&mut entry.replica, &mut changes).is_ok() {
             entry.request_deadline = None;
             let head = entry.replica.head();
-            // Announce only the new head. Members that are behind fetch their own snapshot.
+            // Announce only the log's new sequence number, without any entries. Nodes that are
+            // behind fetch their own snapshot.
             self.replica_advanced(boot, before.max(head), changes);
         }
     }

@@ -1,4 +1,4 @@
-//! Dissemination: periodic gossip rounds, and eager pushes of new log ops.
+//! Dissemination: periodic gossip rounds, and eager pushes of new endpoint log entries (ops).
 
 use super::directory::Op;
 use super::hear::PacketBuilder;
@@ -12,27 +12,30 @@ use alloc::vec::Vec;
 /// The dissemination state of log updates. Membership updates are queued in `Rumours`.
 #[derive(Debug)]
 pub(super) struct Spread {
-    /// The logs with ops not yet pushed, each with the sequence number that precedes those ops.
+    /// The logs that have entries not yet pushed to peers, each with the sequence number that
+    /// precedes those entries.
     pub(super) unpushed: BTreeMap<Boot, u64>,
-    /// The logs whose new heads are announced in gossip rounds.
+    /// The recently changed logs, whose latest sequence numbers (heads) are announced in gossip
+    /// rounds.
     pub(super) heads: BTreeMap<Boot, Announcement>,
-    /// The logs in `heads`, ordered from the oldest announcement to the newest.
+    /// The logs that are being announced, ordered from the oldest announcement to the newest.
     order: BTreeMap<u64, Boot>,
     serial: u64,
     pushed: Instant,
     /// When local endpoint changes were last committed to this node's log.
     pub(super) committed: Instant,
-    /// The time of the last gossip round, and of the next round if one is scheduled.
+    /// The time of the last gossip round.
     last_round: Instant,
+    /// The time of the next gossip round, if one is scheduled.
     round: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Announcement {
     at: u64,
-    /// The number of remaining rounds in which the head is announced.
+    /// The number of remaining gossip rounds that announce the log's latest sequence number.
     left: u64,
-    /// The log's head before the ops that caused this announcement.
+    /// The log's last sequence number before the change that is being announced.
     before: u64,
 }
 
@@ -68,7 +71,8 @@ impl Spread {
         self.order.insert(self.serial, boot);
     }
 
-    /// Returns the logs whose heads are announced in a round, most recently changed first.
+    /// Returns the logs whose latest sequence numbers the next gossip round announces, most
+    /// recently changed first.
     fn newest(&self) -> Vec<Boot> {
         let most = HEADS_PER_MESSAGE * HEADS_MESSAGES_MAX;
         self.order.values().rev().take(most).copied().collect()
@@ -76,8 +80,8 @@ impl Spread {
 }
 
 impl Machine {
-    /// Schedules the dissemination of a log's new head and of its ops after sequence number
-    /// `before`.
+    /// Schedules the dissemination of a changed log. Gossip rounds announce its latest sequence
+    /// number, and its entries after sequence number `before` are pushed to peers.
     pub(super) fn spread_ops(&mut self, boot: Boot, before: u64) {
         self.spread.announce(boot, self.retransmit_limit(), before);
         self.schedule_round();
@@ -95,8 +99,8 @@ impl Machine {
         }
     }
 
-    /// Moves the next gossip round earlier after a membership change, which would otherwise wait
-    /// for most of an interval at every hop. The minimum interval between rounds still applies.
+    /// Moves the next gossip round earlier, so that a membership change does not wait for most of
+    /// an interval at every hop. The minimum interval between rounds still applies.
     pub(super) fn expedite_round(&mut self) {
         let due = self.spread.last_round + self.settings.pace.round;
         let at = due.max(self.now() + self.jitter(self.settings.pace.push));
@@ -129,23 +133,23 @@ impl Machine {
             }
         }
         let more = self.ping_disputed() | self.retry_op_requests();
-        // Rumors alone do not schedule another round while no member can receive them.
+        // Queued membership updates justify another round only if some node can receive them.
         let news = !targets.is_empty() && !self.rumours.is_empty();
         if more || news || !self.spread.heads.is_empty() {
             self.set_round(self.now() + self.settings.pace.round);
         }
     }
 
-    /// Appends the recently changed log heads, newest first, and their latest ops if those are
-    /// small.
+    /// Appends the latest sequence numbers of the recently changed logs to a packet, newest first.
+    /// Also appends the new entries of those logs if they are small.
     fn append_log_updates(&mut self, packet: &mut PacketBuilder) {
         let newest = self.spread.newest();
         let news: Vec<Head> = newest.into_iter().filter_map(|boot| self.head_of(boot)).collect();
         for heads in news.chunks(HEADS_PER_MESSAGE) {
             self.append(packet, &Message::Heads { scope: Scope::Some, heads: heads.to_vec() });
         }
-        // Including the ops saves the receiver a request and a response, either of which may be
-        // lost.
+        // Including the log entries saves the receiver a request and a response, either of which
+        // may be lost.
         let mut left = ROUND_OPS_BYTES.min(packet.room());
         for head in news {
             let Some(news) = self.spread.heads.get(&head.boot) else { continue };
@@ -159,8 +163,8 @@ impl Machine {
         }
     }
 
-    /// Pushes new ops to a few random members, within the byte budget. Other members learn the new
-    /// head from gossip rounds and request the ops.
+    /// Pushes new log entries to a few random nodes, within the rate limit. The other nodes receive
+    /// the new sequence number in gossip rounds and then request the entries.
     pub(super) fn push(&mut self) {
         let now = self.now();
         let since = now.since(self.spread.pushed).min(PUSH_BURST);
@@ -201,16 +205,20 @@ impl Machine {
 
 /// The number of members that receive each gossip round or push.
 const FANOUT: usize = 3;
-/// The maximum number of heads per message. At up to 24 bytes each, they fit in one datagram.
+/// The maximum number of log positions per `Heads` message. At up to 24 bytes each, they fit in one
+/// datagram.
 pub(super) const HEADS_PER_MESSAGE: usize = 46;
-/// The maximum number of `Heads` messages per recipient in one round.
+/// The maximum number of `Heads` messages (lists of log positions) per recipient in one gossip
+/// round.
 const HEADS_MESSAGES_MAX: usize = 6;
-/// The burst size of the push rate limit: unused budget accumulates for at most this long.
+/// The burst size of the rate limit for pushing log entries: unused capacity accumulates for at
+/// most this long.
 const PUSH_BURST: core::time::Duration = core::time::Duration::from_millis(100);
 /// The overhead of an `Ops` message in bytes: type, length, instance ID and sequence number.
 const OPS_HEADER: usize = 20;
-/// The maximum bytes of ops per recipient in one round. They ride in a datagram that is sent
-/// anyway.
+/// The maximum bytes of log entries per recipient in one gossip round. The entries are piggybacked
+/// on a datagram that is sent anyway.
 const ROUND_OPS_BYTES: usize = 400;
-/// The maximum number of additional datagrams per recipient in one push.
+/// The maximum number of datagrams per recipient in one push of log entries, not counting the
+/// first.
 const PUSH_DATAGRAMS: usize = 64;

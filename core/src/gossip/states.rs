@@ -28,22 +28,23 @@ impl Machine {
             self.confirm_gone(member.boot, member.incarnation, reply);
             let alive = Member { state: State::Alive, ..member.clone() };
             self.merge_member(&alive);
-            // A `Member` message does not name the accuser. Use the suspect's own instance ID, so
-            // that all forwarded copies count as a single accusation.
+            // A `Member` message does not name the node that raised the suspicion. Attribute it to
+            // the suspect's own instance ID, so that all forwarded copies count as a single
+            // suspicion.
             return self.accuse(member.boot, member.incarnation, member.boot);
         }
         self.merge_member(member);
     }
 
-    /// Handles a claim that a member is alive when a stored record or tombstone outranks that
-    /// claim.
+    /// Handles a stale claim that a node is alive, meaning that a stored record or tombstone takes
+    /// precedence over the claim.
     fn handle_stale_alive(&mut self, from: Source, member: &Member, reply: &mut PacketBuilder) {
         let Some(stored) = self.members.stored_record(member) else { return };
         let refused = member.state.is_live() && stored.rank() > member.rank();
         let (own, same) = (from.boot == member.boot, stored.boot == member.boot);
         if refused && own && !same {
-            // The sender's clock moved backward, or its node ID is a duplicate. Send it the
-            // higher-ranked record, so that it can determine which.
+            // The sender's clock moved backward, or another process uses its node ID. Send it the
+            // record that takes precedence, so that it can determine which is the case.
             let stored = stored.clone();
             self.append(reply, &Message::Member(stored));
         } else if refused && !own && same && self.members.get(member.boot).is_none() {
@@ -100,8 +101,9 @@ impl Machine {
         }
     }
 
-    /// Replies with a member's `Dead` or `Left` state if the sender merely suspects that member.
-    /// The sender missed the update, and need not wait for its full suspicion timeout.
+    /// Handles a suspicion of a node that is already recorded as `Dead` or `Left`, by replying with
+    /// that state. The sender missed the update, and can now skip the rest of its suspicion
+    /// timeout.
     fn confirm_gone(&mut self, boot: Boot, incarnation: u64, reply: &mut PacketBuilder) {
         let Some(stored) = self.members.record_of_instance(boot) else { return };
         let (stored, state) = (stored.incarnation, stored.state);
@@ -156,8 +158,8 @@ impl Machine {
         self.check_ready();
     }
 
-    /// Handles a claim about this node's own state. If the claim contradicts the actual state,
-    /// refutes it with a higher incarnation number.
+    /// Handles a peer's claim about this node's state, such as a suspicion. If the claim is wrong,
+    /// refutes it by gossiping a higher incarnation number.
     fn refute(&mut self, from: Source, incarnation: u64, state: State, reply: &mut PacketBuilder) {
         if incarnation <= self.me.incarnation && state <= self.me.state {
             return;
@@ -174,7 +176,8 @@ impl Machine {
             self.rumours.put(self.clock.now(), self.me.boot, &Message::Member(self.me.clone()));
             self.schedule_round();
         }
-        // Rumors are sent only to live members, so reply directly to any other sender.
+        // Queued membership updates are sent only to live members, so reply directly to any other
+        // sender.
         if !self.members.is_live(from.boot) {
             self.append(reply, &Message::Member(self.me.clone()));
         }
@@ -208,11 +211,14 @@ impl Machine {
         self.accuse(boot, known.member.incarnation, self.me.boot);
     }
 
-    /// Records that `by` suspects a member, which starts or confirms the suspicion.
+    /// Records that the node `by` suspects a member of having failed. This starts a suspicion or
+    /// confirms an existing one.
     fn accuse(&mut self, boot: Boot, incarnation: u64, by: Boot) {
         let (now, size, unit) = (self.now(), self.size(), self.settings.pace.probe);
         if !self.members.is_live(boot) {
-            // Only the member raises its incarnation number, so a higher one refutes its death.
+            // The member is recorded as dead or departed. Only the member itself raises its
+            // incarnation number, so a suspicion with a higher number proves that it was alive more
+            // recently.
             self.put(boot, incarnation, State::Alive);
         }
         let Some(known) = self.members.get_mut(boot) else { return };
@@ -240,9 +246,9 @@ impl Machine {
             let member = known.member.clone();
             self.act(Action::Member { member, before });
         }
-        // A random subset of the nodes that receive a suspicion probe the suspect, so that it is
-        // confirmed or refuted quickly without a flood of probes. The probability excludes suspects
-        // from the member count; otherwise too few nodes would probe after a mass failure.
+        // Probe the suspect with a probability that decreases with the cluster size. A few nodes
+        // then confirm or refute the suspicion quickly, without a flood of probes. Suspected nodes
+        // do not count toward the size, or too few nodes would probe after a mass failure.
         let unsuspected = self.members.unsuspected() + 1;
         if by != self.me.boot && random_index(&mut self.rng, unsuspected) < 4 * CONFIRMATIONS {
             self.start_probe(boot);
@@ -262,7 +268,7 @@ impl Machine {
     }
 
     /// Compensates for a stall of this node, during which it could not receive acks or refutations.
-    /// Cancels all probes and extends all suspicion timeouts by `late`.
+    /// Cancels all probes and extends all suspicion timeouts by the stall's duration, `late`.
     pub(super) fn handle_stall(&mut self, late: Duration) {
         self.lower_health();
         self.cancel_probes();

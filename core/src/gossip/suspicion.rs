@@ -11,21 +11,23 @@ use core::time::Duration;
 #[derive(Clone, Debug)]
 pub(super) struct Suspicion {
     since: Instant,
-    /// The bounds of the suspicion timeout.
+    /// The suspicion timeout once enough other nodes have confirmed the suspicion.
     min: Duration,
+    /// The suspicion timeout while no other node has confirmed the suspicion.
     max: Duration,
-    /// The number of confirmations, beyond the first accuser, that reduces the timeout to `min`.
+    /// The number of other nodes that must confirm the suspicion to reduce the timeout to its
+    /// minimum. The node that raised the suspicion does not count.
     confirmations_needed: usize,
     accusers: Vec<Boot>,
 }
 
 impl Suspicion {
-    /// Starts a suspicion raised by `by` in a cluster of `members` nodes. `unit` is the duration of
-    /// one probe.
+    /// Starts a suspicion that the node `by` raised. `members` is the cluster size, and `unit` is
+    /// the duration of one probe.
     pub(super) fn new(now: Instant, by: Boot, members: usize, unit: Duration) -> Self {
         let milli = log10_milli(members).max(1_000);
         let min = unit.saturating_mul(MIN_PROBES).saturating_mul(milli) / 1_000;
-        // The suspect and the first accuser cannot confirm the suspicion.
+        // Two nodes cannot confirm the suspicion: the suspect, and the node that raised it.
         let confirmations_needed = CONFIRMATIONS.min(members.saturating_sub(2));
         let accusers = alloc::vec![by];
         Self {
@@ -37,7 +39,8 @@ impl Suspicion {
         }
     }
 
-    /// Records a confirmation from `by`. Returns `true` if it counted and should be gossiped.
+    /// Records that the node `by` confirms the suspicion. Returns `true` if the confirmation is new
+    /// and shortens the timeout, in which case it should be gossiped.
     pub(super) fn confirm(&mut self, by: Boot) -> bool {
         let new = self.accusers.len() <= self.confirmations_needed && !self.accusers.contains(&by);
         if new {
@@ -46,7 +49,8 @@ impl Suspicion {
         new
     }
 
-    /// Extends the timeout by `by`, the time during which this node could not receive a refutation.
+    /// Extends the timeout by the given duration, during which this node was stalled and could not
+    /// receive a refutation.
     pub(super) fn extend(&mut self, by: Duration) {
         self.since = self.since + by;
     }

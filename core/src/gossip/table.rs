@@ -77,8 +77,8 @@ impl<V> Table<V> {
         self.values.get_mut(*slot)
     }
 
-    /// Returns the index of `boot`, or the index at which to insert it. Uses exponential search
-    /// from an interpolated starting point.
+    /// Returns the index of the key `boot`, or the index at which to insert it. Uses exponential
+    /// search from an interpolated starting point.
     fn find(&self, boot: Boot) -> Result<usize, usize> {
         let all = self.index.as_slice();
         let is_above = |at: usize| all.get(at).is_none_or(|(other, _)| *other > boot);
@@ -98,7 +98,7 @@ impl<V> Table<V> {
         at.map(|at| from + at).map_err(|at| from + at)
     }
 
-    /// Estimates the index of `boot` by interpolation, assuming uniformly distributed keys.
+    /// Estimates the index of the key `boot` by interpolation, assuming uniformly distributed keys.
     fn guess(&self, boot: Boot) -> usize {
         let len = self.index.len();
         let first = interpolate(len, boot.0);

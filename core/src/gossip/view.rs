@@ -16,12 +16,12 @@ pub struct View<'a> {
     pub rtt: Option<Duration>,
 }
 
-/// The known replication lag of this node's copies of other members' logs.
+/// The known replication lag of this node's copies of other nodes' endpoint logs.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Lag {
-    /// The number of logs with missing ops.
+    /// The number of logs with missing entries.
     pub logs: usize,
-    /// The total number of missing ops.
+    /// The total number of missing log entries.
     pub ops: u64,
 }
 

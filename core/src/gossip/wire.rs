@@ -25,7 +25,7 @@ pub enum Message {
     Ping {
         /// The sequence number, which the `Ack` echoes.
         seq: u64,
-        /// The instance that should respond. `Boot(0)` matches any receiver.
+        /// The instance ID of the node that should respond. `Boot(0)` matches any receiver.
         target: Boot,
     },
     /// Acknowledges a `Ping`, or reports that the target of a `Relay` responded.
@@ -38,7 +38,7 @@ pub enum Message {
     Relay {
         /// The requester's sequence number, which the `Ack` or `Nack` echoes.
         seq: u64,
-        /// The instance to ping.
+        /// The instance ID of the node to ping.
         target: Boot,
         /// The target's gossip address.
         addr: SocketAddr,
@@ -52,56 +52,60 @@ pub enum Message {
     Member(Member),
     /// A state update for a known member (SWIM's alive, suspect and confirm).
     Standing(Standing),
-    /// Requests the `Member` record of an instance.
+    /// Requests the `Member` record of the node with this instance ID.
     #[doc(alias = "MemberRequest")]
     Who(Boot),
-    /// The anti-entropy digest: a hash of the sender's live members and their log heads.
+    /// The anti-entropy digest: a hash of the sender's list of live nodes and its position in each
+    /// node's endpoint log.
     #[doc(alias = "Digest")]
     Root(u64),
-    /// The incarnation numbers and log heads that the sender has for live members.
+    /// The sender's view of live nodes: each node's incarnation number and the last sequence number
+    /// (head) of its endpoint log.
     Heads {
-        /// Which of the sender's live members are listed.
+        /// Whether the list covers all live nodes, the most recently changed ones, or an arbitrary
+        /// subset.
         scope: Scope,
         /// One entry per member.
         heads: Vec<Head>,
     },
-    /// Consecutive ops from a member's log.
+    /// Consecutive entries (ops) from a node's endpoint log.
     Ops {
-        /// The instance that owns the log.
+        /// The instance ID of the node that owns the log.
         boot: Boot,
-        /// The sequence number of the first op.
+        /// The sequence number of the first log entry.
         first: u64,
-        /// The ops, in log order.
+        /// The log entries, in order.
         ops: Vec<Op>,
     },
-    /// Requests ops from a member's log.
+    /// Requests entries from a node's endpoint log.
     #[doc(alias = "OpsRequest")]
     Want {
-        /// The instance that owns the log.
+        /// The instance ID of the node that owns the log.
         boot: Boot,
-        /// Only ops after this sequence number are requested.
+        /// Only log entries after this sequence number are requested.
         after: u64,
     },
-    /// Reports that the requested ops are no longer retained, so the requester needs a snapshot.
+    /// Reports that the requested log entries are no longer retained, so the requester needs a
+    /// snapshot.
     Behind {
-        /// The instance that owns the log.
+        /// The instance ID of the node that owns the log.
         boot: Boot,
-        /// The sequence number of the last op that the sender has.
+        /// The sequence number of the last log entry that the sender has.
         head: u64,
     },
     /// Requests one page of a snapshot of a member's endpoints.
     #[doc(alias = "PageRequest")]
     PageWant {
-        /// The instance that serves the endpoints.
+        /// The instance ID of the node that serves the endpoints.
         boot: Boot,
         /// The page starts after this endpoint, or at the beginning if `None`.
         after: Option<EndpointId>,
     },
     /// One page of a snapshot of a member's endpoints.
     Page {
-        /// The instance that serves the endpoints.
+        /// The instance ID of the node that serves the endpoints.
         boot: Boot,
-        /// The sequence number of the last op applied when the page was read.
+        /// The sequence number of the last log entry that was applied when the page was read.
         head: u64,
         /// Whether this is the last page.
         last: bool,
@@ -133,8 +137,9 @@ pub enum Scope {
     Some,
     /// All live members.
     All,
-    /// The most recently changed members, in response to a `Root`. A receiver that finds no
-    /// difference in them follows up with a full sync request.
+    /// The most recently changed nodes, in response to an anti-entropy digest (`Root`) that did not
+    /// match. A receiver that finds no difference in this list follows up with a full sync over
+    /// TCP.
     Latest,
 }
 
@@ -157,7 +162,7 @@ pub struct Head {
     pub boot: Boot,
     /// The member's incarnation number.
     pub incarnation: u64,
-    /// The sequence number of the last op in the member's log.
+    /// The sequence number of the last entry in the member's endpoint log.
     pub head: u64,
 }
 
@@ -356,14 +361,14 @@ impl From<crate::reason::Reason> for Malformed {
     }
 }
 
-/// The header size of a short message, and the exclusive limit on payload lengths that fit in a
-/// one-byte varint.
+/// The header size in bytes of a short message: one byte for the type and one for the length.
 const HEAD: usize = 2;
+/// The exclusive limit on payload lengths that fit in a one-byte varint.
 const SHORT: u8 = 0x40;
 /// The gossip protocol version.
 pub const VERSION: u8 = 1;
-/// The exclusive limit on generations, incarnation numbers and op sequence numbers. It is far below
-/// the varint maximum, so incrementing them cannot overflow.
+/// The exclusive limit on generations (node start times), incarnation numbers and log sequence
+/// numbers. It is far below the varint maximum, so incrementing them cannot overflow.
 pub(super) const COUNTER_MAX: u64 = 1 << 60;
 /// The maximum length of a cluster name, in bytes.
 pub(super) const CLUSTER_MAX: usize = 64;

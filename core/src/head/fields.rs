@@ -25,8 +25,8 @@ pub struct Fields {
 struct Shared {
     text: Vec<u8>,
     lines: Vec<Line>,
-    /// The offset in `text` of the RPC header block that the fields were decoded from. `None` if
-    /// they have another origin or were modified.
+    /// The offset in `text` at which the fields' RPC encoding starts, if the fields were decoded
+    /// from an RPC header block. `None` if they have another origin or were modified.
     block: Option<u32>,
 }
 
@@ -64,8 +64,8 @@ impl Fields {
         Self::from_block(text, lines, None)
     }
 
-    /// Like [`from_text`](Self::from_text), for a buffer that is an RPC header block whose fields
-    /// begin at offset `start`.
+    /// Like [`from_text`](Self::from_text), but the buffer is a header block of the RPC protocol.
+    /// `start` is the offset of the first field in that block.
     #[inline]
     pub(crate) fn from_block(text: Vec<u8>, lines: Vec<Line>, start: Option<usize>) -> Self {
         let filter = lines.iter().fold(0, |all, line| all | line.bit());
@@ -151,13 +151,15 @@ impl Fields {
         self.iter().map(|(name, value)| name.len() + value.len()).sum()
     }
 
-    /// Estimates [`size`](Self::size) plus the length of the start line, in constant time.
+    /// Estimates the total length of the fields and the message's start line in constant time,
+    /// unlike [`size`](Self::size), which visits every field.
     pub(crate) fn text_len(&self) -> usize {
         self.shared.text.len() + self.len() * NAME_BYTES
     }
 
-    /// Returns the fields in their RPC header block encoding, if they were decoded from a block and
-    /// none has been changed or moved.
+    /// Returns the RPC header block that the fields were decoded from, so that it can be forwarded
+    /// without encoding it again. Returns `None` if there is no such block, or if a field was
+    /// changed or moved.
     pub(crate) fn as_block(&self) -> Option<&[u8]> {
         let Shared { lines, block, .. } = &*self.shared;
         Some(self.at(Span { start: (*block)?, end: lines.last()?.value.end }))
@@ -187,13 +189,13 @@ impl Fields {
         self.lines_of(name).map(|line| self.at(line.value))
     }
 
-    /// Iterates over all fields as pairs of name and location.
+    /// Iterates over all fields, yielding each field's name and its location in the buffer.
     pub(crate) fn lines(&self) -> impl Iterator<Item = (&[u8], Line)> {
         self.shared.lines.iter().map(|line| (line.name(&self.shared.text), *line))
     }
 
-    /// Returns the location of the first field called `name`. The location remains valid after the
-    /// field is removed.
+    /// Returns the location in the buffer of the first field called `name`. The location remains
+    /// valid after the field is removed.
     #[inline(always)]
     pub(crate) fn line(&self, name: &str) -> Option<Line> {
         self.lines_of(name).next().copied()
@@ -207,8 +209,8 @@ impl Fields {
         core::iter::from_fn(move || self.find(rest.as_mut()?, index, name))
     }
 
-    /// Advances `lines` to the next field with the given name. Never inlined, so that all callers
-    /// share one copy in the CPU's instruction cache.
+    /// Advances the iterator `lines` to the next field with the given name. Never inlined, so that
+    /// all callers share one copy in the CPU's instruction cache.
     #[inline(never)]
     fn find<'a>(&self, lines: &mut Iter<'a, Line>, index: u8, name: &[u8]) -> Option<&'a Line> {
         let is = |line: &Line| index != 0 || same_name(self.at(line.name), name);
@@ -228,15 +230,15 @@ impl Fields {
         lines.retain(|line| keep(line.name(text), slice(text, line.value)));
     }
 
-    /// Like [`retain`](Self::retain), but filters by name only, and keeps known end-to-end fields
-    /// without calling `keep`.
+    /// Like [`retain`](Self::retain), but filters by name only. Fields that the static table marks
+    /// as end-to-end are always kept, without calling `keep`.
     pub(crate) fn retain_of_hop(&mut self, keep: impl Fn(&[u8]) -> bool) {
         let keep = |line: &Line, text: &[u8]| line.is_end_to_end() || keep(line.name(text));
         let Shared { text, lines, .. } = &*self.shared;
         let Some(first) = lines.iter().position(|line| !keep(line, text)) else { return };
         if first + 1 == lines.len() {
-            // Removing only the last field leaves the encoded header block valid for the other
-            // fields.
+            // Only the last field is removed, so the stored RPC encoding of the other fields
+            // remains valid and can still be forwarded.
             Arc::make_mut(&mut self.shared).lines.pop();
         } else {
             let Shared { text, lines, .. } = self.own();
@@ -339,7 +341,8 @@ impl Line {
         self.known.code()
     }
 
-    /// See [`KnownName::is_end_to_end`].
+    /// Returns whether the field is known to need no processing by a proxy. See
+    /// [`KnownName::is_end_to_end`].
     pub(crate) fn is_end_to_end(&self) -> bool {
         self.known.is_end_to_end()
     }
@@ -348,8 +351,8 @@ impl Line {
         self.known.spelling().unwrap_or_else(|| slice(text, self.name))
     }
 
-    /// Returns the field's bit in the 64-bit name filter. The bit does not depend on the name's
-    /// case.
+    /// Returns the field's bit in the 64-bit Bloom filter of field names. The bit does not depend
+    /// on the name's case.
     fn bit(&self) -> u64 {
         bit(self.known.index(), self.name.len())
     }
@@ -428,14 +431,14 @@ fn word_eq_ignore_case(one: [u8; 8], other: [u8; 8]) -> bool {
     (one ^ other) & !(letters >> 2) == 0
 }
 
-/// Returns the filter bit for a name, given its static table index and length. Names outside the
-/// table use their length, which rarely equals the length of a name that is looked up.
+/// Returns a field name's bit in the Bloom filter. A name in the static table uses its table index.
+/// Any other name uses its length, which rarely equals the length of a name that is looked up.
 #[inline]
 fn bit(index: u8, len: usize) -> u64 {
     1 << (if index == 0 { len.wrapping_add(32) } else { usize::from(index) } % 64)
 }
 
-/// The assumed length of a typical field name, in bytes.
+/// The assumed length of a typical field name in bytes, for estimating the size of a field list.
 const NAME_BYTES: usize = 12;
 
 fn offset(at: usize) -> u32 {

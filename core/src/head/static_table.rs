@@ -12,11 +12,13 @@ use crate::short_bytes::equal;
 pub(crate) struct KnownName {
     /// The name's position in the table, starting at 1, regardless of case.
     index: u8,
-    /// The name's code on the wire, or 0 if the table does not have this exact spelling.
+    /// The name's one-byte code in RPC header blocks, or 0 if the table does not have the name with
+    /// exactly this capitalization.
     code: u8,
 }
 
-/// The bit of a code that selects the capitalized spelling instead of the lowercase one.
+/// The bit in a name's wire code that selects the capitalized spelling (`Content-Type`) instead of
+/// the lowercase one.
 const CAPITALIZED: u8 = 0x80;
 
 impl KnownName {
@@ -43,12 +45,14 @@ impl KnownName {
         (1..=NAMES.len()).contains(&usize::from(index)).then_some(Self { index, code })
     }
 
-    /// Returns the name's code on the wire, if it has one.
+    /// Returns the name's one-byte code in RPC header blocks, or `None` if the table does not have
+    /// this exact spelling.
     pub(crate) fn code(self) -> Option<u8> {
         Some(self.code).filter(|code| *code != 0)
     }
 
-    /// Returns the name's text, if the name has a code.
+    /// Returns the name's text from the table, or `None` if the table does not have this exact
+    /// spelling.
     pub(super) fn spelling(self) -> Option<&'static [u8]> {
         spelling(self.code)
     }
@@ -84,9 +88,9 @@ const fn slot(name: &[u8]) -> usize {
 
 /// Lookup tables that are computed from [`NAMES`] at compile time.
 struct NameTables {
-    /// Maps a name's hash to its index.
+    /// Maps the perfect hash of a field name to the name's index in the static table.
     slots: [u8; 1024],
-    /// Maps a code to its spelling.
+    /// Maps a wire code to the text of the field name.
     spellings: [Option<&'static [u8]>; 256],
     /// Maps an index to whether the field is [end-to-end](KnownName::is_end_to_end).
     end_to_end: [bool; 256],

@@ -47,7 +47,7 @@ enum Stage {
 /// The result of one step of a [`Decoder`].
 #[derive(Debug)]
 pub(crate) enum Decoded {
-    /// The decoder needs more input or more credit.
+    /// The decoder needs more input or more flow-control credit.
     Nothing,
     /// A piece of the body.
     Data(BytesMut),
@@ -73,7 +73,7 @@ impl Decoder {
     }
 
     /// Decodes the next item from `input`. Consumes at most `credit` bytes of body data. Framing
-    /// bytes need no credit.
+    /// bytes, such as chunk-size lines, do not count toward that limit.
     pub(crate) fn next(&mut self, input: &mut BytesMut, credit: usize, limits: &Limits) -> Decoded {
         match self {
             Self::Length(0) => Decoded::End,
@@ -122,9 +122,9 @@ impl Chunks {
         }
     }
 
-    /// Reports a parse error and puts the buffered part of the invalid line or trailer section back
-    /// into `input`. The remaining input then starts at the same byte, however it was split across
-    /// reads.
+    /// Reports a parse error, and moves the buffered start of the invalid line or trailer section
+    /// back into `input`. This makes the unconsumed input independent of how the bytes were split
+    /// across reads.
     fn bad(&mut self, input: &mut BytesMut, flaw: ParseError) -> Decoded {
         let mut rest = core::mem::take(&mut self.partial);
         if !rest.is_empty() {
@@ -219,7 +219,8 @@ impl Chunks {
     }
 }
 
-/// Takes up to `credit` bytes of body data from `input`, and subtracts them from `left`.
+/// Takes up to `credit` bytes of body data from `input`, and subtracts their number from the
+/// remaining length `left`.
 fn payload(input: &mut BytesMut, left: &mut u64, credit: usize) -> Decoded {
     let count = usize::try_from(*left).unwrap_or(usize::MAX).min(credit).min(input.len());
     if count == 0 {
@@ -263,15 +264,16 @@ const SIZE_DIGITS_MAX: usize = 15;
 pub(crate) enum Encoder {
     /// The message has no body, so all data is discarded.
     Nothing,
-    /// A fixed-length body. The last byte is withheld until the end is signaled, so that a body
-    /// that exceeds its declared length does not appear complete either.
+    /// A fixed-length body. The last byte is withheld until the caller ends the body. Otherwise a
+    /// body that turns out longer than declared would already appear complete to the peer.
     Length {
         /// The number of bytes remaining, excluding the withheld byte.
         left: u64,
-        /// The withheld last byte.
+        /// The last byte of the body, which is withheld until the caller ends the body.
         held: Option<u8>,
     },
-    /// A body of length zero. The last byte of the head is withheld until the end is signaled.
+    /// A body with a declared length of zero. The last byte of the head is withheld until the
+    /// caller ends the body, so that a message with unexpected body data does not appear complete.
     Empty,
     /// A chunked body.
     Chunked {
@@ -298,9 +300,11 @@ impl Encoder {
         }
     }
 
-    /// Like [`new`](Self::new), but withholds the last byte of the head if the declared length is
-    /// zero. The head must have just been written to `out`, and the peer must not need it before
-    /// the body ends.
+    /// Like [`new`](Self::new), but if the declared length is zero, withholds the last byte of the
+    /// message head until the body ends.
+    ///
+    /// Call this directly after writing the head to `out`. Do not use it if the peer must receive
+    /// the head before the body can end.
     pub(crate) fn after_head(body: Body, out: &mut Outbox) -> Self {
         let held = body == Body::Length(0) && out.amend(1, BytesMut::truncate);
         if held { Self::Empty } else { Self::new(body) }
@@ -384,9 +388,9 @@ impl Encoder {
     }
 }
 
-/// Merges `bytes` into the previous chunk, of size `last`, if both are small and that chunk is
-/// still completely queued. Otherwise a body written byte by byte would queue five bytes of framing
-/// per byte.
+/// Merges `bytes` into the previous chunk if both are small and none of that chunk has been sent.
+/// `last` is the size of the previous chunk. Without merging, a body written byte by byte would
+/// queue five bytes of framing per byte.
 fn join(out: &mut Outbox, last: usize, bytes: &[u8]) -> bool {
     let joined = last.saturating_add(bytes.len());
     if last == 0 || joined > COPY_MAX {
@@ -397,8 +401,9 @@ fn join(out: &mut Outbox, last: usize, bytes: &[u8]) -> bool {
     out.amend(before.len() + last + 2, |tail, start| {
         tail.truncate(tail.len() - 2);
         if after.len() > before.len() {
-            // Sizes up to `COPY_MAX` have at most three digits, so the size line grows at most
-            // twice.
+            // The chunk size needs another hex digit, so move the chunk's data to make room. This
+            // happens at most twice per chunk, because sizes up to `COPY_MAX` have at most three
+            // digits.
             tail.extend_from_slice(after.get(before.len()..).unwrap_or_default());
             let chunk = tail.get_mut(start..).unwrap_or_default();
             chunk.copy_within(before.len()..before.len() + last, after.len());

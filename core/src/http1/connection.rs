@@ -34,10 +34,11 @@ pub(super) struct Connection<A> {
     pub(super) writing: Writing,
     /// Whether the peer has sent FIN.
     pub(super) eof: bool,
-    /// The number of body bytes that the parent is still willing to receive.
+    /// The flow-control credit: the number of body bytes that may still be delivered to the owner
+    /// of this state machine.
     pub(super) credit: usize,
-    /// The number of body bytes that the parent has submitted and that are not yet reported as
-    /// `Taken`.
+    /// The number of outgoing body bytes that were submitted but not yet reported as written to the
+    /// socket with a `Taken` action.
     pub(super) unreported: usize,
     /// The number of unsent bytes that were discarded when the connection closed.
     lost: usize,
@@ -50,7 +51,8 @@ pub(super) enum Reading {
     Idle,
     /// Reading a message head.
     Head(HeadProgress),
-    /// The server has paused reading until its parent accepts or declines an upgrade.
+    /// The server has paused reading until the owner of this state machine accepts or declines a
+    /// protocol upgrade.
     Offer,
     /// Reading a message body.
     Body(Decoder),
@@ -71,8 +73,8 @@ pub(super) enum Reading {
 pub(super) enum Writing {
     /// No exchange is in progress.
     Idle,
-    /// The server has not started its final response, or the client is waiting for the response to
-    /// its upgrade request.
+    /// Nothing can be written yet. A server is waiting for its final response to be submitted, and
+    /// a client is waiting for the response to its upgrade request.
     Awaiting,
     /// Writing a message body.
     Body(Encoder),
@@ -87,7 +89,7 @@ pub(super) enum Writing {
 /// The timers of an HTTP/1 connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Timer {
-    /// Limits the wait for the peer's next head, or for its first byte.
+    /// Limits the wait for the peer's next message head, or for the first byte of that head.
     Head,
     /// Limits the wait for more of the peer's body.
     Body,
@@ -100,14 +102,15 @@ pub(super) enum Timer {
     Linger,
 }
 
-/// The kind of progress that the current input made, which decides which timers restart.
+/// The kind of progress that an input made: data received, written to the socket, or submitted for
+/// sending. It decides which timers restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Activity {
     /// The peer sent data or FIN.
     In,
     /// The socket accepted data.
     Out,
-    /// The parent submitted part of the outgoing message.
+    /// The owner of this state machine submitted part of the outgoing message.
     Submitted,
     Neither,
 }
@@ -197,8 +200,8 @@ macro_rules! common {
     };
 }
 
-// The client treats an unauthenticated FIN as a lost connection, because it cannot verify that a
-// close-delimited response is complete.
+// The client treats a FIN without TLS `close_notify` as a lost connection, because it cannot verify
+// that a close-delimited response is complete.
 common!(client, Lost);
 common!(server, Truncated);
 
@@ -246,8 +249,8 @@ impl<A: CommonAction> Connection<A> {
         Ok(false)
     }
 
-    /// Delivers raw bytes of an upgraded connection, within credit. Returns whether more may be
-    /// available.
+    /// Delivers raw bytes of an upgraded connection, up to the flow-control credit. Returns whether
+    /// more may be available.
     pub(super) fn read_raw(&mut self) -> bool {
         let count = self.input.len().min(self.credit);
         if count > 0 {
@@ -303,8 +306,8 @@ impl<A: CommonAction> Connection<A> {
         Ok(true)
     }
 
-    /// Emits `Taken` for the submitted body bytes that have reached the socket, which are all
-    /// except those that could still be in the outbox.
+    /// Emits a `Taken` action for the submitted body bytes that have been written to the socket.
+    /// Bytes that could still be in the outbox are reported later.
     pub(super) fn report_taken(&mut self) {
         if self.is_closed() {
             return;
@@ -345,7 +348,8 @@ impl<A: CommonAction> Connection<A> {
         self.close(reason);
     }
 
-    /// Keeps `timer` running while `waiting` is true, and restarts it if `moved` is true.
+    /// Runs `timer` with the timeout `span` while `waiting` is true, and stops it otherwise.
+    /// `moved` indicates progress, which restarts the timer.
     pub(super) fn time(&mut self, timer: Timer, waiting: bool, moved: bool, span: Duration) {
         if !waiting {
             self.timers.clear(timer);
@@ -374,7 +378,8 @@ impl<A: CommonAction> Connection<A> {
         }
     }
 
-    /// Returns whether the connection is waiting for body data from the peer and has credit for it.
+    /// Returns whether the connection is waiting for body data from the peer and has flow-control
+    /// credit to deliver it.
     pub(super) fn wants_body(&self) -> bool {
         matches!(self.reading, Reading::Body(_)) && self.credit > 0 && !self.eof
     }
@@ -409,8 +414,8 @@ impl Reading {
     }
 }
 
-/// Maximum size of a merged `Data` action. Copying a few pages is cheaper than passing another
-/// action through every layer above.
+/// The maximum size of a `Data` action that merges small body pieces. Copying a few memory pages is
+/// cheaper than passing another action through every layer above.
 const MERGED_MAX: usize = 4 * COPY_MAX;
 
 /// An empty action queue is deallocated if its capacity exceeds this number.

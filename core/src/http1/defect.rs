@@ -99,7 +99,7 @@ impl Defect {
     /// Diagnoses a response head that the parser rejected. The head may be incomplete.
     pub(super) fn of_head(text: &[u8], fields_max: usize) -> Self {
         let lines = || text.split_inclusive(|byte| *byte == b'\n').enumerate();
-        // Every HTTP/2 server starts with a SETTINGS frame.
+        // Detect an HTTP/2 server by the SETTINGS frame that it always sends first.
         if matches!(text, [0, 0, _, 4, 0, 0, 0, 0, 0, ..]) {
             return Self::of_all(Cause::NoHttp1);
         }
@@ -127,7 +127,8 @@ impl fmt::Display for Defect {
     }
 }
 
-/// Parses line `at` of a rejected head on its own and returns its error, if any.
+/// Parses one line of a rejected response head in isolation and returns its error, if any. `at` is
+/// the line's zero-based index.
 fn cause(at: usize, line: &[u8]) -> Option<Cause> {
     let mut text = Vec::new();
     if at == 0 && line.trim_ascii().is_empty() && line.ends_with(b"\n") {
@@ -157,7 +158,8 @@ fn cause(at: usize, line: &[u8]) -> Option<Cause> {
     }
 }
 
-/// Returns the escaped first word of a line, stopping before anything that could be a value.
+/// Returns the first word of a line, escaped for an error message. Stops before anything that could
+/// be a header value, which may be secret.
 fn word(line: &[u8]) -> String {
     let plain = |byte: &&u8| !b" \t\r\n:=".contains(byte);
     let word = line.iter().take_while(plain).take(WORD_BYTES);

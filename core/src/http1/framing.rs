@@ -72,13 +72,14 @@ pub(crate) fn response(
 /// Resolves the framing of a response with redundant or conflicting framing headers.
 #[cold]
 fn resolve_redundant_framing(fields: &mut Fields, version: Version) -> Result<Body, Reason> {
-    // `identity` meant "no transfer coding" in RFC 2616.
+    // Drop `Transfer-Encoding: identity`, which meant "no transfer coding" in RFC 2616.
     if fields.all("transfer-encoding").map(|coding| rules::is(coding, b"identity")).eq([true]) {
         fields.retain(|name, _| !rules::is(name, b"transfer-encoding"));
     }
     if fields.get("transfer-encoding").is_some() && version != Version::HTTP_10 {
         fields.retain(|name, _| !name.eq_ignore_ascii_case(b"content-length"));
-        // A gateway has forwarded its backend's `Transfer-Encoding` in addition to its own.
+        // Merge a duplicate `Transfer-Encoding: chunked`, which occurs when a gateway forwards its
+        // backend's header in addition to its own.
         if fields.all("transfer-encoding").map(|coding| rules::is(coding, b"chunked")).eq([true; 2])
         {
             fields.set(b"Transfer-Encoding", b"chunked");
@@ -229,9 +230,9 @@ fn check_target(head: &RequestHead) -> Result<(), Reason> {
     if formed && !target.contains(&b'#') { Ok(()) } else { Err(Reason::BadRequest) }
 }
 
-/// Parses a length of 1 to 19 decimal digits. The value must be less than 2^63, because some
-/// recipients store lengths as signed 64-bit integers. A longer number in that range could only
-/// have leading zeros.
+/// Parses a `Content-Length` value of 1 to 19 decimal digits. The value must be less than 2^63,
+/// because some recipients store lengths as signed 64-bit integers. Every such value fits in 19
+/// digits unless it has leading zeros.
 fn number(digits: &[u8]) -> Option<u64> {
     if digits.is_empty() || digits.len() > 19 || !digits.iter().all(u8::is_ascii_digit) {
         return None;

@@ -29,7 +29,8 @@ pub(crate) struct Search {
 /// How strictly a message must follow the grammar.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Syntax {
-    /// Strict parsing, for requests, which other parsers may read before and after Pico.
+    /// Strict parsing, for requests. Proxies before Pico and services after it parse the same
+    /// request, and must not interpret it differently.
     Strict,
     /// Lenient parsing, for responses, which Pico never forwards in their original form. Lines in
     /// the head may end with a bare LF (RFC 9112, section 2.2), and chunk sizes may be padded with
@@ -67,8 +68,8 @@ impl Search {
         if text.len() > bytes_max { Err(ParseError::TooLarge) } else { Ok(None) }
     }
 
-    /// Returns whether no input has been scanned yet. Most heads arrive in one read, so callers
-    /// then try the parser first and skip the search.
+    /// Returns whether no input has been scanned yet. If so, callers try to parse the head directly
+    /// and skip this search, because most heads arrive in one read.
     pub(crate) fn is_new(self) -> bool {
         self.seen == 0
     }
@@ -120,8 +121,9 @@ pub(crate) struct HeadProgress {
 }
 
 impl HeadProgress {
-    /// Skips one empty line before the start line (RFC 9112, section 2.2). Returns whether any of
-    /// the head has arrived. A lone CR that may start the empty line does not count.
+    /// Skips one empty line before the start line (RFC 9112, section 2.2). Returns whether any byte
+    /// of the head has arrived. A lone CR does not count, because it may be the start of the empty
+    /// line.
     pub(crate) fn skip_empty_line(&mut self, input: &mut BytesMut) -> bool {
         if !self.skipped && input.starts_with(b"\r\n") {
             input.advance(2);
@@ -223,8 +225,8 @@ pub(crate) fn parse_response(
     Ok((ResponseHead::from_text(status, phrase, fields), version))
 }
 
-/// Returns the prefix of `input` that must contain the head. Rejects a leading empty line, because
-/// `httparse` would skip any number of them.
+/// Returns the first `bytes_max` bytes of `input`, within which the head must end. Rejects a
+/// leading empty line, because `httparse` would skip any number of them.
 fn head_within(input: &[u8], bytes_max: usize) -> Result<&[u8], ParseError> {
     match input.get(..bytes_max).unwrap_or(input) {
         [b'\r' | b'\n', ..] => Err(ParseError::Malformed),
@@ -277,8 +279,8 @@ pub(crate) fn parse_trailers(
     Ok(Fields::from_text(cut(input, len), lines))
 }
 
-/// Writes a request head with its end-to-end fields and the other fields that `keep` accepts,
-/// followed by the header lines in `extra`, which belong to this hop.
+/// Writes a request head. Known end-to-end fields are always written, and other fields only if
+/// `keep` accepts their name. `extra` holds preformatted header lines that this hop adds.
 pub(crate) fn put_request(
     out: &mut Outbox,
     head: &RequestHead,
@@ -301,8 +303,8 @@ pub(crate) fn put_response(
     put_section(out, &line, &head.fields, |name, line| line.is_end_to_end() || keep(name), extra);
 }
 
-/// Writes the parts of the `first` line, the fields that `keep` accepts, the complete lines in
-/// `extra`, and the final empty line.
+/// Writes a head or trailer section. It consists of the first line (given in parts), the fields
+/// that `keep` accepts, the preformatted header lines in `extra`, and an empty line.
 pub(crate) fn put_section(
     out: &mut Outbox,
     first: &[&[u8]],
@@ -327,8 +329,8 @@ pub(crate) fn put_section(
     });
 }
 
-/// Reserves outbox space for a head with these fields, and for the part of the body that will be
-/// copied after it.
+/// Reserves outbox space for a message head with the given fields, and for the start of the body,
+/// which may be copied into the same buffer.
 pub(super) fn reserve(out: &mut Outbox, fields: &Fields, body: Body) {
     let copied = match body {
         Body::None => 0,
@@ -379,12 +381,14 @@ fn version(minor: u8) -> Version {
     if minor == 0 { Version::HTTP_10 } else { Version::HTTP_11 }
 }
 
-/// Spare capacity for the headers that a proxy is likely to add: `Via`, `X-Forwarded-For`,
-/// `X-Forwarded-Proto`, `X-Forwarded-Host` and `X-Request-Id`.
+/// Spare buffer capacity in bytes for the headers that a proxy is likely to add: `Via`,
+/// `X-Forwarded-For`, `X-Forwarded-Proto`, `X-Forwarded-Host` and `X-Request-Id`.
 const SPARE_BYTES: usize = 192;
+/// The number of spare fields to preallocate for the headers that a proxy is likely to add.
 const SPARE_FIELDS: usize = 6;
 
-/// Estimated size of the text that each hop generates: the version, `Date` and the framing header.
+/// The estimated size in bytes of the text that serialization adds to a head: the HTTP version,
+/// `Date` and the framing header.
 const EXTRA_BYTES: usize = 64;
 
 /// The number of headers that are parsed without a heap allocation. Most heads have fewer.

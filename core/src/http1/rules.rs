@@ -21,8 +21,8 @@ pub fn strip_hop_by_hop(fields: &mut Fields, upgrade: bool) {
     strip(fields, upgrade, |_| false);
 }
 
-/// Like [`strip_hop_by_hop`], but also removes the fields for which `ours` returns `true`. `ours`
-/// is not called for known end-to-end fields.
+/// Like [`strip_hop_by_hop`], but also removes the fields whose names match the predicate `ours`.
+/// The predicate is not called for known end-to-end fields.
 pub(crate) fn strip(fields: &mut Fields, upgrade: bool, ours: impl Fn(&[u8]) -> bool) {
     let named = ConnectionOptions::by(fields);
     let is_upgrade = |name: &[u8]| is(name, b"upgrade");
@@ -106,7 +106,7 @@ impl ConnectionOptions {
         Self(names)
     }
 
-    /// Removes the listed fields from a trailer section.
+    /// Removes the fields that the `Connection` header lists from a trailer section.
     pub(crate) fn strip(&self, trailers: &mut Fields) {
         if !self.0.is_empty() {
             trailers.retain(|name, _| !self.holds(name));
@@ -129,8 +129,8 @@ pub(crate) fn connection_options_within_limit(fields: &Fields) -> bool {
         || lists().flat_map(elements).nth(OPTIONS_MAX).is_none()
 }
 
-/// Removes the fields that are not allowed in trailers (RFC 9110, section 6.5.1). A recipient that
-/// merges trailers into the headers would otherwise treat them as if they had been checked.
+/// Removes the fields that are not allowed in trailers (RFC 9110, section 6.5.1). Otherwise such
+/// fields could bypass header validation, because some recipients merge trailers into the headers.
 pub fn strip_trailers(fields: &mut Fields) {
     fields.retain(|name, _| is_allowed_in_trailers(name));
 }
@@ -185,16 +185,18 @@ pub(crate) fn is_allowed_in_trailers(name: &[u8]) -> bool {
     !early && !is_hop_by_hop(name) && !is_pico(name) && !tells_of_client(name)
 }
 
-/// The internal header that identifies the client's connection, in hexadecimal. The entry node sets
-/// it after connection-bound authentication, so that the agent keeps using the same service
-/// connection.
+/// The internal header that carries the ID of the client's connection, in hexadecimal. The node
+/// that the client connected to sets it after NTLM or Negotiate authentication. The agent then
+/// keeps using the same connection to the service, to which that authentication is bound.
 pub(crate) const CONNECTION: &str = "x-pico-connection";
 
-/// The internal header in which the node passes on the address of a client behind a trusted proxy.
-/// Without this header, the client's address is the only one in `X-Forwarded-For`.
+/// The internal header that passes the client's IP address from the node to the agent when the
+/// client is behind a trusted proxy. If this header is absent, `X-Forwarded-For` contains only the
+/// client's address.
 pub(crate) const CLIENT: &str = "x-pico-client";
 
-/// Returns whether a field is an internal header from the entry node to the agent.
+/// Returns whether a field is one of the internal headers that a node sets for the agent:
+/// `x-pico-connection` or `x-pico-client`.
 pub(crate) fn is_for_agent(name: &[u8]) -> bool {
     [CONNECTION, CLIENT].iter().any(|known| is(name, known.as_bytes()))
 }
@@ -204,8 +206,8 @@ pub(crate) fn is_pico(name: &[u8]) -> bool {
     name.get(..7).is_some_and(|start| reads_as(start, b"x-pico-"))
 }
 
-/// Returns whether a field is a forwarding header, which describes the client as the previous hop
-/// saw it. A client must not be able to set such a header.
+/// Returns whether a field is a forwarding header, such as `Forwarded` or `X-Forwarded-For`, in
+/// which a proxy describes the client. A client must not be able to set such a header.
 pub(crate) fn tells_of_client(name: &[u8]) -> bool {
     reads_as(name, b"forwarded")
         || reads_as(name, b"x-real-ip")
@@ -226,7 +228,8 @@ pub(crate) fn is_hop_by_hop(name: &[u8]) -> bool {
     }
 }
 
-/// Returns whether a field overrides the request's method or path in some services.
+/// Returns whether a field is one that some services use to override the request's method or path,
+/// such as `X-HTTP-Method-Override`.
 pub(crate) fn overrides(name: &[u8]) -> bool {
     const OVERRIDES: [&[u8]; 5] = [
         b"x-original-url",

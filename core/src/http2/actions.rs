@@ -134,6 +134,6 @@ pub(super) fn push_taken<A: CommonAction>(actions: &mut VecDeque<A>, id: StreamI
     }
 }
 
-/// Maximum size of a merged `Data` action. Copying a few pages is cheaper than passing another
-/// action through every layer above.
+/// The maximum size of a `Data` action that merges small body pieces. Copying a few memory pages is
+/// cheaper than passing another action through every layer above.
 const MERGED_MAX: usize = 4 * COPY_MAX;

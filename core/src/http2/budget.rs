@@ -27,8 +27,8 @@ impl TokenBucket {
         Self { left: 10_000, most: 10_000, refill: 330, since: now }
     }
 
-    /// Creates the bucket for resets that we send as a client. Netty servers allow 200 in 30
-    /// seconds, and other servers allow more.
+    /// Creates the bucket for the stream resets that Pico sends as a client. The rate stays below
+    /// the limit of Netty servers, which allow 200 resets in 30 seconds. Other servers allow more.
     pub(super) fn for_own_resets(now: Instant) -> Self {
         Self { left: 90, most: 90, refill: 3, since: now }
     }

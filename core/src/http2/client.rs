@@ -49,8 +49,8 @@ pub enum Input {
     Request {
         /// The stream ID that [`Machine::next_stream`] returned.
         stream: StreamId,
-        /// The request head in HTTP/1 form. The state machine removes hop-by-hop headers, except
-        /// exactly `TE: trailers`.
+        /// The request head in HTTP/1 form. The state machine removes hop-by-hop headers, but keeps
+        /// `TE` if its value is exactly `trailers`.
         head: RequestHead,
         /// Whether the request has no body.
         end: bool,
@@ -69,7 +69,8 @@ pub enum Input {
     /// Resets a stream, so that a partial request does not appear complete. No further action
     /// refers to the stream.
     Abort(StreamId),
-    /// Grants credit for this many more bytes of response body. Each stream starts with no credit.
+    /// Grants flow-control credit for this many more bytes of response body. Each stream starts
+    /// with no credit.
     Credit(StreamId, usize),
     /// Stops starting requests, completes the open ones, and then closes the connection.
     Drain,
@@ -88,7 +89,7 @@ pub enum Action {
         /// Whether the response has no body.
         end: bool,
     },
-    /// A piece of a response body, within credit.
+    /// A piece of a response body, no larger than the granted flow-control credit.
     Data {
         /// The stream of the response.
         stream: StreamId,
@@ -211,8 +212,9 @@ impl Machine {
         self.conn.is_idle()
     }
 
-    /// Returns whether the connection was closed with unsent data. If so, the parent must withdraw
-    /// any [`Action::Finish`] that it has queued and the driver has not yet processed.
+    /// Returns whether the connection was closed with unsent data. If so, the caller must cancel
+    /// any [`Action::Finish`] that the driver has not processed yet, because a FIN would make the
+    /// truncated output appear complete.
     #[doc(alias = "was_truncated")]
     pub fn was_cut(&self) -> bool {
         self.conn.was_cut()
@@ -264,8 +266,8 @@ impl Machine {
             };
             let code = match heard {
                 Ok(()) => {
-                    // If the parent granted credit before the head arrived, the body timeout starts
-                    // now.
+                    // If flow-control credit was granted before the response head arrived, the body
+                    // timeout starts now.
                     self.conn.watch(stream);
                     continue;
                 }

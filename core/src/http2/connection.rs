@@ -56,7 +56,8 @@ pub(super) struct Connection<A> {
     pub(super) progress: bool,
     pub(super) sender: Sender,
     pub(super) streams: BTreeMap<StreamId, Stream>,
-    /// Canceled streams that the parent has not yet released with `Abort`.
+    /// Streams that were reported as canceled but not yet released with an `Abort` input. They
+    /// still count toward the stream limit.
     pub(super) canceled: BTreeSet<StreamId>,
     /// Recently reset streams. Their frames are ignored, because the peer may have sent them before
     /// it received the reset.
@@ -86,12 +87,13 @@ pub(super) enum Side {
     Server,
 }
 
-/// The kind of progress that the current input made, which decides which timers restart.
+/// The kind of progress that an input made: data received, written to the socket, or submitted for
+/// sending. It decides which timers restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Activity {
     In,
     Out,
-    /// The parent submitted part of an outgoing message.
+    /// The owner of this state machine submitted part of an outgoing message.
     Submitted,
     Neither,
 }
@@ -136,8 +138,8 @@ impl<A: CommonAction> Connection<A> {
         conn
     }
 
-    /// Returns the initial receive window of a stream, which the peer may use without credit from
-    /// the parent.
+    /// Returns the initial receive window of a stream. The peer may send this much even if the
+    /// body's consumer has granted no credit yet.
     pub(super) fn stream_window(&self) -> usize {
         // Never go below the default window, which the peer may use until it receives our SETTINGS.
         self.limits.window_bytes.max(WINDOW)
@@ -159,7 +161,7 @@ impl<A: CommonAction> Connection<A> {
         self.streams.entry(id).insert_entry(stream).into_mut()
     }
 
-    /// Passes a stream's buffered data and trailers to the parent, within credit.
+    /// Emits a stream's buffered body data and trailers, up to the granted flow-control credit.
     pub(super) fn deliver(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         while let Some(piece) = stream.incoming.take() {
@@ -182,7 +184,7 @@ impl<A: CommonAction> Connection<A> {
         }
     }
 
-    /// Adds credit from the parent for `more` bytes of a stream's incoming body.
+    /// Adds `more` bytes of flow-control credit from the consumer of a stream's incoming body.
     pub(super) fn credit(&mut self, id: StreamId, more: usize) {
         let now = self.clock.now();
         let Some(stream) = self.streams.get_mut(&id) else { return };
@@ -206,8 +208,9 @@ impl<A: CommonAction> Connection<A> {
         if stream.lingers.is_some()
             && now >= stream.read_wait_start + self.limits.linger_timeout / 2
         {
-            // The request continues for longer than data in flight can explain, so its client is
-            // not waiting for the end of the response. Allow longer pauses.
+            // The request body is still arriving well after the response ended, so it cannot be
+            // data that was already in flight. The original client is still uploading, rather than
+            // waiting for the end of the response. Allow it longer pauses.
             stream.lingers = Some(self.limits.discard_timeout);
         }
         if stream.outgoing.bodiless && !bytes.is_empty() {
@@ -264,7 +267,8 @@ impl<A: CommonAction> Connection<A> {
                 continue;
             };
             let last = if let Some((len, last)) = self.sender.put_data(id, &mut stream.outgoing) {
-                // A frame that is small only because of the peer's window earns the peer no tokens.
+                // Refill the flood-protection bucket for useful data. A frame that is small only
+                // because the peer keeps its window small earns no tokens.
                 if len >= SMALL_WINDOW || !stream.outgoing.waits() {
                     self.frames.earn(2);
                 }
@@ -277,8 +281,8 @@ impl<A: CommonAction> Connection<A> {
             } else {
                 self.sender.rest(id);
                 if stream.lingers.is_some() {
-                    // The stream now waits for the parent instead of the peer, which has a shorter
-                    // timeout.
+                    // The stream now waits for more request data to be submitted, rather than for
+                    // the peer's window. That wait has a shorter timeout, so reschedule the timer.
                     self.watch(id);
                 }
                 continue;
@@ -327,8 +331,8 @@ impl<A: CommonAction> Connection<A> {
             if mark.taken > 0 {
                 push_taken(&mut self.actions, mark.stream, mark.taken);
                 if self.side == Side::Client && stream.lingers.is_some() {
-                    // Restart the linger timeout, because the parent can only send more after this
-                    // `Taken`.
+                    // Restart the timeout for more request data, because the sender of the body can
+                    // only continue after this `Taken` action.
                     stream.write_wait_start = self.clock.now();
                 }
             }
@@ -351,7 +355,7 @@ impl<A: CommonAction> Connection<A> {
         }
     }
 
-    /// Removes a stream's state without notifying the peer or the parent.
+    /// Removes a stream's state without sending a frame or emitting an action.
     pub(super) fn forget(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
         self.stream_timers.forget(id);
@@ -366,7 +370,8 @@ impl<A: CommonAction> Connection<A> {
 
     /// Returns the read capacity: the number of bytes that the connection can accept now.
     ///
-    /// The capacity is zero while the peer fails to read the replies that its frames provoke. Body
+    /// The capacity is zero while the outbox is far over its limit. That happens only if the peer
+    /// keeps sending frames that require a reply, such as PING, and does not read the replies. Body
     /// data alone never fills the outbox that far.
     pub(super) fn room(&self) -> usize {
         let full = self.sender.outbox.len() > self.limits.outbox_bytes.saturating_mul(2);
@@ -395,7 +400,8 @@ pub(super) const WINDOW: usize = 65_535;
 /// 6.5.2).
 const STREAMS_MAX: u32 = 100;
 
-/// Window updates of fewer bytes count as overhead in the flood protection.
+/// A `WINDOW_UPDATE` with a smaller increment than this costs the peer a token from the
+/// flood-protection bucket.
 pub(super) const SMALL_WINDOW: usize = 256;
 
 /// An empty action queue is deallocated if its capacity exceeds this number.

@@ -36,8 +36,8 @@ impl<A: CommonAction> Connection<A> {
             }
             (Kind::WindowUpdate, 4) => self.grow_window(head.stream, frame::number(payload)),
             (Kind::Reset, 4) => self.take_reset(head.stream, payload),
-            // A server can ignore GOAWAY: the client sends no new requests, and closes the
-            // connection after the last response.
+            // Only a client acts on GOAWAY. A server can ignore it, because the client then sends
+            // no new requests and closes the connection after the last response.
             (Kind::GoAway, 8..) if self.side == Side::Client => {
                 self.end_requests(frame::number(payload));
                 Ok(())
@@ -56,7 +56,8 @@ impl<A: CommonAction> Connection<A> {
             (Kind::Settings | Kind::Ping | Kind::WindowUpdate | Kind::Reset | Kind::GoAway, _) => {
                 Err(Code::FrameSize)
             }
-            // A client cannot push, and our client disables server push (RFC 9113, section 8.4).
+            // `PUSH_PROMISE` is always an error: a client cannot push, and Pico's client disables
+            // server push (RFC 9113, section 8.4).
             (Kind::PushPromise | Kind::Data | Kind::Headers | Kind::Continuation, _) => {
                 Err(Code::Protocol)
             }
@@ -106,7 +107,8 @@ impl<A: CommonAction> Connection<A> {
         if more == 0 {
             return Ok(());
         }
-        // Charge each change: one frame can contain thousands, and each one touches every stream.
+        // Charge a flood-protection token for each window size change. One SETTINGS frame can
+        // contain thousands of changes, and each change touches every stream.
         self.spend_frame()?;
         for (id, stream) in self.streams.iter_mut().filter(|(_, stream)| !stream.is_closed()) {
             stream.outgoing.window += more;
@@ -172,7 +174,8 @@ impl<A: CommonAction> Connection<A> {
         if is_ours { Ok(()) } else { self.spend_reset() }
     }
 
-    /// Handles a stream error by the peer: resets the stream and notifies the parent.
+    /// Handles a stream error that the peer caused: resets the stream and emits an action that
+    /// reports the failure.
     pub(super) fn stream_error(&mut self, id: StreamId, code: Code) -> Result<(), Code> {
         self.reset(id, code);
         self.fail(id, self.reason_for(code), true);

@@ -5,8 +5,8 @@
 //! The server therefore accepts and discards request data for a short time before the reset.
 //!
 //! As a client, Pico assumes that a server that sends a 2xx response and no reset may read the body
-//! afterwards. Every other hop treats the end of the response as the end of the exchange, so that
-//! end is held back until the request body has been sent.
+//! afterwards. The rest of Pico stops forwarding a request once its response has ended. The client
+//! therefore withholds the end of the response until the request body has been sent.
 
 use super::StreamId;
 use super::actions::CommonAction;
@@ -45,8 +45,8 @@ impl<A: CommonAction> Connection<A> {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match self.side {
             Side::Server if stream.lingers.take().is_some() => {
-                // Send a PING, because curl 7.88 notices that it has finished only when another
-                // frame arrives.
+                // Send a PING, because curl 7.88 does not notice that its request is complete until
+                // another frame arrives.
                 frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &[0; 8]);
                 self.frames.earn(1);
             }
@@ -65,8 +65,8 @@ impl<A: CommonAction> Connection<A> {
         self.deliver(id);
     }
 
-    /// Abandons the rest of the request on a lingering stream. The response still counts as
-    /// complete.
+    /// Abandons the rest of a request whose response has already ended. The response still counts
+    /// as complete.
     pub(super) fn stop_lingering(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if stream.lingers.take().is_none() {

@@ -30,7 +30,7 @@ pub(super) enum Lifecycle {
     GoAwaySent,
     /// The connection is draining: open streams continue, but no new stream starts.
     Draining,
-    /// All output is queued, and FIN follows it.
+    /// The connection is closing: all output is queued, and FIN will be sent after it.
     Closing(Reason),
     Closed,
 }
@@ -62,12 +62,14 @@ impl<A: CommonAction> Connection<A> {
         self.ignore(id);
         self.stop_lingering(id);
         if self.side == Side::Client && !self.pending_resets.spend(self.clock.now()) {
-            // More resets could make some servers close the connection and fail unrelated requests.
+            // The budget for sending resets is exhausted, so stop starting requests on this
+            // connection. More resets could make some servers close it and fail unrelated requests.
             self.drain();
         }
     }
 
-    /// Sends the pending resets of canceled requests, as many as the current batch allows.
+    /// Sends the queued `RST_STREAM` frames of canceled requests, until a batch is full and must be
+    /// acknowledged by the server.
     pub(super) fn put_resets(&mut self) {
         while let Some(id) = self.pending_resets.next() {
             self.reset(id, Code::Cancel);
@@ -88,7 +90,8 @@ impl<A: CommonAction> Connection<A> {
         self.ignored.push_back(id);
     }
 
-    /// Notifies the parent that an exchange has failed, unless its stream is already closed.
+    /// Emits the action that reports a failed request, unless the request's stream is already
+    /// closed.
     pub(super) fn fail(&mut self, id: StreamId, reason: Reason, started: bool) {
         if self.live(id).is_some() {
             self.fail_stream(id, reason, started);
@@ -104,13 +107,15 @@ impl<A: CommonAction> Connection<A> {
         self.actions.push_back(A::failed(id, reason, started || heard));
     }
 
-    /// Fails every stream for which `missing` returns `true`.
+    /// Fails every stream that matches the predicate `missing`, which selects the streams that can
+    /// no longer complete.
     fn fail_all(&mut self, reason: Reason, missing: impl Fn(&Stream) -> bool) {
         let all: Vec<StreamId> = self.streams.keys().copied().collect();
         for id in all {
             self.stop_lingering(id);
         }
-        // Frames in the outbox will still be sent, unless the connection is closed.
+        // Determine which requests the peer may have received. Frames in the outbox will still be
+        // sent, unless the connection is closed.
         let (dropped, sealed) = (self.is_closed(), self.sender.sealed());
         let missing = self.streams.iter().filter(|(_, stream)| missing(stream));
         let missing = missing.map(|(id, stream)| {
@@ -131,7 +136,7 @@ impl<A: CommonAction> Connection<A> {
         self.finish(reason);
     }
 
-    /// Returns the reason that is reported to the parent when the peer causes the error `code`.
+    /// Returns the failure reason to report when the peer causes the HTTP/2 error `code`.
     pub(super) fn reason_for(&self, code: Code) -> Reason {
         match self.side {
             Side::Client => Reason::BadResponse,
@@ -168,7 +173,8 @@ impl<A: CommonAction> Connection<A> {
             return;
         }
         if self.side == Side::Client {
-            // Delay the GOAWAY, because a server that receives it might drop unanswered requests.
+            // A client delays its GOAWAY until all streams have ended, because a server that
+            // receives GOAWAY might drop unanswered requests.
             self.lifecycle = Lifecycle::Draining;
             return;
         }
@@ -201,8 +207,8 @@ impl<A: CommonAction> Connection<A> {
         self.fail_all(self.abandoned_reason(), missing);
     }
 
-    /// Handles GOAWAY from the server: fails the streams above `last` as not started, and starts no
-    /// new ones.
+    /// Handles GOAWAY from the server, and stops starting new streams. The server did not process
+    /// streams with an ID above `last`, so they fail in a way that allows a retry.
     pub(super) fn end_requests(&mut self, last: StreamId) {
         let late = self.streams.range(last.saturating_add(1)..).map(|(id, _)| *id);
         for id in late.collect::<Vec<StreamId>>() {
@@ -221,8 +227,8 @@ impl<A: CommonAction> Connection<A> {
         self.lifecycle == Lifecycle::Draining && self.streams.values().all(Stream::is_forwarded)
     }
 
-    /// Returns the reason that is reported for a stream that the peer abandoned. If the peer is a
-    /// client, it has canceled its request.
+    /// Returns the failure reason for a stream that the peer abandoned: `Canceled` if the peer is a
+    /// client, and `ConnectionLost` if it is a server.
     pub(super) fn abandoned_reason(&self) -> Reason {
         match self.side {
             Side::Client => Reason::ConnectionLost,
@@ -237,8 +243,8 @@ impl<A: CommonAction> Connection<A> {
         self.close(reason, stream_reason);
     }
 
-    /// Closes the connection immediately with `reason`, and fails the remaining streams with the
-    /// second reason.
+    /// Closes the connection immediately. `reason` is reported for the connection, and
+    /// `stream_reason` for each remaining stream.
     fn close(&mut self, reason: Reason, stream_reason: Reason) {
         if self.lifecycle == Lifecycle::Closed {
             return;
@@ -298,19 +304,21 @@ impl<A: CommonAction> Connection<A> {
         let waits = !self.sender.outbox.is_empty();
         self.time(Timer::Write, waits, moved == Activity::Out, limits.write_timeout);
         let progress = core::mem::take(&mut self.progress);
-        // Tolerate a longer network stall while open streams depend on the connection.
+        // Choose the timeout for an incomplete frame. Tolerate a longer network stall while open
+        // streams depend on the connection.
         let alone = self.streams.is_empty();
         let rest = match self.side {
             _ if alone => limits.head_timeout,
             Side::Client => limits.stall_timeout,
             Side::Server => limits.body_timeout,
         };
-        // Shorten the timer if the last stream has ended since it started.
+        // If the last stream has ended since the frame timer started, restart the timer with the
+        // shorter timeout.
         let sooner = self.timers.get(Timer::Frame).is_some_and(|at| at > self.clock.now() + rest);
         self.time(Timer::Frame, self.is_amid_frame(), progress || sooner, rest);
         let open = !matches!(self.lifecycle, Lifecycle::Closing(_));
-        // Only servers have an idle timer. A client's parent decides how long to keep an idle
-        // connection.
+        // Only servers have an idle timer. The owner of a client connection decides how long to
+        // keep it while idle.
         let serves = self.side == Side::Server;
         let idle = open && serves && self.streams.is_empty();
         self.time(Timer::Idle, idle, false, limits.idle_timeout);
@@ -319,7 +327,8 @@ impl<A: CommonAction> Connection<A> {
         self.time(Timer::HalfClose, half, any, limits.half_close_timeout);
     }
 
-    /// Keeps `timer` running while `waiting` is true, and restarts it if `moved` is true.
+    /// Runs `timer` with the timeout `span` while `waiting` is true, and stops it otherwise.
+    /// `moved` indicates progress, which restarts the timer.
     fn time(&mut self, timer: Timer, waiting: bool, moved: bool, span: Duration) {
         if !waiting {
             self.timers.clear(timer);
@@ -342,8 +351,9 @@ impl<A: CommonAction> Connection<A> {
             let Some(stream) = self.streams.get_mut(&id) else { continue };
             let lingers = self.side == Side::Client && stream.lingers.is_some();
             if self.sender.is_ready(id) || lingers && self.sender.holds(id) {
-                // Restart the wait: the stream is blocked by other streams or the socket, not by
-                // its window or the parent.
+                // Restart the stream's write timeout, because the stream is only waiting behind
+                // other streams or for the socket. The timeout covers waits for the stream's own
+                // window or for more body data.
                 stream.write_wait_start = now;
             }
             match stream.deadline(&self.limits) {
@@ -393,6 +403,7 @@ impl<A: CommonAction> Connection<A> {
 /// The payload of the PING whose acknowledgment proves that the peer has received the first GOAWAY.
 pub(super) const SHUTDOWN_PING: [u8; 8] = *b"leaving\0";
 
-/// Minimum capacity of the list of recently reset streams. A peer receives a reset long before it
-/// can open this many more streams.
+/// The minimum capacity of the list of recently reset streams, whose frames are ignored. A peer
+/// receives a reset long before it can open this many more streams, so older entries are safe to
+/// evict.
 const IGNORED_MIN: usize = 256;

@@ -16,27 +16,29 @@ pub(super) enum End {
     Open,
     Plain,
     Trailers(Box<Fields>),
-    /// The end of the body has been passed on, to the parent or to the outbox.
+    /// The end of the body has been passed on: emitted as an action if the body is incoming, or
+    /// written to the outbox if it is outgoing.
     Forwarded,
 }
 
 /// A body that is received from the peer.
 #[derive(Debug)]
 pub(super) struct Incoming {
-    /// Received data that is waiting for credit from the parent.
+    /// Received data that is buffered until the body's consumer grants flow-control credit.
     held: BytesMut,
-    /// The number of bytes that the parent is still willing to receive.
+    /// The flow-control credit: the number of bytes that the body's consumer can still accept.
     credit: usize,
     /// The stream's receive window: the number of bytes that the peer may still send.
     window: usize,
     /// The number of bytes remaining, if the head declares a length.
     remaining: Option<u64>,
     end: End,
-    /// Whether delivery is paused until the parent accepts or declines an upgrade.
+    /// Whether delivery is paused until the response accepts or declines a WebSocket upgrade.
     paused: bool,
     /// Whether further data is discarded.
     dropped: bool,
-    /// Whether the end of the body is held back, along with the last byte of a declared length.
+    /// Whether the end of this response is withheld until its request has been sent. If the length
+    /// is declared, the last byte is withheld too.
     holds_end: bool,
 }
 
@@ -80,12 +82,13 @@ impl Incoming {
         Ok(())
     }
 
-    /// Pauses or resumes delivery to the parent.
+    /// Pauses or resumes the delivery of buffered body data.
     pub(super) fn pause(&mut self, paused: bool) {
         self.paused = paused;
     }
 
-    /// Holds back or releases the end of the body.
+    /// Withholds or releases the end of a response body. The end is withheld while the request is
+    /// still being sent.
     pub(super) fn hold_end(&mut self, held: bool) {
         self.holds_end = held;
     }
@@ -100,8 +103,8 @@ impl Incoming {
         self.dropped = true;
     }
 
-    /// Checks a DATA frame against the stream's state, window and declared length. The frame has
-    /// `count` bytes, of which `padding` are not body data.
+    /// Checks a DATA frame against the stream's state, window and declared length. `count` is the
+    /// frame's payload size, and `padding` is the part of it that is not body data.
     pub(super) fn begin_frame(&mut self, count: usize, padding: usize) -> Result<(), Code> {
         if !self.is_open() {
             return Err(if self.has_ended() { Code::StreamClosed } else { Code::Protocol });
@@ -139,14 +142,14 @@ impl Incoming {
         Ok(())
     }
 
-    /// Adds credit for `more` bytes. Returns whether the credit was zero before.
+    /// Adds `more` bytes of flow-control credit. Returns whether the credit was zero before.
     pub(super) fn credit(&mut self, more: usize) -> bool {
         let before = self.credit;
         self.credit = before.saturating_add(more);
         before == 0
     }
 
-    /// Returns the next piece to deliver to the parent, within credit.
+    /// Returns the next piece of the body to deliver, no larger than the flow-control credit.
     pub(super) fn take(&mut self) -> Option<Piece> {
         let last = usize::from(self.holds_end && self.remaining == Some(0));
         let count = self.held.len().saturating_sub(last).min(self.allowed());
@@ -175,9 +178,9 @@ impl Incoming {
         }
     }
 
-    /// Grows the receive window and returns the increment for `WINDOW_UPDATE`, or 0 if it is too
-    /// small to send. The target window is the parent's credit or `least`, whichever is larger,
-    /// minus the buffered data.
+    /// Grows the receive window and returns the increment for `WINDOW_UPDATE`, or 0 if the
+    /// increment is too small to be worth a frame. The window plus the buffered data should equal
+    /// the consumer's credit, or the minimum `least` if that is larger.
     pub(super) fn grant(&mut self, least: usize) -> u32 {
         if !self.is_open() || self.dropped {
             return 0;
@@ -195,8 +198,8 @@ impl Incoming {
     /// Opens the receive window so far that the peer can send the rest of its body. Returns the
     /// increment.
     pub(super) fn open_wide(&mut self) -> u32 {
-        // Use only half of the maximum, because the peer may still have to add our initial window
-        // size.
+        // Use only half of the maximum window. The peer may not have applied our initial window
+        // size yet, and adding it must not overflow the window.
         let more = (MAX_31 / 2).saturating_sub(u32::try_from(self.window).unwrap_or(MAX_31));
         self.window += usize::try_from(more).unwrap_or_default();
         more
@@ -217,7 +220,7 @@ impl Incoming {
         matches!(self.end, End::Open)
     }
 
-    /// Returns whether the body is open and the parent is ready for more data.
+    /// Returns whether the body has not ended and its consumer is ready for more data.
     pub(super) fn is_wanted(&self) -> bool {
         self.is_open() && self.allowed() > 0
     }
@@ -242,7 +245,7 @@ pub(super) struct Outgoing {
     /// The stream's send window. It can be negative if the peer has reduced the initial window size
     /// (RFC 9113, section 6.9.2).
     pub(super) window: i64,
-    /// The number of bytes that the parent still has to submit, if the head declares a length.
+    /// The number of body bytes that have yet to be submitted, if the head declares a length.
     remaining: Option<u64>,
     end: End,
     /// Whether the message must not have a body, so that submitted data is discarded.
@@ -320,8 +323,8 @@ impl Outgoing {
         (count > 0 || last).then_some((count, last))
     }
 
-    /// Dequeues `count` bytes for a frame that is [`ready`](Self::ready), and passes them to `put`
-    /// piece by piece.
+    /// Dequeues `count` bytes for a DATA frame, and passes them to the callback `put` piece by
+    /// piece. Call [`ready`](Self::ready) first to get the frame's length.
     pub(super) fn take(&mut self, count: usize, mut put: impl FnMut(BytesMut)) {
         let mut left = count;
         while left > 0
@@ -359,7 +362,7 @@ impl Outgoing {
         self.end = End::Forwarded;
     }
 
-    /// Returns whether the parent may still submit body data.
+    /// Returns whether more body data may still be submitted for sending.
     pub(super) fn is_open(&self) -> bool {
         matches!(self.end, End::Open)
     }

@@ -133,7 +133,8 @@ impl Code {
         }
     }
 
-    /// Returns the reason that is reported to the parent when this error code is sent to the peer.
+    /// Returns the failure reason that is reported locally when this error code is sent to the
+    /// peer.
     pub(super) fn reason(self) -> Reason {
         match self {
             Self::NoError => Reason::Closed,

@@ -36,8 +36,8 @@ impl PendingResets {
         self.waiting.retain(|other| *other != stream);
     }
 
-    /// Charges one sent reset to the token bucket. Returns whether new requests may still use the
-    /// connection.
+    /// Takes a token from the rate limiter for one sent reset. Returns `false` if no token is left,
+    /// in which case the connection must not start new requests.
     pub(super) fn spend(&mut self, now: Instant) -> bool {
         self.budget.spend(now)
     }
@@ -65,6 +65,6 @@ impl PendingResets {
     }
 }
 
-/// Maximum number of resets per batch: half the limit of the `h2` crate, which is the strictest
-/// server.
+/// The maximum number of resets per batch. This is half of the number of pending resets that the
+/// `h2` crate tolerates, which is the strictest server limit.
 const BATCH_MAX: usize = 10;

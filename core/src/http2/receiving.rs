@@ -23,7 +23,8 @@ pub(super) enum Reading {
     Frame,
     /// The payload of a DATA frame.
     Data(Data),
-    /// Nothing, because the connection is closing. All input is discarded.
+    /// The parser expects no more frames, because the connection is closing. All input is
+    /// discarded.
     Discard,
 }
 
@@ -42,7 +43,8 @@ pub(super) struct Data {
 pub(super) struct Block {
     stream: StreamId,
     end: bool,
-    /// Whether the HEADERS frame made the stream depend on itself, which is an error.
+    /// Whether the priority fields of the HEADERS frame made the stream depend on itself, which is
+    /// an error.
     self_dependent: bool,
     text: BytesMut,
     frames: usize,
@@ -338,8 +340,8 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Decodes a complete header block. Blocks of ignored streams are decoded too, because later
-    /// blocks depend on the HPACK state. A block whose stream depends on itself is always
-    /// malformed.
+    /// blocks depend on the HPACK state. If the stream's priority makes it depend on itself, the
+    /// block is marked as malformed.
     fn section(
         &mut self,
         stream: StreamId,
@@ -366,8 +368,8 @@ impl<A: CommonAction> Connection<A> {
                 return Err(Code::Protocol);
             }
             if self.lifecycle == Lifecycle::Draining {
-                // The final GOAWAY already informs the client that this stream will not be
-                // processed.
+                // Ignore the new stream without a reset. The final GOAWAY already informs the
+                // client that this stream will not be processed.
                 self.ignore(stream);
                 return Ok(Step::More);
             }
@@ -383,10 +385,13 @@ impl<A: CommonAction> Connection<A> {
 /// Maximum number of frames in one header block.
 const FRAMES_MAX: usize = 64;
 
-/// Spare capacity for the headers that a proxy is likely to add, and for a head that is larger than
-/// the previous one.
+/// The number of spare fields to preallocate in a head. They cover the headers that a proxy is
+/// likely to add, and a head that is larger than the previous one.
 const SPARE_FIELDS: usize = 8;
+/// The number of spare bytes to preallocate in a head, for added headers and for a head that is
+/// larger than the previous one.
 const SPARE_BYTES: usize = 384;
 
-/// Upper bounds for the field count and byte size that are used to preallocate a head.
+/// The upper bounds of the field count and byte size that are remembered from one request head to
+/// preallocate the next.
 const SIZE_HINT_MAX: (usize, usize) = (100, 4096);

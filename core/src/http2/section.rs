@@ -13,7 +13,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use http::{Method, StatusCode, Version};
 
-/// A field section that is being collected from one header block.
+/// The headers or trailers (a field section) that are being decoded from one header block.
 #[derive(Debug)]
 pub(super) struct Section {
     fields: Fields,
@@ -22,8 +22,8 @@ pub(super) struct Section {
     /// The section's size so far, as defined in RFC 9113, section 6.5.2.
     size: usize,
     flaw: Option<ParseError>,
-    /// Whether leading or trailing whitespace was removed from a value. In a request, only gRPC may
-    /// have such whitespace.
+    /// Whether leading or trailing whitespace was removed from a field value. Such whitespace makes
+    /// a request malformed, unless it is a gRPC request.
     trimmed: bool,
 }
 

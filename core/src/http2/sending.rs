@@ -135,8 +135,8 @@ impl Sender {
         behind.or_else(|| self.ready.first()).copied()
     }
 
-    /// Removes `count` bytes that the socket has accepted from the outbox. Returns whether there
-    /// were any.
+    /// Removes `count` bytes that the socket has accepted from the outbox. Returns whether any
+    /// bytes were removed.
     pub(super) fn sent(&mut self, count: usize) -> bool {
         let count = count.min(self.outbox.len());
         self.outbox.advance(count);
@@ -149,8 +149,8 @@ impl Sender {
         self.marks.pop_front_if(|mark| mark.at <= self.bytes_sent)
     }
 
-    /// Returns the streams with frames in the committed part of the outbox. Those frames may have
-    /// been sent, although the driver has not reported it yet.
+    /// Returns the streams with frames that the driver has committed to writing. Those frames may
+    /// already have been sent, although the driver has not reported it yet.
     pub(super) fn sealed(&self) -> BTreeSet<StreamId> {
         let until = self.bytes_sent + u64::try_from(self.outbox.committed()).unwrap_or_default();
         self.marks.iter().take_while(|mark| mark.at <= until).map(|mark| mark.stream).collect()

@@ -70,7 +70,7 @@ pub enum Input {
         /// Whether the response has no body.
         end: bool,
     },
-    /// Sends a piece of a response body, or raw bytes after a 101.
+    /// Sends a piece of a response body, or raw WebSocket bytes after a 101 response.
     Data {
         /// The stream of the response.
         stream: StreamId,
@@ -85,8 +85,9 @@ pub enum Input {
     /// refers to the stream. After [`Action::Canceled`], this input confirms that work on the
     /// request has ended.
     Abort(StreamId),
-    /// Grants credit for this many more bytes of request body or raw data. Each stream starts with
-    /// no credit. The state machine buffers data that the client sends ahead of the credit.
+    /// Grants flow-control credit for this many more bytes of request body or WebSocket data. Each
+    /// stream starts with no credit. The state machine buffers data that the client sends ahead of
+    /// the credit.
     Credit(StreamId, usize),
     /// Sets the wall-clock time, which is used for responses without a `Date` header. No `Date` is
     /// added before the first such input.
@@ -101,10 +102,11 @@ pub enum Action {
     /// A complete request head was received. Its version is HTTP/2, and `:authority` has become its
     /// first header, `host`.
     Request(StreamId, Request),
-    /// A request was rejected or timed out. The parent must send an error response with
+    /// A request was rejected or timed out. The caller must send an error response with
     /// [`Input::Respond`]. The rest of the request is not delivered.
     Malformed(StreamId, Reason),
-    /// A piece of a request body, within credit, or raw bytes after a 101.
+    /// A piece of a request body, or raw WebSocket bytes after a 101 response. The piece is no
+    /// larger than the granted flow-control credit.
     Data {
         /// The stream of the request.
         stream: StreamId,
@@ -121,7 +123,8 @@ pub enum Action {
     /// is discarded.
     Finished(StreamId),
     /// The client reset the stream or disconnected ([`Reason::Canceled`]), timed out, or caused a
-    /// stream error. The parent must reset the call and then send [`Input::Abort`].
+    /// stream error. The owner of this state machine must reset the proxied call and then send
+    /// [`Input::Abort`].
     Canceled(StreamId, Reason),
     /// The driver must send FIN once the outbox is empty.
     Finish,
@@ -135,7 +138,7 @@ pub struct Machine {
     conn: Connection<Action>,
     /// The RNG that generates `Sec-WebSocket-Key` values.
     keys: Dice,
-    /// The most recent wall-clock time from the parent, for the `Date` header.
+    /// The most recent wall-clock time received as an input, for the `Date` header.
     wall: Option<Wall>,
 }
 
@@ -178,9 +181,9 @@ impl Machine {
             .is_some_and(|stream| stream.incoming.is_wanted() && stream.continue_timeout.is_zero())
     }
 
-    /// Returns whether all progress depends on the client, which has to read output or continue
-    /// each of its requests. An idle gRPC call or WebSocket does not count, because it may pause
-    /// indefinitely.
+    /// Returns whether the connection can make progress only if the client acts: the client must
+    /// read queued output, or every stream is waiting for it. A gRPC call or WebSocket that is only
+    /// waiting for input does not count, because it may pause indefinitely.
     pub(crate) fn waits_for_client(&self) -> bool {
         let mut streams = self.conn.streams.iter();
         !self.outbox().is_empty()
@@ -196,8 +199,9 @@ impl Machine {
         self.conn.streams.get(&stream).is_some_and(|stream| stream.is_grpc)
     }
 
-    /// Returns whether the connection was closed with unsent data. If so, the parent must withdraw
-    /// any [`Action::Finish`] that it has queued and the driver has not yet processed.
+    /// Returns whether the connection was closed with unsent data. If so, the caller must cancel
+    /// any [`Action::Finish`] that the driver has not processed yet, because a FIN would make the
+    /// truncated output appear complete.
     #[doc(alias = "was_truncated")]
     pub fn was_cut(&self) -> bool {
         self.conn.was_cut()
@@ -225,8 +229,9 @@ impl Machine {
                     }
                     self.refuse(stream, reason);
                     if self.conn.spend_reset().is_err() {
-                        // Drain instead of failing the connection: other clients may share it
-                        // through a proxy that considers these requests valid.
+                        // Too many requests were rejected. Drain the connection instead of failing
+                        // it, because it may come from a proxy that considers those requests valid
+                        // and also carries other clients' requests.
                         self.conn.drain();
                     }
                     continue;
@@ -263,8 +268,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Rejects the request on a stream. Asks the parent for an error response, or resets the stream
-    /// if the response has already started.
+    /// Rejects the request on a stream. Emits `Malformed` to request an error response from the
+    /// owner of this state machine, or resets the stream if the response has already started.
     fn refuse(&mut self, id: StreamId, reason: Reason) {
         let Some(stream) = self.conn.streams.get_mut(&id) else { return };
         if stream.answered {
@@ -275,7 +280,7 @@ impl Machine {
         self.conn.actions.push_back(Action::Malformed(id, reason));
     }
 
-    /// Handles an interim or final response head from the parent.
+    /// Sends an interim or final response head.
     fn respond(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
         let Some(stream) = self.conn.streams.get_mut(&id).filter(|stream| !stream.answered) else {
             return;
@@ -346,7 +351,8 @@ impl Machine {
         sender.put_block(id, end);
     }
 
-    /// Resets an open stream for the parent, or releases a stream that was already canceled.
+    /// Handles an `Abort` input: resets the stream if it is open. If the stream was already
+    /// canceled, stops counting it toward the client's stream limit.
     fn abort(&mut self, id: StreamId) {
         if !self.conn.canceled.remove(&id) && self.conn.forget(id).is_some() {
             self.conn.reset(id, Code::Internal);

@@ -25,10 +25,11 @@ pub(super) struct Stream {
     pub(super) progress: Progress,
     /// Maximum wait for the peer to send more on this stream.
     pub(super) read_timeout: Duration,
-    /// Extra time for a client that may be waiting for `100 Continue`.
+    /// Extra time that is added to the read timeout while the client may be waiting for `100
+    /// Continue`.
     pub(super) continue_timeout: Duration,
-    /// If the response is complete and the request is not: how long to wait for the request to end,
-    /// measured from the last data sent.
+    /// How long to wait for the rest of the request after the response is complete, measured from
+    /// the last data sent. `None` unless the response completed first.
     pub(super) lingers: Option<Duration>,
     /// When the wait for the peer to send more started.
     pub(super) read_wait_start: Instant,
@@ -74,13 +75,13 @@ impl Stream {
     }
 
     /// Returns whether the stream is closed at the protocol level. Received data may still be
-    /// buffered for the parent.
+    /// buffered, waiting for flow-control credit.
     pub(super) fn is_closed(&self) -> bool {
         self.is_forwarded() || self.outgoing.is_forwarded() && self.incoming.has_ended()
     }
 
-    /// Returns whether both directions have been passed on completely and the stream is not
-    /// lingering.
+    /// Returns whether the stream's work is done: the incoming body was delivered or discarded, the
+    /// outgoing body is in the outbox, and the stream is not waiting for the rest of a request.
     pub(super) fn is_forwarded(&self) -> bool {
         self.outgoing.is_forwarded() && self.incoming.is_forwarded() && self.lingers.is_none()
     }

@@ -37,10 +37,12 @@ use thiserror::Error;
 /// restarts.
 #[derive(Clone, Debug)]
 pub struct Fetch {
-    /// The entries fetched so far, which are inconsistent until the replay is done. The head starts
-    /// at the first page's head and advances during the replay.
+    /// The entries fetched so far, which are inconsistent until the log replay is done. This
+    /// replica's sequence number starts at that of the first snapshot page and advances during the
+    /// replay.
     found: Replica,
-    /// The head of the latest page, which the replay must reach.
+    /// The log sequence number at which the latest snapshot page was read. The log replay must
+    /// reach this number to make the snapshot consistent.
     target: u64,
     /// The current stage, or the error that permanently failed the fetch.
     stage: Result<Stage, FetchError>,
@@ -51,19 +53,20 @@ pub struct Fetch {
 /// The limits of a [`Fetch`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FetchLimits {
-    /// The maximum number of entries held at any time. During the replay, this can include entries
-    /// that never existed simultaneously on the writer.
+    /// The maximum number of endpoints that a fetch holds at any time. Pages are read at different
+    /// times, so the count can include endpoints that the source node never served simultaneously.
     pub entries: usize,
-    /// The maximum number of restarts caused by the peer discarding the ops to replay.
+    /// The maximum number of times that a fetch restarts because the peer has already discarded the
+    /// log entries that the fetch must replay.
     pub restarts: u32,
-    /// The limits on the recent ops that the fetched replica retains.
+    /// The limits on the recent log entries that the fetched replica retains.
     pub ring: RingLimits,
 }
 
 impl FetchLimits {
-    /// The default maximum number of entries.
+    /// The default limit on the number of endpoints in a fetched snapshot.
     pub const ENTRIES: usize = 4 * 1024 * 1024;
-    /// The default maximum number of restarts.
+    /// The default limit on how often a snapshot fetch restarts.
     pub const RESTARTS: u32 = 3;
 }
 
@@ -78,12 +81,13 @@ impl Default for FetchLimits {
 pub enum Step<'a> {
     /// Request the next page, and pass the response to [`Fetch::page`].
     Page {
-        /// The last key received, or `None` for the first page.
+        /// The last endpoint name received, or `None` for the first page.
         after: Option<&'a EndpointId>,
     },
-    /// Request ops to replay, and pass the response to [`Fetch::ops`] or [`Fetch::behind`].
+    /// Request the log entries to replay over the fetched pages, and pass the response to
+    /// [`Fetch::ops`] or [`Fetch::behind`].
     Ops {
-        /// The sequence number of the last op replayed.
+        /// The sequence number of the last log entry replayed.
         after: u64,
     },
     /// The snapshot is complete, and no further request is needed.
@@ -99,18 +103,20 @@ pub enum FetchError {
     /// The keys are not strictly increasing, within a page or across pages.
     #[error("snapshot keys are not in increasing order")]
     OutOfOrder,
-    /// A page contains an endpoint with weight 0.
+    /// A snapshot page contains an endpoint with weight 0. That weight means "not served", so the
+    /// endpoint must not be listed.
     #[error("snapshot page contains an endpoint with weight 0")]
     NotServed,
-    /// A page has a lower head than the previous page.
+    /// A snapshot page was read at a lower log sequence number than the previous page.
     #[error("snapshot page at op {came} is older than the previous page at op {before}")]
     HeadWentBack {
-        /// The head of the previous page.
+        /// The log sequence number at which the previous page was read.
         before: u64,
-        /// The head of the rejected page.
+        /// The log sequence number at which the rejected page was read.
         came: u64,
     },
-    /// The response makes no progress: a non-final page has no entries, or there are no new ops.
+    /// The response makes no progress: a non-final page is empty, or there are no new log entries
+    /// to replay.
     #[error("snapshot response contains no new entries or ops")]
     Empty,
     /// The snapshot has more entries than the limit allows.
@@ -119,18 +125,19 @@ pub enum FetchError {
         /// The maximum number of entries.
         limit: usize,
     },
-    /// The ops to replay are not contiguous with those already replayed.
+    /// There is a gap between the received log entries and those already replayed.
     #[error(transparent)]
     Gap(#[from] Gap),
-    /// The peer discarded the ops to replay more often than the restart limit allows.
+    /// The fetch reached its restart limit, because the peer kept discarding the log entries that
+    /// the fetch must replay.
     #[error("the peer discards its ops faster than the snapshot can be fetched")]
     Forgotten,
     /// The existing replica is ahead of the fetched snapshot.
     #[error("snapshot at op {came} is older than the existing replica at op {held}")]
     Older {
-        /// The head of the existing replica.
+        /// The last log sequence number of the existing replica.
         held: u64,
-        /// The head of the fetched snapshot.
+        /// The last log sequence number of the fetched snapshot.
         came: u64,
     },
 }
@@ -164,21 +171,22 @@ impl Fetch {
         self.settle(result)
     }
 
-    /// Replays ops received from the peer, numbered from `first`. They may cover only part of the
-    /// required range, or extend beyond it.
+    /// Replays log entries received from the peer over the fetched pages. `first` is the sequence
+    /// number of the first entry. The entries may cover only part of the required range, or extend
+    /// beyond it.
     pub fn ops(&mut self, first: u64, ops: impl IntoIterator<Item = Op>) -> Result<(), FetchError> {
         let result = self.replay(first, ops);
         self.settle(result)
     }
 
-    /// Restarts the fetch because the peer no longer retains the requested ops.
+    /// Restarts the fetch because the peer no longer retains the requested log entries.
     pub fn behind(&mut self) -> Result<(), FetchError> {
         let result = self.restart();
         self.settle(result)
     }
 
-    /// Replaces the contents of `old` with the snapshot, keeping the ring limits of `old`, and
-    /// appends the differences to `changed`. On error, neither argument is modified.
+    /// Replaces the contents of the replica `old` with the snapshot, and appends the differences to
+    /// `changed`. The replica keeps its retention limits. On error, neither argument is modified.
     pub fn finish(self, old: &mut Replica, changed: &mut Vec<Op>) -> Result<(), FetchError> {
         self.expect(Stage::Done)?;
         let (held, came) = (old.head(), self.found.head());

@@ -22,7 +22,7 @@ pub use ring::RingLimits;
 
 use crate::routing::EndpointId;
 
-/// A log entry (operation) that sets the weight with which the writer serves an endpoint.
+/// An op: a log entry that sets the weight with which the log's owner serves an endpoint.
 ///
 /// An op holds an absolute value rather than a delta. Applying it twice, or to a newer state, is
 /// harmless as long as the later ops are applied afterward.

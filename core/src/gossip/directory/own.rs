@@ -16,7 +16,8 @@ use core::ops::Range;
 #[doc(alias = "LogWriter")]
 pub struct Own {
     log: Replica,
-    /// The uncommitted weights. Each differs from the endpoint's weight in the log.
+    /// The endpoint weights that changed since the last commit. Each differs from the endpoint's
+    /// weight in the log.
     pending: BTreeMap<EndpointId, u8>,
 }
 
@@ -39,7 +40,8 @@ impl Own {
     }
 
     /// Appends the pending changes to the log, sorted by endpoint, and returns their sequence
-    /// numbers. The ops can be read from the [`log`](Self::log) as long as its limits retain them.
+    /// numbers. The new entries can be read from the [`log`](Self::log) until its retention limits
+    /// evict them.
     pub fn commit(&mut self) -> Range<u64> {
         let first = self.log.head() + 1;
         let pending = core::mem::take(&mut self.pending);

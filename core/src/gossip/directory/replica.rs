@@ -1,4 +1,4 @@
-//! A replica of one node's endpoint log. The writer stores its own log in the same type.
+//! A replica of one node's endpoint log. A node also uses this type to store its own log.
 
 use super::ring::{Ring, RingLimits};
 use super::{Op, wire_bytes};
@@ -17,7 +17,7 @@ use thiserror::Error;
 #[derive(Clone, Debug)]
 pub struct Replica {
     state: BTreeMap<EndpointId, u8>,
-    /// The most recent ops. The ring's head is also the head of `state`.
+    /// The most recent log entries. The last one is also the last entry applied to `state`.
     ring: Ring,
 }
 
@@ -26,47 +26,51 @@ pub struct Replica {
 pub struct Page {
     /// The served endpoints, each with a nonzero weight.
     pub entries: Vec<Op>,
-    /// The sequence number of the last op that the replica had applied when the page was read.
+    /// The sequence number of the last log entry that the replica had applied when the page was
+    /// read.
     pub head: u64,
     /// Whether this is the last page.
     pub last: bool,
 }
 
-/// The error returned when ops are missing between a replica's head and the received ops.
+/// The error returned when there is a gap between the last log entry that a replica has applied and
+/// the entries it received.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error("gap in the log: expected op {} or earlier, got {first}", head.saturating_add(1))]
 pub struct Gap {
-    /// The sequence number of the last op applied.
+    /// The sequence number of the last log entry applied.
     pub head: u64,
-    /// The sequence number of the first op received.
+    /// The sequence number of the first log entry received.
     pub first: u64,
 }
 
-/// The error returned when some of the requested ops are no longer retained.
+/// The error returned when some of the requested log entries are no longer retained.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error("requested ops after {after}, but only ops after {floor} are retained")]
 pub struct Behind {
-    /// The sequence number after which ops were requested.
+    /// The sequence number after which log entries were requested.
     pub after: u64,
-    /// The lowest sequence number after which all ops are still retained.
+    /// The lowest sequence number after which all log entries are still retained.
     pub floor: u64,
 }
 
 impl Replica {
-    /// Creates an empty replica whose head is 0.
+    /// Creates an empty replica that has applied no log entries.
     pub fn new(limits: RingLimits) -> Self {
         Self::at(0, limits)
     }
 
-    /// Creates an empty replica at `head`, to be filled from a snapshot with [`put`](Self::put).
+    /// Creates an empty replica whose last sequence number is `head`, to be filled from a snapshot
+    /// with [`put`](Self::put).
     pub(super) fn at(head: u64, limits: RingLimits) -> Self {
         Self { state: BTreeMap::new(), ring: Ring::new(head, limits) }
     }
 
-    /// Applies `ops`, numbered from `first`, and appends those that change an entry to `changed`.
+    /// Applies the log entries `ops`, whose sequence numbers start at `first`. Appends those that
+    /// change an endpoint's weight to `changed`.
     ///
-    /// Ops that were already applied are skipped. If there is a gap between the head and `first`,
-    /// the replica is left unchanged.
+    /// Entries that were already applied are skipped. If entries are missing before `first`, the
+    /// replica is left unchanged.
     pub fn apply(
         &mut self,
         first: u64,
@@ -76,7 +80,8 @@ impl Replica {
         self.follow(first, ops, |op| changed.push(op.clone()))
     }
 
-    /// Like [`apply`](Self::apply), but calls `changed` for each op that changes an entry.
+    /// Like [`apply`](Self::apply), but calls `changed` for each log entry that changes an
+    /// endpoint's weight.
     pub(super) fn follow(
         &mut self,
         first: u64,
@@ -98,7 +103,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Sets an entry without advancing the log. Returns `true` if the entry changed.
+    /// Sets an endpoint's weight without advancing the log. Returns `true` if the weight changed.
     pub(super) fn put(&mut self, op: &Op) -> bool {
         if op.weight == 0 {
             return self.state.remove(&op.endpoint).is_some();
@@ -112,8 +117,8 @@ impl Replica {
         }
     }
 
-    /// Replaces this replica's contents with `newer`, a replica of the same log that is not behind.
-    /// Keeps this replica's ring limits and appends the differences to `changed`.
+    /// Replaces this replica's contents with `newer`, a replica of the same log that is at least as
+    /// recent. Keeps this replica's retention limits and appends the differences to `changed`.
     ///
     /// Unchanged entries keep their name allocations, which are shared with other data structures.
     pub(super) fn catch_up(&mut self, newer: Self, changed: &mut Vec<Op>) {
@@ -132,14 +137,15 @@ impl Replica {
         self.ring.limit(limits);
     }
 
-    /// Returns the ops after `seq` with their sequence numbers. The iterator is empty if `seq` is
-    /// at or beyond the head.
+    /// Returns the log entries after sequence number `seq`, with their sequence numbers. The
+    /// iterator is empty if the replica has no later entries.
     pub fn after(&self, seq: u64) -> Result<impl Iterator<Item = (u64, &Op)>, Behind> {
         self.ring.after(seq).ok_or_else(|| Behind { after: seq, floor: self.ring.floor() })
     }
 
-    /// Returns a page of the entries after `after`, sorted by key, whose encoded size
-    /// ([`Op::wire_bytes`]) is at most `bytes`. The first entry is included even if it is larger.
+    /// Returns a snapshot page with the endpoints that sort after the name `after`. The page's
+    /// encoded size ([`Op::wire_bytes`]) is at most `bytes`, except that its first entry is
+    /// included even if it is larger.
     pub fn page(&self, after: Option<&EndpointId>, bytes: usize) -> Page {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let behind = self.state.range::<EndpointId, _>((from, Bound::Unbounded));
@@ -165,7 +171,7 @@ impl Replica {
         self.state.iter().map(|(endpoint, weight)| (endpoint, *weight))
     }
 
-    /// Returns the number of entries.
+    /// Returns the number of endpoint names in the replica, including reserved names.
     pub fn len(&self) -> usize {
         self.state.len()
     }
@@ -182,7 +188,7 @@ impl Replica {
         self.state.is_empty()
     }
 
-    /// Returns the sequence number of the last op applied, or 0 if there is none.
+    /// Returns the head: the sequence number of the last log entry applied, or 0 if there is none.
     pub fn head(&self) -> u64 {
         self.ring.head()
     }
@@ -192,13 +198,13 @@ impl Replica {
         self.state
     }
 
-    /// Returns the highest key.
+    /// Returns the endpoint name that sorts last.
     pub(super) fn last(&self) -> Option<&EndpointId> {
         self.state.last_key_value().map(|(endpoint, _)| endpoint)
     }
 }
 
-/// Appends to `out` the ops that transform `old` into `new`.
+/// Appends to `out` the weight changes that transform the endpoint map `old` into `new`.
 fn differences(old: &BTreeMap<EndpointId, u8>, new: &BTreeMap<EndpointId, u8>, out: &mut Vec<Op>) {
     let op = |endpoint: &EndpointId, weight| Op { endpoint: endpoint.clone(), weight };
     let mut fresh = new.iter().map(|(endpoint, weight)| (endpoint, *weight)).peekable();

@@ -1,27 +1,29 @@
-//! A ring buffer of a replica's most recent ops.
+//! A ring buffer of the most recent entries (ops) of an endpoint log.
 
 use super::Op;
 use alloc::collections::VecDeque;
 use core::iter::Zip;
 use core::ops::RangeInclusive;
 
-/// Limits on the recent ops that a replica retains to serve to other nodes.
+/// Limits on the recent log entries that a replica retains, so that other nodes can catch up from
+/// them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RingLimits {
-    /// The maximum total encoded size ([`Op::wire_bytes`]) of the retained ops. Beyond this, a
-    /// snapshot is the better transfer. In memory an op takes 24 bytes plus its endpoint name,
-    /// which is at most 21 bytes larger than on the wire and may be shared with the replica's
-    /// state.
+    /// The maximum total encoded size ([`Op::wire_bytes`]) of the retained log entries. A node that
+    /// is further behind is better served by a snapshot.
+    ///
+    /// In memory, an entry takes 24 bytes plus its endpoint name. The name is at most 21 bytes
+    /// larger than on the wire and may be shared with the replica's state.
     pub bytes: usize,
-    /// The maximum number of retained ops.
+    /// The maximum number of retained log entries.
     pub ops: usize,
 }
 
 impl RingLimits {
     /// The default limit on the total encoded size, in bytes.
     pub const BYTES: usize = 512 * 1024;
-    /// The default limit on the number of ops: three seconds at a peak rate of 5,000 ops per
-    /// second.
+    /// The default limit on the number of retained log entries: three seconds' worth at a peak rate
+    /// of 5,000 entries per second.
     pub const OPS: usize = 16 * 1024;
 }
 
@@ -31,7 +33,7 @@ impl Default for RingLimits {
     }
 }
 
-/// The most recent ops of a log, ending at its head.
+/// A ring buffer of the most recent entries of an endpoint log.
 #[derive(Clone, Debug)]
 pub(super) struct Ring {
     ops: VecDeque<Op>,
@@ -40,7 +42,7 @@ pub(super) struct Ring {
     limits: RingLimits,
 }
 
-/// An iterator over ops and their sequence numbers.
+/// An iterator over log entries and their sequence numbers.
 pub(super) type Numbered<'a> =
     Zip<RangeInclusive<u64>, alloc::collections::vec_deque::Iter<'a, Op>>;
 
@@ -50,7 +52,7 @@ impl Ring {
         Self { ops: VecDeque::new(), bytes: 0, head, limits }
     }
 
-    /// Appends the next op, and evicts the oldest ops that exceed the limits.
+    /// Appends the next log entry, and evicts the oldest entries that exceed the limits.
     pub(super) fn push(&mut self, op: Op) {
         self.head = self.head.checked_add(1).expect("a log has fewer than 2^64 ops");
         self.bytes += op.wire_bytes();
@@ -58,13 +60,13 @@ impl Ring {
         self.trim();
     }
 
-    /// Replaces the limits, and evicts the oldest ops that exceed them.
+    /// Replaces the retention limits, and evicts the oldest log entries that exceed them.
     pub(super) fn limit(&mut self, limits: RingLimits) {
         self.limits = limits;
         self.trim();
     }
 
-    /// Returns the sequence number of the last op.
+    /// Returns the sequence number of the last log entry.
     pub(super) fn head(&self) -> u64 {
         self.head
     }
@@ -74,13 +76,14 @@ impl Ring {
         self.limits
     }
 
-    /// Returns the sequence number just before the oldest retained op.
+    /// Returns the sequence number just before the oldest retained log entry.
     pub(super) fn floor(&self) -> u64 {
         let held = u64::try_from(self.ops.len()).expect("the ring's length fits in a u64");
         self.head.checked_sub(held).expect("the head is at least the number of retained ops")
     }
 
-    /// Returns the ops after `seq`, or `None` if any of them has been evicted.
+    /// Returns the log entries after sequence number `seq`, or `None` if any of them has been
+    /// evicted.
     pub(super) fn after(&self, seq: u64) -> Option<Numbered<'_>> {
         let seq = seq.min(self.head);
         let skipped = usize::try_from(seq.checked_sub(self.floor())?);

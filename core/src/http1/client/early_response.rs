@@ -1,8 +1,9 @@
 //! Handling of responses that complete before their request.
 //!
 //! A server that accepts a request and keeps the connection alive may read the body after
-//! responding (RFC 9110, section 7.5). Every other hop treats the end of the response as the end of
-//! the exchange, so that end is held back until the request body has been sent.
+//! responding (RFC 9110, section 7.5). The rest of Pico stops forwarding a request once its
+//! response has ended. This client therefore withholds the end of the response until the request
+//! body has been sent.
 
 use super::{Action, Machine};
 use crate::http1::connection::{Activity, Reading, Timer, Writing};
@@ -17,30 +18,31 @@ use bytes::BytesMut;
 pub(super) struct HeldEnd {
     action: Action,
     since: Instant,
-    /// Whether request data kept arriving for longer than data in flight can explain. If so, the
-    /// client is not waiting for the end of the response.
+    /// Whether the request body kept arriving well after the server's response ended, so that it
+    /// cannot be data that was already in flight. If so, the original client is still uploading,
+    /// rather than waiting for the end of the response.
     still_uploading: bool,
     /// The number of bytes that the socket has accepted since the response ended.
     pub(super) taken: usize,
 }
 
-/// More bytes than the socket buffers on the path to a server usually hold. If the socket accepts
-/// more, the server is probably reading.
+/// An estimated upper bound on the bytes that socket buffers hold on the path to a server. If the
+/// socket accepts more than this, the server is probably reading the request body.
 const BUFFERED_MAX: usize = 4 * 1024 * 1024;
 
 impl Machine {
-    /// Holds back the last action if it ends a response while the server still accepts the request
-    /// body.
+    /// Withholds the action that ends the response, if the server has responded early and may still
+    /// read the rest of the request body.
     pub(super) fn hold_end(&mut self) {
         let conn = &mut self.conn;
         let (Reading::Done, Writing::Body(_)) = (&conn.reading, conn.writing) else { return };
         let Some(body) = self.exchange.accepted.take() else { return };
-        // Do not reuse the connection: if the server left the body unread, it would parse it as the
-        // next request. An NTLM or Negotiate challenge is the exception, because the connection
-        // belongs to one client, which needs it to authenticate.
+        // Do not reuse the connection: if the server left the body unread, it would parse the body
+        // as the next request. The exception is an NTLM or Negotiate challenge. That connection
+        // belongs to one client, which must continue its authentication on it.
         self.exchange.persist = self.exchange.refused;
-        // Also withhold the last byte, because some clients stop sending once they have received
-        // the declared length.
+        // Also withhold the last byte of the response, because some clients stop sending once they
+        // have received the declared length.
         let held = usize::from(body != Body::Chunked);
         let action = match conn.actions.back_mut() {
             Some(Action::Data { bytes, end }) if bytes.len() > held => {
@@ -55,8 +57,8 @@ impl Machine {
             .map(|action| Box::new(HeldEnd { action, since, still_uploading: false, taken: 0 }));
     }
 
-    /// Returns whether the end of the response is still held back. Releases it once the request
-    /// body ends, or the server sends data or FIN.
+    /// Returns whether the end of the response is still withheld. The end is released once the
+    /// request body ends, or once the server sends more data or FIN.
     pub(super) fn keep_holding(&mut self, moved: Activity) -> bool {
         let (Some(held), conn) = (&mut self.held_end, &mut self.conn) else { return false };
         if !matches!(conn.writing, Writing::Body(_)) || conn.eof || !conn.input.is_empty() {
@@ -68,8 +70,8 @@ impl Machine {
             moved == Activity::Submitted && conn.clock.now() >= held.since + linger_timeout / 2;
         let pauses = conn.outbox.is_empty();
         let timeout = if pauses && held.still_uploading { discard_timeout } else { linger_timeout };
-        // A server that is evidently reading gets `write_timeout`, like one that has not responded
-        // yet.
+        // Skip the short linger timeout while the server is evidently reading the request body.
+        // `write_timeout` applies instead, as it does before a response.
         let doubtful = pauses || held.taken <= BUFFERED_MAX;
         conn.time(
             Timer::Linger,
@@ -89,8 +91,9 @@ impl Machine {
         }
     }
 
-    /// Treats a TCP reset as the end of a close-delimited, non-2xx response to a request with a
-    /// body. Any server that closes without reading a rejected body causes such a reset.
+    /// Treats a TCP reset as the normal end of a response that rejects a request body. This applies
+    /// only to a non-2xx response whose body is delimited by closing the connection. A server that
+    /// closes without reading the request body always causes such a reset.
     pub(crate) fn end_refusal(&mut self) {
         let conn = &mut self.conn;
         let open = matches!(&conn.reading, Reading::Body(decoder) if decoder.ends_at_close());
@@ -100,8 +103,9 @@ impl Machine {
         }
     }
 
-    /// Returns whether a 101 has arrived while the body of the upgrade request is still being sent.
-    /// The 101 must wait, because the new protocol starts after that body.
+    /// Returns whether a 101 response has arrived while the body of the upgrade request is still
+    /// being sent. That response must not be processed yet, because the new protocol starts after
+    /// the request body.
     pub(super) fn switches_early(&self) -> bool {
         let conn = &self.conn;
         let owes = !self.exchange.offered.is_empty() && matches!(conn.writing, Writing::Body(_));

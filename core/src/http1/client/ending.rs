@@ -32,7 +32,7 @@ impl Machine {
         self.fail_as(reason, self.exchange.sent || self.exchange.answered);
     }
 
-    /// Aborts the exchange for the parent.
+    /// Handles an `Abort` input by canceling the current request.
     ///
     /// A fully sent request body may still be in kernel buffers if the server is busy, and a TCP
     /// reset would destroy it. In that case the last chunk is flushed and the connection is closed

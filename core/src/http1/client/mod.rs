@@ -40,19 +40,23 @@ pub enum Input {
     Sent(usize),
     /// Starts an exchange. Only valid while [`Machine::is_idle`] returns `true`.
     ///
-    /// The state machine adds a framing header if there is no `Content-Length`, `Connection` for an
-    /// upgrade or `TE`, and an empty `Host` if that header is missing.
+    /// The state machine adds these headers:
+    ///
+    /// - A framing header, if there is no `Content-Length`.
+    /// - `Connection`, if the request offers an upgrade or has `TE`.
+    /// - An empty `Host`, if that header is missing.
     Request {
         /// The request head. It must have no hop-by-hop headers, except `Upgrade` and exactly `TE:
         /// trailers`.
         head: RequestHead,
         /// Whether the request has no body. Must be `false` for an upgrade.
         end: bool,
-        /// Whether the request offers an upgrade. Such a request has a body only if it has a
-        /// `Content-Length`, and the body must end before the 101 is delivered.
+        /// Whether the request offers a protocol upgrade. Such a request has a body only if it has
+        /// a `Content-Length`. A 101 response is not delivered until that body has ended.
         upgrade: bool,
     },
-    /// Sends a piece of the request body, or raw bytes after a 101, where `end` sends FIN.
+    /// Sends a piece of the request body. After a 101 response, sends raw bytes of the upgraded
+    /// protocol instead, and `end` sends FIN.
     Data {
         /// The bytes to send.
         bytes: BytesMut,
@@ -65,8 +69,8 @@ pub enum Input {
     /// complete. If the whole body was sent and no response has arrived, the connection is closed
     /// with FIN.
     Abort,
-    /// Grants credit for this many more bytes of response body or raw data. Each exchange starts
-    /// with no credit.
+    /// Grants flow-control credit for this many more bytes of response body or upgraded-protocol
+    /// data. Each request starts with no credit.
     Credit(usize),
 }
 
@@ -80,8 +84,9 @@ pub enum Action {
         /// Whether the response has no body.
         end: bool,
     },
-    /// A piece of the response body, within credit, or raw bytes after a 101, where `end` means
-    /// FIN.
+    /// A piece of the response body, no larger than the granted flow-control credit. After a 101
+    /// response, this carries raw bytes of the upgraded protocol, and `end` means that the server
+    /// sent FIN.
     Data {
         /// The received bytes. Empty only if `end` is set.
         bytes: BytesMut,
@@ -142,10 +147,11 @@ struct Exchange {
     awaits_continue: bool,
     /// Whether the request has a body.
     has_body: bool,
-    /// Whether the request has a body and the response status is not 2xx.
+    /// Whether the server may have rejected the request body: the request has a body, and the
+    /// response status is not 2xx.
     refused: bool,
-    /// The framing of the response, if the response indicates that the server will read the rest of
-    /// the request.
+    /// The body framing of the response. Only set if the response's status and headers indicate
+    /// that the server will read the rest of the request.
     accepted: Option<Body>,
 }
 
@@ -156,8 +162,9 @@ impl Machine {
         Self { conn, exchange: Exchange::default(), reused: false, defect: None, held_end: None }
     }
 
-    /// Returns whether the connection was closed with unsent data. If so, the parent must withdraw
-    /// any [`Action::Finish`] that it has queued and the driver has not yet processed.
+    /// Returns whether the connection was closed with unsent data. If so, the caller must cancel
+    /// any [`Action::Finish`] that the driver has not processed yet, because a FIN would make the
+    /// truncated output appear complete.
     #[doc(alias = "was_truncated")]
     pub fn was_cut(&self) -> bool {
         self.conn.was_cut()
@@ -194,8 +201,8 @@ impl Machine {
         matches!(self.conn.reading, Reading::Head(_) | Reading::Body(_))
     }
 
-    /// Takes over the connection after a 101, for a parent that implements the new protocol itself.
-    /// Returns the bytes received after the response, and the unsent output.
+    /// Takes over the connection after a 101 response, for a caller that implements the new
+    /// protocol itself. Returns the bytes received after the response, and the unsent output.
     pub fn into_raw(self) -> (BytesMut, Outbox) {
         (self.conn.input, self.conn.outbox)
     }
@@ -210,7 +217,8 @@ impl crate::Machine for Machine {
         if self.conn.is_closed() {
             return;
         }
-        // Record this first, because closing the connection discards the outbox.
+        // Record whether the request may have been sent before handling the input. The input may
+        // close the connection, which discards the outbox and with it that information.
         self.exchange.sent = self.has_sent();
         let moved = match input {
             Input::Received(bytes) if bytes.is_empty() => Activity::Neither,

@@ -24,7 +24,7 @@ impl Machine {
         self.conn.input.unsplit(bytes);
     }
 
-    /// Processes as much buffered input as the current state and credit allow.
+    /// Processes as much buffered input as the current state and the flow-control credit allow.
     pub(super) fn read(&mut self) {
         while match self.conn.reading {
             Reading::Idle => self.read_idle(),

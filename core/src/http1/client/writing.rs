@@ -45,8 +45,8 @@ impl Machine {
             (false, true) => b"Connection: TE\r\nTE: trailers\r\n",
             (true, true) => b"Connection: Upgrade, TE\r\nTE: trailers\r\n",
         };
-        // Omit `Connection: close` if the request has a body. An early response that echoes the
-        // header would signal that the server does not want the rest of the body.
+        // Omit `Connection: close` if the request has a body. A server might echo that header in an
+        // early response, which would look like a refusal to read the rest of the body.
         let is_last = self.conn.limits.pool_idle == 0 && end;
         let close: &[u8] = if is_last { b"Connection: close\r\n" } else { b"" };
         let keep = |name: &[u8]| {
@@ -67,7 +67,8 @@ impl Machine {
     /// from the declared length.
     pub(super) fn check_length(&mut self, written: Result<bool, LengthMismatch>) {
         match written {
-            // Raw bytes may follow the body if the server accepts the upgrade.
+            // The body of the upgrade request is complete. Wait for the response, because data of
+            // the new protocol may follow if the server accepts.
             Ok(true) if !self.exchange.offered.is_empty() && self.is_awaiting_head() => {
                 self.conn.writing = Writing::Awaiting;
             }

@@ -19,8 +19,8 @@ use core::time::Duration;
 use http::Method;
 
 impl Machine {
-    /// Emits `Finished` if the exchange is complete and fully sent. Returns whether the next
-    /// exchange can start.
+    /// Emits `Finished` if the request is complete and the response is fully sent. Returns whether
+    /// the next request can start.
     pub(super) fn end_exchange(&mut self) -> bool {
         if self.conn.writing != Writing::Done || !self.conn.outbox.is_empty() {
             return false;
@@ -55,8 +55,8 @@ impl Machine {
         }
     }
 
-    /// Rejects the client's request. Asks the parent for an error response, or aborts the response
-    /// if it has already started.
+    /// Rejects the client's request. Emits `Malformed` to request an error response from the owner
+    /// of this state machine, or aborts the response if it has already started.
     pub(super) fn reject(&mut self, reason: Reason) {
         match self.conn.writing {
             Writing::Idle | Writing::Awaiting => {
@@ -98,8 +98,8 @@ impl Machine {
         }
     }
 
-    /// Notifies the parent that the current exchange, if any, will not complete. A lost connection
-    /// is reported as `Canceled`, because the client has abandoned its request.
+    /// Emits `Canceled` for the request in progress, if any. If the connection was lost, the
+    /// reported reason is `Reason::Canceled`, because the client has abandoned its request.
     pub(super) fn cancel(&mut self, reason: Reason) {
         if self.conn.writing != Writing::Idle {
             let gone = reason == Reason::ConnectionLost;
@@ -114,8 +114,8 @@ impl Machine {
         self.conn.close(Reason::ConnectionLost);
     }
 
-    /// Cancels the exchange of a client that sent FIN and appears to have abandoned its request.
-    /// The previous response still reaches the client.
+    /// Cancels the request of a client that sent FIN and appears to have abandoned that request.
+    /// The response to the previous request still reaches the client.
     pub(super) fn on_client_abandoned(&mut self) {
         self.cancel(Reason::ConnectionLost);
         if self.conn.writing == Writing::Awaiting {
@@ -127,8 +127,9 @@ impl Machine {
         }
     }
 
-    /// Starts or extends the lingering close. A client that is still sending may not be reading,
-    /// and a TCP reset would destroy the response.
+    /// Starts or extends the lingering close, which discards input for a while before closing.
+    /// Closing while the client is still sending would cause a TCP reset, which could destroy the
+    /// response before the client reads it.
     fn linger(&mut self, moved: Activity) {
         let (now, limits) = (self.conn.clock.now(), &self.conn.limits);
         let last = *self.discard_until.get_or_insert(now + limits.discard_timeout);
@@ -139,8 +140,8 @@ impl Machine {
         }
     }
 
-    /// Once the outbox of a closing connection is empty, closes it if the client has sent FIN, and
-    /// otherwise lingers.
+    /// Closes a closing connection once all output is sent and the client has sent FIN. Until that
+    /// FIN arrives, keeps discarding input (lingering close).
     pub(super) fn check_closing(&mut self, moved: Activity) {
         if !self.conn.outbox.is_empty() {
             return;
@@ -160,8 +161,8 @@ impl Machine {
         self.draining = true;
         let soon = self.conn.clock.now() + self.conn.limits.linger_timeout;
         match (&self.conn.reading, self.lifecycle) {
-            // A client that has just connected is about to send a request, and might not retry it
-            // elsewhere if the connection closes.
+            // Wait briefly for the first request. A client that has just connected is about to send
+            // one, and might not retry it elsewhere if the connection closes.
             (Reading::Head(start), Lifecycle::Fresh) if !start.begun => {
                 let at = self.conn.timers.get(Timer::Head).unwrap_or(soon).min(soon);
                 self.conn.timers.set(Timer::Head, at);
@@ -208,18 +209,19 @@ impl Machine {
         conn.time(Timer::Body, conn.wants_body(), moved == Activity::In, read_timeout);
         let write = !conn.outbox.is_empty();
         conn.time(Timer::Write, write, moved == Activity::Out, conn.limits.write_timeout);
-        // The half-close timer runs only while the response is incomplete and the outbox is empty.
-        // A complete response leaves nothing to cancel. While data is queued, the write timeout
-        // applies instead: the client is still there, or it would have reset the connection.
+        // The half-close timer detects a client that has disappeared after sending FIN. It is not
+        // needed once the response is complete, because nothing is left to cancel. While data is
+        // queued, the write timeout applies instead, and a client that is gone would reset the
+        // connection.
         let open = matches!(conn.writing, Writing::Awaiting | Writing::Body(_));
         let half = conn.eof && open && !write;
         let any = matches!(moved, Activity::Out | Activity::Submitted);
         conn.time(Timer::HalfClose, half, any, conn.limits.half_close_timeout);
     }
 
-    /// Returns the maximum wait for more of the request body. A client that is waiting for `100
-    /// Continue` also gets the service's response timeout, capped at `idle_timeout` because it may
-    /// be unlimited.
+    /// Returns the maximum wait for more of the request body. If the client is waiting for `100
+    /// Continue`, the service's response timeout is added. That addition is capped at
+    /// `idle_timeout`, because the response timeout may be unlimited.
     fn read_timeout(&self) -> Duration {
         let Limits { body_timeout, response_timeout, idle_timeout, .. } = *self.conn.limits;
         let continued_in =

@@ -33,7 +33,7 @@ pub enum Input {
     Eof,
     /// The client's stream ended with an unauthenticated FIN (no TLS `close_notify`), which an
     /// attacker could have forged. Complete requests are still answered. An upgraded connection is
-    /// aborted, unless the parent has already ended its direction.
+    /// aborted, unless the server has already finished sending on it.
     Truncated,
     /// The socket failed.
     Lost,
@@ -47,7 +47,8 @@ pub enum Input {
         /// Whether the response has no body.
         end: bool,
     },
-    /// Sends a piece of the response body, or raw bytes after a 101, where `end` sends FIN.
+    /// Sends a piece of the response body. After a 101 response, sends raw bytes of the upgraded
+    /// protocol instead, and `end` sends FIN.
     Data {
         /// The bytes to send.
         bytes: BytesMut,
@@ -57,16 +58,18 @@ pub enum Input {
     /// Sends the trailers, which end the response.
     Trailers(Fields),
     /// Aborts the response so that it does not appear complete. Queued data is still sent if the
-    /// framing reveals the truncation. Otherwise the connection is closed immediately.
+    /// client can detect the truncation from the declared length or chunked encoding. Otherwise the
+    /// connection is closed immediately.
     Abort,
     /// Sets the wall-clock time, which is used for responses without a `Date` header. No `Date` is
     /// added before the first such input.
     Wall(Wall),
-    /// Grants credit for this many more bytes of request body or raw data. Each request starts with
-    /// no credit.
+    /// Grants flow-control credit for this many more bytes of request body or upgraded-protocol
+    /// data. Each request starts with no credit.
     Credit(usize),
-    /// Adds `Connection: close` to the next response that starts. An idle connection stays open,
-    /// and connection-bound authentication that is in progress can complete.
+    /// Makes the next response the last one, by adding `Connection: close` to it. Unlike `Drain`,
+    /// this leaves an idle connection open. NTLM and Negotiate challenges are exempt, so that
+    /// authentication in progress can complete.
     Last,
     /// Completes the current exchange, if any, with `Connection: close`, and then closes the
     /// connection.
@@ -80,12 +83,14 @@ pub enum Action {
     Request(Request),
     /// The client's request is invalid or timed out.
     ///
-    /// The parent must send an error response with [`Input::Respond`], and reset the request's call
-    /// if it has one. The state machine ignores further data from the client and closes the
-    /// connection after the response. Submit the whole response immediately, because no timeout
-    /// covers a response that never arrives.
+    /// The caller must send an error response with [`Input::Respond`], and reset the proxied call
+    /// if the request has started one. The state machine ignores further data from the client and
+    /// closes the connection after the response. Submit the whole response immediately, because no
+    /// timeout covers a response that never arrives.
     Malformed(Reason),
-    /// A piece of the request body, within credit, or raw bytes after a 101, where `end` means FIN.
+    /// A piece of the request body, no larger than the granted flow-control credit. After a 101
+    /// response, this carries raw bytes of the upgraded protocol, and `end` means that the client
+    /// sent FIN.
     Data {
         /// The received bytes. Empty only if `end` is set.
         bytes: BytesMut,
@@ -101,8 +106,8 @@ pub enum Action {
     /// Not emitted for an upgraded connection, or if the response completed before the request.
     /// Both cases end with `Closed`, and the rest of such a request is not delivered.
     Finished,
-    /// The client disconnected ([`Reason::Canceled`]) or timed out during an exchange. The parent
-    /// must reset the call.
+    /// The client disconnected ([`Reason::Canceled`]) or timed out during a request. The owner of
+    /// this state machine must reset the proxied call.
     Canceled(Reason),
     /// The driver must send FIN once the outbox is empty.
     Finish,
@@ -136,9 +141,9 @@ pub struct Machine {
     draining: bool,
     /// Whether the next response gets `Connection: close`.
     last: bool,
-    /// Whether the client's FIN was unauthenticated and could have been forged.
+    /// Whether the client's FIN came without a TLS `close_notify`, and so could have been forged.
     truncated: bool,
-    /// The most recent wall-clock time from the parent, for the `Date` header.
+    /// The most recent wall-clock time received as an input, for the `Date` header.
     wall: Option<Wall>,
     /// The deadline for discarding the client's input during a lingering close.
     discard_until: Option<Instant>,
@@ -188,8 +193,9 @@ impl Machine {
         }
     }
 
-    /// Returns whether the connection was closed with unsent data. If so, the parent must withdraw
-    /// any [`Action::Finish`] that it has queued and the driver has not yet processed.
+    /// Returns whether the connection was closed with unsent data. If so, the caller must cancel
+    /// any [`Action::Finish`] that the driver has not processed yet, because a FIN would make the
+    /// truncated output appear complete.
     #[doc(alias = "was_truncated")]
     pub fn was_cut(&self) -> bool {
         self.conn.was_cut()
@@ -225,7 +231,8 @@ impl Machine {
         no_exchange || self.owes_body() || !self.conn.outbox.is_empty()
     }
 
-    /// Treats the request that just ended as an upgrade request.
+    /// Treats the request whose body just ended as an upgrade request: pauses reading until the
+    /// response accepts or declines the upgrade.
     pub(crate) fn offer_upgrade(&mut self) {
         if matches!(self.conn.reading, Reading::Done) {
             (self.conn.reading, self.conn.credit) = (Reading::Offer, 0);
@@ -237,8 +244,8 @@ impl Machine {
         self.conn.eof
     }
 
-    /// Takes over the connection after a 101, for a parent that implements the new protocol itself.
-    /// Returns the bytes received after the request, and the unsent output.
+    /// Takes over the connection after a 101 response, for a caller that implements the new
+    /// protocol itself. Returns the bytes received after the request, and the unsent output.
     pub fn into_raw(self) -> (BytesMut, Outbox) {
         (self.conn.input, self.conn.outbox)
     }

@@ -11,7 +11,7 @@ use core::time::Duration;
 use http::Version;
 
 impl Machine {
-    /// Processes as much buffered input as the current state and credit allow.
+    /// Processes as much buffered input as the current state and the flow-control credit allow.
     pub(super) fn read(&mut self) {
         while match &self.conn.reading {
             Reading::Head(start) => self.read_head(*start),
@@ -27,7 +27,7 @@ impl Machine {
         } {}
     }
 
-    /// Resets the exchange and waits for the next request.
+    /// Clears the state of the previous request and waits for the next one.
     pub(super) fn await_head(&mut self) {
         self.exchange = Exchange::default();
         self.conn.writing = Writing::Idle;

@@ -130,7 +130,8 @@ impl Machine {
 
     /// Decides at the start of a final response whether the connection can be reused.
     fn decide_persistence(&mut self, head: &ResponseHead, body: Body, end: bool) {
-        // A final response declines any upgrade, so the next request follows this request's body.
+        // A final response declines any offered upgrade, so the bytes after this request's body
+        // belong to the next HTTP request.
         self.exchange.offers = false;
         if matches!(self.conn.reading, Reading::Offer) {
             self.conn.reading = Reading::Done;
@@ -156,8 +157,8 @@ impl Machine {
     }
 }
 
-/// Returns whether the state machine controls this header itself instead of copying it from the
-/// response.
+/// Returns whether the state machine generates the named header itself instead of copying it from
+/// the response. This covers `Content-Length`, `Upgrade` and the hop-by-hop headers.
 fn is_managed_header(name: &[u8]) -> bool {
     let framing = rules::is(name, b"content-length");
     framing || is_upgrade(name) || rules::is_hop_by_hop(name)

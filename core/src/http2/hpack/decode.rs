@@ -60,7 +60,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// Decodes a literal field into `text` and returns the length of its name.
+    /// Decodes a literal field's name and value into the scratch buffer, and returns the length of
+    /// the name.
     fn literal(&mut self, block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
         self.text.clear();
         match integer(block, prefix)? {
@@ -76,7 +77,8 @@ impl Decoder {
     }
 }
 
-/// Decodes an integer with a `prefix`-bit prefix (RFC 7541, section 5.1).
+/// Decodes an HPACK integer that starts in the low `prefix` bits of its first byte (RFC 7541,
+/// section 5.1).
 fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
     let (first, mut rest) = block.split_first().ok_or(Malformed)?;
     let mask = (1_usize << prefix) - 1;
@@ -86,7 +88,8 @@ fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
         loop {
             let (byte, more) = rest.split_first().ok_or(Malformed)?;
             rest = more;
-            // No valid index, length or table size comes close to 2^28.
+            // Limit the integer's length. No valid index, string length or table size comes close
+            // to 2^28.
             if shift > 21 {
                 return Err(Malformed);
             }

@@ -8,7 +8,8 @@ use alloc::vec::Vec;
 #[derive(Debug)]
 pub(in crate::http2) struct Encoder {
     table: Table,
-    /// The smallest table size since the previous block, if a size change has to be signaled.
+    /// The smallest dynamic table size since the previous header block, or `None` if the size has
+    /// not changed. The next block must signal this size to the peer.
     smallest: Option<usize>,
 }
 
@@ -76,7 +77,8 @@ enum Indexing {
 fn indexing(name: &[u8], value: &[u8]) -> Indexing {
     match name {
         b"authorization" | b"cookie" | b"proxy-authorization" | b"set-cookie" => Indexing::Never,
-        // These values usually differ in every message, so indexing them would waste table space.
+        // The values of the headers below usually differ in every message, so indexing them would
+        // waste table space.
         b":path" | b"age" | b"content-length" | b"content-range" | b"etag" | b"if-none-match"
         | b"last-modified" | b"location" | b"x-request-id" => Indexing::Without,
         _ if name.len() + value.len() + ENTRY_BYTES > TABLE_BYTES / 2 => Indexing::Without,
@@ -84,8 +86,8 @@ fn indexing(name: &[u8], value: &[u8]) -> Indexing {
     }
 }
 
-/// Encodes an integer with a `prefix`-bit prefix after the high bits in `pattern` (RFC 7541,
-/// section 5.1).
+/// Encodes an HPACK integer (RFC 7541, section 5.1). The integer starts in the low `prefix` bits of
+/// the first byte, and `pattern` supplies that byte's high bits.
 fn integer(mut number: usize, prefix: u32, pattern: u8, out: &mut Vec<u8>) {
     let low = |bits: usize| u8::try_from(bits & 0xff).unwrap_or_default();
     let mask = (1_usize << prefix) - 1;

@@ -80,7 +80,8 @@ fn symbol(held: u64) -> Result<(u8, u32), Malformed> {
     Ok((u8::try_from(*symbol).map_err(|_| Malformed)?, long.len))
 }
 
-/// The range of all codes of one length, left-aligned in 32 bits.
+/// The range of all Huffman codes that have the same bit length. The bounds are left-aligned in 32
+/// bits.
 #[derive(Clone, Copy)]
 struct Range {
     len: u32,

@@ -98,7 +98,7 @@ impl Table {
         self.text.len()
     }
 
-    /// Evicts the oldest entries until `more` bytes fit.
+    /// Evicts the oldest entries until the table has space for a new entry of `more` bytes.
     fn evict(&mut self, more: usize) {
         while self.size.saturating_add(more) > self.size_max {
             let Some(oldest) = self.entries.pop_back() else { break };
@@ -109,8 +109,7 @@ impl Table {
         }
     }
 
-    /// Removes the bytes of evicted entries from the buffer once they reach the table's maximum
-    /// size.
+    /// Compacts the buffer once the bytes of evicted entries add up to the table's maximum size.
     fn compact(&mut self) {
         let unused = self.entries.back().map_or(0, |oldest| oldest.start);
         if unused >= self.size_max {

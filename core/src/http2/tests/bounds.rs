@@ -41,7 +41,7 @@ fn whoever_only_resets_is_told_to_calm_down() {
         id += 2;
     }
     assert_eq!(id, 2001);
-    // The same limit applies to a client that provokes resets.
+    // The rate limit on resets also applies to a client that provokes the server into sending them.
     let mut rig = Rig::new();
     let (mut id, mut calm) = (1, false);
     while id < 4000 && !calm {

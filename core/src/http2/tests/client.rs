@@ -177,7 +177,7 @@ fn a_request_that_was_not_started_does_not_go_out_afterwards() {
         assert_eq!(rig.actions(), [failed(1, lost, false), Action::Closed(lost)]);
         assert!(rig.machine.outbox().is_empty());
     }
-    // The driver has committed the request's bytes, so some may have been sent.
+    // The driver has committed to writing the request's bytes, so some may have been sent.
     let mut rig = Rig::new();
     rig.ask("POST", &[], true);
     rig.machine.outbox().commit(rig.machine.outbox().len());
@@ -257,8 +257,8 @@ fn an_early_success_ends_behind_its_request() {
     rig.input(Input::Data { stream: 1, bytes: b"te"[..].into(), end: true });
     assert_eq!(rig.frames()[1].payload, b"te");
     assert_eq!(rig.actions(), [data(b"k", true), Action::Taken(1, 4), Action::Finished(1)]);
-    // The response also completes if the server stops reading, or if the client pauses to wait for
-    // its end.
+    // The withheld end of the response is also released if the server stops reading the request, or
+    // if the client stops sending to wait for that end.
     let ends: [fn(&mut Rig); 6] = [
         |rig| {
             rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
@@ -459,7 +459,7 @@ fn a_server_that_says_nothing_is_asked_whether_it_is_there() {
     assert_eq!(wait(&mut rig), (Vec::new(), true));
     assert_eq!(wait(&mut rig), (Vec::new(), true));
     rig.send(Kind::Settings, ACK, 0, &[]);
-    // A request that keeps waiting causes no further probes.
+    // A request that keeps waiting for its response triggers no further liveness probes.
     assert_eq!(wait(&mut rig), (Vec::new(), false));
     rig.ask("GET", &[], true);
     rig.frames();

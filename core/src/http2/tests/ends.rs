@@ -177,7 +177,7 @@ fn whoever_is_too_slow_hears_of_it() {
     let mut rig = Rig::new();
     rig.wait(limits.idle_timeout);
     assert_eq!(rig.ended(), [goaway(Code::NoError)]);
-    // The client pauses in a request body for which there is credit.
+    // The client stops sending its request body although the server is ready for more.
     let almost = limits.body_timeout.saturating_sub(Duration::from_secs(1));
     let mut rig = Rig::new();
     rig.head(1, POST, false);

@@ -155,7 +155,8 @@ fn a_websocket_is_asked_for_as_from_http_1() {
     assert_eq!(rig.actions(), [last, Action::Finished(1)]);
 }
 
-/// Returns the fields of a valid GET request, with `without` removed and `more` appended.
+/// Returns the fields of a valid GET request, except the one named `without`, followed by the
+/// fields in `more`.
 fn changed<'a>(without: &str, more: List<'a>) -> Vec<(&'a str, &'a str)> {
     let kept = GET.iter().filter(|(name, _)| *name != without);
     kept.chain(more).copied().collect()
