@@ -1,4 +1,4 @@
-//! What an operator says of endpoints: their hosts, and who may ask them for what (`spec/access.md`).
+//! Tests of the operator's endpoint rules: custom domains and access control (`spec/access.md`).
 
 use super::tokens::{Folder, KEY, own};
 use data_encoding::BASE64;
@@ -64,7 +64,7 @@ fn a_rule_says_who_may_ask_for_what(on: &Runtime) {
     let token = format!("authorization: Bearer {}\r\n", own("pico-proxy", &["near", "far"], 600));
     let mut client = server.client();
     for (method, endpoint, path, fields, status, code) in [
-        // What is let in finds that nobody serves it.
+        // Admitted requests get `no_upstream`, because no agent is running.
         ("POST", "hooks-a", "/github/push?a=/../b", "", 502, "no_upstream"),
         ("GET", "hooks-a", "/%73tripe", "", 502, "no_upstream"),
         ("HEAD", "hooks-a", "/stripe", "", 502, ""),
@@ -79,7 +79,7 @@ fn a_rule_says_who_may_ask_for_what(on: &Runtime) {
         ("GET", "near", "/", "", 401, "unauthenticated"),
         ("GET", "near", "/", &token, 502, "no_upstream"),
         ("GET", "far", "/", &token, 403, "forbidden"),
-        // Nobody in front is trusted here.
+        // `X-Forwarded-For` is ignored, because no proxy is trusted.
         ("GET", "far", "/", &format!("x-forwarded-for: 192.0.2.1\r\n{token}"), 403, "forbidden"),
     ] {
         client.head(method, path, endpoint, &format!("content-length: 0\r\n{fields}"));
@@ -159,13 +159,13 @@ fn rules_change_while_the_node_runs_and_a_mistake_changes_nothing(on: &Runtime) 
     let basic = "- endpoint: a\n  access: basic\n  users-file: users\n";
     let rules = folder.write("rules", "- endpoint: a\n  methods: [PUT]\n");
     let mut server = Server::start(on, &["--proxy.endpoints-file", &rules]);
-    // It was there before, and is told of the new rules.
+    // The new rules must also apply to this connection, which is opened before the reload.
     let mut client = server.client();
     let one = format!("authorization: Basic {}\r\n", BASE64.encode(b"ann:one"));
     assert_eq!(ask(&mut client, &one), 405);
     folder.write("rules", basic);
     server.process.hang_up();
-    // Workers hear of new rules in their time.
+    // Workers receive the new rules asynchronously.
     until("502", || ask(&mut client, &one) == 502);
     assert_eq!(ask(&mut client, ""), 401);
     folder.write("rules", &[basic, "- endpoint: b\n  paths: [b]\n"].concat());
@@ -175,7 +175,7 @@ fn rules_change_while_the_node_runs_and_a_mistake_changes_nothing(on: &Runtime) 
     });
     assert_eq!([ask(&mut client, &one), ask(&mut client, "")], [502, 401]);
     until_counted(&server, 1);
-    // A file that is named there counts too.
+    // A users file that the rules refer to is reloaded too.
     folder.write("rules", basic);
     folder.write("users", "ann:two\n");
     server.process.hang_up();
@@ -188,7 +188,7 @@ fn ask(client: &mut Client, fields: &str) -> u16 {
     client.response("GET").status
 }
 
-/// Waits until so many files are counted that cannot be used.
+/// Waits until the `pico_files_unusable` metric equals `count`.
 fn until_counted(server: &Server, count: u8) {
     let line = format!("\npico_files_unusable {count}\n");
     until(line.trim(), || {

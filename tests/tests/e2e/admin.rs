@@ -1,4 +1,4 @@
-//! The admin port and `pico status`, over real processes.
+//! End-to-end tests of the admin port and `pico status`.
 
 use pico_sim::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until};
 use pico_sim::{scrape, table};
@@ -14,7 +14,7 @@ pico_sim::once!(
     status_that_cannot_be_had_is_one_line_and_1_and_a_wrong_flag_is_2,
 );
 
-/// A node that joins those at `join`.
+/// Starts a node that joins the nodes in `join`, and waits until it is ready.
 fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {
     let joins = join.iter().map(|server| server.gossip.to_string()).collect::<Vec<_>>().join(",");
     let mut args = vec!["--cluster.node-id", id, "--workers", "2"];
@@ -54,7 +54,7 @@ fn a_scrape_of_a_node_has_every_metric_and_adds_up(on: Pair) {
     let rows = table::rows(&page, "metric").into_iter().map(|row| row[0].clone()).collect();
     assert_eq!(told, rows);
     assert!(text.contains(&format!("runtime=\"{}\"", on.server.name)), "{text}");
-    // A response is over for its client a little before it is for the node.
+    // The client can receive a response slightly before the node counts it.
     until("end of all responses", || {
         let samples = scrape::samples(&get(server.admin, "/metrics").1);
         let sum = |name: &str| scrape::sum(&samples, name);
@@ -64,7 +64,7 @@ fn a_scrape_of_a_node_has_every_metric_and_adds_up(on: Pair) {
         assert_eq!(accepted, answered + failed + flying, "{samples:?}");
         assert_eq!(sum("pico_responses_total"), answered + failed);
         assert_eq!(sum("pico_workers_silent"), 0);
-        // Somebody who looks for a node that had this port before may ask here too, and fail.
+        // A client from another test may still use this port number and add failed requests.
         answered == 20 && failed >= 3 && flying == 0
     });
     let samples = scrape::samples(&get(server.admin, "/metrics").1);
@@ -106,14 +106,14 @@ fn a_node_asks_another_for_what_its_operator_wants_to_know(on: Pair) {
     assert!(status == 404 && text.contains("unknown_node"), "{status} {text}");
     let (status, text) = get(first.admin, "/status/endpoints/none?node=n2");
     assert!(status == 404 && text.contains("not_found"), "{status} {text}");
-    // Until it is held dead it cannot be reached, and then it is not known.
+    // The killed node is reported as unreachable until it is declared dead, and then as unknown.
     second.process.kill();
     let (status, text) = get(first.admin, "/status/nodes?node=n2");
     let gone = (status, text.contains("node_unreachable"));
     assert!(gone == (502, true) || status == 404 || status == 504, "{status} {text}");
     let dead = |line: &str| line.contains("node is dead").then_some(());
     first.process.wait_for("word of its death", dead);
-    // The worker that answers hears of it a little later than the log.
+    // The worker that responds is notified of the failure slightly after it is logged.
     until("404 for the dead node", || get(first.admin, "/status/nodes?node=n2").0 == 404);
 }
 
@@ -149,7 +149,7 @@ fn each_request_is_one_line_of_the_log_that_hides_what_may_be_secret(on: Pair) {
     assert!(!log.contains("hush"), "{log}");
 }
 
-/// Runs `pico status` to its end.
+/// Runs `pico status` against the admin port `at` and waits for it to exit.
 fn status(on: &Runtime, at: SocketAddr, args: &[&str]) -> Ended {
     let url = format!("http://{at}");
     on.run(&[&["status"], args, &["--url", &url]].concat()).wait()

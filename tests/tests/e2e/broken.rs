@@ -1,5 +1,5 @@
-//! Services that break off, say too little, too much or nonsense, answer early or stand still, and
-//! clients that do: nothing that is short looks whole, and whoever takes too long is told so.
+//! Tests of services and clients that disconnect, stall, respond early, or send truncated, excess
+//! or invalid data. A truncated message must never look complete, and a slow peer must time out.
 
 use pico_sim::e2e::{Agent, Client, Pair, Pattern, Scripted, Server, Service, until};
 use socket2::SockRef;
@@ -17,7 +17,7 @@ pico_sim::on_each_pair!(
     whoever_takes_too_long_is_told_so_and_let_go,
 );
 
-/// What the service does behind its bytes.
+/// What a peer does with its connection after sending its data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Then {
     Finish,
@@ -25,11 +25,11 @@ enum Then {
     Wait,
 }
 
-/// What the client is to see.
+/// The result that the client is expected to receive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Sees {
     BadResponse,
-    /// A head, and a body that does not look complete.
+    /// The response headers, followed by a detectably truncated body.
     Cut,
     Whole(&'static str),
 }
@@ -95,7 +95,8 @@ fn a_service_beyond_a_link_that_breaks_off_is_a_502_or_a_broken_response(on: Pai
     break_off(on, &near, &far);
 }
 
-/// Has a service beside `far` answer badly what is asked at `near`, and well afterwards.
+/// Checks each faulty response in `ROWS`. The client connects to the node `near`, and the agent to
+/// the node `far`.
 fn break_off(on: Pair, near: &Server, far: &Server) {
     let service = Scripted::start();
     let _agent = serve(on, near, far, &service);
@@ -109,7 +110,7 @@ fn break_off(on: Pair, near: &Server, far: &Server) {
             Then::Finish => local.finish(),
             Then::Reset => {
                 let seen = (sees == Sees::Cut).then(|| {
-                    // A reset may overtake what was said before it.
+                    // Read before resetting, because a reset can discard data sent earlier.
                     let head = client.response_head();
                     (head, client.bytes(usize::from(!answer.ends_with("\r\n\r\n"))))
                 });
@@ -136,7 +137,7 @@ fn break_off(on: Pair, near: &Server, far: &Server) {
             Sees::Whole(text) => {
                 let got = client.response("GET");
                 assert_eq!((got.status / 100, got.text()), (2, text.to_owned()), "{row:?}");
-                // What was left of it answers nobody else.
+                // Leftover bytes must not become the response to the next request.
                 client.head("GET", "/", "a", "");
                 well(&mut service.accept());
                 assert_eq!(client.response("GET").text(), "well", "{row:?}");
@@ -156,7 +157,8 @@ fn a_client_that_leaves_is_gone_for_the_service_beyond_a_link(on: Pair) {
     leave(on, &near, &far);
 }
 
-/// Has clients leave calls, with what the service has said of them by then.
+/// Disconnects clients at various stages of a call, and checks that the service's connection
+/// closes.
 fn leave(on: Pair, near: &Server, far: &Server) {
     let service = Scripted::start();
     let _agent = serve(on, near, far, &service);
@@ -194,7 +196,7 @@ fn leave(on: Pair, near: &Server, far: &Server) {
                 }
                 Then::Wait => {}
             }
-            // Its connection ends, and the body with it, without looking whole.
+            // The service's connection closes without a terminator that would complete the body.
             assert!(local.until_closed().is_empty(), "{what}");
         }
     }
@@ -211,7 +213,7 @@ fn an_early_answer_from_beyond_a_link_arrives_whole(on: Pair) {
     answer_early(on, &near, &far);
 }
 
-/// Refuses uploads of which the client sends all, whatever it hears.
+/// Checks that a service's early 413 response arrives intact while the client keeps uploading.
 fn answer_early(on: Pair, near: &Server, far: &Server) {
     let service = Scripted::start();
     let _agent = serve(on, near, far, &service);
@@ -240,7 +242,7 @@ fn answer_early(on: Pair, near: &Server, far: &Server) {
             assert_eq!((got.status, got.text() == text), (413, true), "{fields}");
             drop(local);
         }
-        // The rest of the request is thrown away, for as long as that is bearable.
+        // The node discards only a limited amount of the remaining upload, so sending may fail.
         drop(client);
         let _ = sending.join().expect("no panic");
     }
@@ -274,7 +276,7 @@ fn whoever_takes_too_long_is_told_so_and_let_go(on: Pair) {
     let got = client.response("POST");
     assert_eq!((got.status, got.code()), (504, "upstream_timeout".to_owned()));
     service.hung_up();
-    // Nothing is wrong with this connection, but it is not kept for ever.
+    // The connection is still usable after the 504, until the idle timeout closes it.
     assert_eq!(client.call("GET", "/", "a", "").text(), "slow");
     assert!(client.until_closed().is_empty());
 
@@ -295,12 +297,12 @@ fn whoever_takes_too_long_is_told_so_and_let_go(on: Pair) {
     assert_eq!(server.client().call("GET", "/", "a", "").text(), "slow");
 }
 
-/// An agent at `far`, which `near` knows of.
+/// Starts an agent connected to the node `far`, and waits until the node `near` has a route to it.
 fn serve(on: Pair, near: &Server, far: &Server, service: &Scripted) -> Agent {
     let agent = Agent::start(on.agent, far, "a", &service.address.to_string());
     let order = Service::start("order");
     let last = Agent::start(on.agent, far, "order", &order.target());
-    // Nodes hear of endpoints in the order in which they came.
+    // Gossip delivers endpoints in registration order, so a route to `order` implies one to `a`.
     until("upstream of order", || near.client().call("GET", "/", "order", "").status == 200);
     drop(last);
     agent
@@ -312,5 +314,5 @@ fn well(local: &mut Client) {
     local.send(answer).expect("it is taken");
 }
 
-/// More than all windows and sockets on the way hold together.
+/// A body size larger than all flow-control windows and socket buffers on the path combined.
 const HUGE: u64 = 300_000_000;

@@ -1,4 +1,4 @@
-//! Nodes that find each other, and requests that find their node, over real processes.
+//! End-to-end tests of cluster membership and of routing requests between nodes.
 
 use pico_core::Instant;
 use pico_shell::clock::Clock;
@@ -13,7 +13,7 @@ pico_sim::on_each_pair!(
     of_two_nodes_of_one_name_the_older_one_ends,
 );
 
-/// A node that joins those at `join`.
+/// Starts a node that joins the nodes in `join`, and waits until it is ready.
 pub(crate) fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {
     let joins = join.iter().map(|server| server.gossip.to_string()).collect::<Vec<_>>().join(",");
     let mut args = vec!["--cluster.node-id", id, "--drain-delay", "1s"];
@@ -25,7 +25,7 @@ pub(crate) fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {
     server
 }
 
-/// Waits until a node knows who serves the endpoint.
+/// Waits until the node with the proxy address `at` has a route to the endpoint.
 pub(crate) fn wait_until_served(at: SocketAddr, endpoint: &str) {
     let mut client = Client::connect(at);
     until(&format!("upstream of {endpoint}"), || {
@@ -37,7 +37,7 @@ fn a_request_finds_its_node_by_any_other(on: Pair) {
     let service = Service::start("far");
     let first = node(on.server, "n1", &[]);
     let second = node(on.agent, "n2", &[&first]);
-    // It knows of the first one only by the second.
+    // The third node discovers the first one only through the second.
     let third = node(on.server, "n3", &[&second]);
     let _agent = Agent::start(on.agent, &first, "web", &service.target());
     for server in [&first, &second, &third] {
@@ -45,7 +45,7 @@ fn a_request_finds_its_node_by_any_other(on: Pair) {
         let mut client = server.client();
         assert_eq!(client.call("GET", "/", "web", "").text(), "far");
         assert_eq!(client.call("POST", "/", "web", "12345").text(), "far");
-        // Many windows, whole and in order.
+        // A body that spans many flow-control windows must arrive complete and in order.
         client.head("GET", "/bytes/5000000", "web", "");
         let head = client.response_head();
         assert_eq!(head.word(1), "200");
@@ -93,7 +93,7 @@ fn when_a_node_drains_no_request_is_lost(on: Pair) {
     drains.process.wait_for("word of the drain", |line| line.contains("draining").then_some(()));
     let clock = Clock::start();
     let mut count = 0;
-    // Longer than the drain delay.
+    // Keep sending requests for longer than the drain delay.
     while clock.now() < Instant::ZERO + PATIENCE / 30 {
         let got = client.call("POST", "/", "web", "abc");
         assert_eq!(got.status, 200, "request {count}: {}", got.text());
@@ -106,7 +106,7 @@ fn when_a_node_drains_no_request_is_lost(on: Pair) {
 fn of_two_nodes_of_one_name_the_older_one_ends(on: Pair) {
     let mut entry = node(on.server, "n1", &[]);
     let older = node(on.agent, "twin", &[&entry]);
-    // Generations are counted in milliseconds.
+    // A generation is a start time in milliseconds, so this node's generation is higher.
     let newer = node(on.server, "twin", &[&entry, &older]);
     let ended = older.process.wait();
     assert_eq!(ended.status.code(), Some(1), "{ended:?}");

@@ -1,4 +1,4 @@
-//! Bodies, streams and ends of calls that cross from one node to another.
+//! Tests of bodies, streaming and cancellation for calls that cross a link between two nodes.
 
 use pico_sim::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, Upgrades, until};
 use std::io::{self, Read as _};
@@ -13,14 +13,14 @@ pico_sim::once!(
     a_slow_reader_beyond_a_link_stops_nobody,
 );
 
-/// A node that holds the upstream, and one by which clients come.
+/// Two nodes: one holds the agent's tunnel, and clients connect to the other.
 struct Two {
     _holder: Server,
     entry: Server,
     _agent: Agent,
 }
 
-/// Two nodes, the first of them with an agent for the service at `target`.
+/// Starts two nodes and connects an agent for the service at `target` to the first one.
 fn two(on: Pair, target: &str) -> Two {
     let holder = Server::start(on.server, &["--cluster.node-id", "holder"]);
     let join = holder.gossip.to_string();
@@ -28,7 +28,7 @@ fn two(on: Pair, target: &str) -> Two {
         Server::start(on.agent, &["--cluster.node-id", "entry", "--cluster.join", &join]);
     let agent = Agent::start(on.agent, &holder, "far", target);
     entry.process.wait_for("readiness", |line| line.contains("ready").then_some(()));
-    // An answer of nobody says that it has not been heard of yet.
+    // The entry node responds with `no_upstream` until gossip delivers the route.
     until("upstream of far", || entry.client().call("GET", "/", "far", "").code() != "no_upstream");
     Two { _holder: holder, entry, _agent: agent }
 }
@@ -93,7 +93,7 @@ fn a_client_that_leaves_ends_its_call_beyond_the_link(on: Pair) {
         client.head("POST", &target, "far", "content-length: 0\r\n");
         while service.arrival() != target {}
         drop(client);
-        // The service's end of the call ends with it.
+        // The client's disconnect must also close the service's connection.
         service.hung_up();
     }
 }
@@ -105,7 +105,7 @@ fn a_slow_reader_beyond_a_link_stops_nobody(on: Pair) {
     let mut slow = nodes.entry.client();
     slow.head("GET", &format!("/bytes/{len}"), "far", "");
     let head = slow.response_head();
-    // Nothing of its body is read while others are served by the same link.
+    // Leave the large body unread while other calls use the same link.
     let mut others = nodes.entry.client();
     for _ in 0..50 {
         assert_eq!(others.call("POST", "/", "far", "abc").text(), "slow");

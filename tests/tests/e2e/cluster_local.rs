@@ -1,4 +1,4 @@
-//! A cluster whose nodes are killed, paused, drained and started again while requests pass.
+//! Tests that kill, pause, drain and restart the nodes of a `pico cluster` under load.
 #![cfg(unix)]
 
 use pico_sim::e2e::{
@@ -23,7 +23,7 @@ pico_sim::once!(
     what_the_environment_says_to_the_cluster_is_not_for_its_nodes,
 );
 
-/// 500 requests a second, half of which must not be run twice.
+/// Starts a load of 500 requests per second, half of them non-idempotent POSTs.
 fn steady(to: SocketAddr, names: &[&str]) -> [Load; 2] {
     ["GET", "POST"]
         .map(|method| Load::start(to, "web", names, Pace { per_second: 250, clients: 10, method }))
@@ -40,7 +40,7 @@ fn agent(on: &Runtime, local: &Local, service: &Service) -> Agent {
     Agent::towards(on, local.upstream, "web", &service.target())
 }
 
-/// Waits until a node knows who serves the endpoint.
+/// Waits until the node with the proxy address `at` has a route to the endpoint `web`.
 fn wait_until_served(at: SocketAddr) {
     until("upstream of web", || Client::connect(at).call("GET", "/", "web", "").status == 200);
 }
@@ -148,7 +148,7 @@ fn an_endpoint_with_one_agent_stays_online_when_a_node_that_holds_it_is_killed(o
     });
     load.wait_for_more(20);
     let tally = load.stop();
-    // What was under way at that node, and nothing else.
+    // Only the requests that were in flight on the killed node may fail.
     let lost = |failed: &String| failed.contains("\"upstream_lost\"");
     assert!(tally.failed.len() <= 4 && tally.failed.iter().all(lost), "{tally:?}");
 }
@@ -252,14 +252,14 @@ fn what_is_typed_wrongly_is_one_line_and_changes_nothing(on: &'static Runtime) {
 fn nodes_end_with_the_process_that_holds_them(on: &'static Runtime) {
     let mut local = Local::start(on, 2);
     let rows = [local.row(1), local.row(2)];
-    // One that is stopped must go too.
+    // A paused node must exit too.
     local.tell("pause 2");
     local.wait_for(2, "is paused");
     local.process.kill();
     for row in rows {
         until(&format!("end of {row:?}"), || {
             let Ok(mut stream) = TcpStream::connect(row.admin) else { return true };
-            // It ends when the node does.
+            // This read blocks until the node closes the connection by exiting.
             stream.set_read_timeout(Some(PATIENCE)).expect("a positive time");
             let _ = stream.read(&mut [0]);
             false

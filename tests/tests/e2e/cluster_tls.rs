@@ -1,4 +1,4 @@
-//! What `pico cluster` says of nodes that speak TLS.
+//! Tests the output of `pico cluster` when its nodes use TLS.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 #![cfg(unix)]
 
@@ -18,7 +18,8 @@ fn file(on: &Runtime, name: &str, text: &str) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// `pico cluster` of one node, whose certificate is for `localhost` alone; and whom to trust.
+/// Starts a one-node `pico cluster` with TLS on `ports` and a certificate for `localhost` only.
+/// Returns the process and the CA.
 fn cluster(on: &Runtime, ports: &[&str]) -> (Process, Authority) {
     let ca = Authority::new("a local cluster's");
     let pair = ca.issue(&["localhost"]);
@@ -51,7 +52,7 @@ fn what_a_cluster_by_tls_says_to_try_works(on: &'static Runtime) {
     agent.wait_for_next("word that it is online", |line| {
         behind_time(line)?.contains(" online ").then_some(())
     });
-    // As curl does, and faster.
+    // Request the URL of the suggested curl command, using `pico bench` as the client.
     let url = curl.last().unwrap();
     let args = ["--endpoint", "my-endpoint", "--connections", "1", "--duration", "100ms"];
     let args = [&["bench", "http", url], &args[..], &["--connect.tls.root-cas", &roots]].concat();

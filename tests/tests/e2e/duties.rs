@@ -1,5 +1,5 @@
-//! The duties of an intermediary that sockets and drivers have a part in, through real processes
-//! and with a service that does as the test says.
+//! End-to-end tests of the requirements for HTTP intermediaries that involve sockets and drivers.
+//! The tests control the service's side of each connection.
 
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Scripted, Server, Service};
 
@@ -14,7 +14,7 @@ pico_sim::once!(
 
 const OK: &str = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 2\r\n\r\nok";
 
-/// A server and an agent before a service that a test speaks for.
+/// Starts a server, an agent and a service whose connections the test controls.
 fn stage(on: Pair) -> (Scripted, Server, Agent) {
     let service = Scripted::start();
     let server = Server::start(on.server, &[]);
@@ -119,7 +119,7 @@ fn a_client_that_resets_is_gone_for_the_service_too(on: Pair) {
             local.send("HTTP/1.1 200 OK\r\n\r\nhello").expect("it is taken");
             client.response_head();
         }
-        // What the client does not read makes its end a reset.
+        // Closing a socket with unread data sends a reset.
         drop(client);
         assert!(local.until_closed().is_empty(), "no end of its body");
     }

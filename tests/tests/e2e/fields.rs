@@ -1,4 +1,4 @@
-//! What a service and a client see of each other's fields, through real processes.
+//! End-to-end tests of the headers that Pico forwards between clients and services.
 
 use pico_sim::e2e::{Agent, Pair, Runtime, Server, Service};
 use std::path::PathBuf;
@@ -70,7 +70,7 @@ fn a_loop_ends_with_via_and_without(on: Pair) {
     }
 }
 
-/// A configuration with this list of trusted proxies.
+/// Writes a configuration file that sets `proxy.trusted-proxies` to `list`, and returns its path.
 fn file(on: &Runtime, name: &str, list: &str) -> String {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{}-{name}", on.name));
     std::fs::write(&path, format!("proxy:\n  trusted-proxies: {list}\n")).expect("it is written");

@@ -1,4 +1,4 @@
-//! gRPC from a client to a service, both by Google's library for Python.
+//! Tests gRPC through Pico, with a client and a service that both use Python's `grpcio`.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use pico_sim::e2e::{Agent, Process, Runtime, Server, TOKIO, isolated, python_with, skip_without};
@@ -7,7 +7,7 @@ use std::process::Command;
 
 #[test]
 fn calls_of_all_kinds_pass_as_if_there_were_no_node() {
-    // Installing the package needs the machine's network.
+    // Install the package before isolating the test, because installation needs network access.
     let Some(python) = python_with("grpcio") else { return skip_without("python3") };
     isolated(|| make_calls(&TOKIO, &python));
 }
@@ -21,7 +21,7 @@ fn make_calls(on: &Runtime, python: &Path) {
     let mut service = Process::start("service", &mut program("service.py"));
     let target =
         service.wait_for("its port", |line| line.strip_prefix("listening on ").map(str::to_owned));
-    // The client asks one node, and the agent is at the other.
+    // The client and the agent connect to different nodes.
     let near = Server::start(on, &["--cluster.node-id", "near"]);
     let _agent = Agent::start(on, &near, "web", &target);
     let join = near.gossip.to_string();

@@ -1,5 +1,5 @@
-//! The end-to-end tests' own client and service, without Pico in between: what they would say
-//! of a perfect proxy.
+//! Checks the end-to-end test client and service against each other without Pico. This is the
+//! baseline that a fully transparent proxy would reproduce.
 
 use pico_sim::e2e::{Check, Client, Service, Upgrades};
 use std::io::{self, Read};

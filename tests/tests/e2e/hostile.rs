@@ -1,5 +1,5 @@
-//! Clients and agents that do not keep to the rules. Each gets a defined answer, and what they
-//! sent never reaches the service.
+//! Tests of clients and agents that violate the protocols. Each violation has a defined outcome,
+//! and the invalid data never reaches the service.
 
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, closing_answer};
 
@@ -12,7 +12,7 @@ pico_sim::once!(
     the_upstream_port_serves_one_path_and_one_subprotocol,
 );
 
-/// The status code of the answer in `bytes`; 0 if there is none.
+/// Returns the status code of the response in `bytes`, or 0 if there is no response.
 fn status(bytes: &[u8]) -> u16 {
     let text = String::from_utf8_lossy(bytes);
     let after = text.strip_prefix("HTTP/1.1 ").and_then(|after| after.get(..3));
@@ -61,7 +61,7 @@ fn a_request_cut_anywhere_is_never_taken_for_a_whole_one(on: Pair) {
         assert!([0, 400, 408].contains(&status(&answer)), "{}", answer.escape_ascii());
     }
     assert_eq!(service.requests(), 0);
-    // With a whole head the service may see the request, but never the end of its body.
+    // Once the headers are complete, the service may get the request, but never a complete body.
     let answer = closing_answer(server.proxy, format!("{head}abc").as_bytes());
     assert_ne!(status(&answer), 200, "{}", answer.escape_ascii());
     assert_eq!(server.client().call("GET", "/", "a", "").text(), "whole");
@@ -83,20 +83,20 @@ fn garbage_inside_a_tunnel_ends_it(on: &'static Runtime) {
     let handshake = handshake("/pico/v1/listener/garbage", "pico.rpc.v1");
     let wrong: [&[u8]; 3] = [
         b"\xff\xff\xff\xff\xff\xff\xff\xff",
-        // A masked text message where only binary ones are taken.
+        // A masked text message, although tunnels accept only binary messages.
         b"\x81\x81\x00\x00\x00\x00a",
-        // A masked binary message that is no frame.
+        // A masked binary message that is not a valid RPC frame.
         b"\x82\x84\x00\x00\x00\x00\xff\xff\xff\xff",
     ];
     for bytes in wrong {
         let mut client = Client::connect(server.upstream);
         client.send([handshake.as_bytes(), bytes].concat()).expect("it is taken");
         assert_eq!(client.response_head().word(1), "101");
-        // It is the server that ends it: we keep our side open.
+        // Keep the client's side open to check that the server closes the tunnel.
         client.until_closed();
     }
     for cut in [&b""[..], b"\0", b"\x82", b"\x82\x84\0\0"] {
-        // Who leaves in the middle of a frame may have missed the 101.
+        // A peer that disconnects in the middle of a frame may not receive the 101 response.
         let answer = closing_answer(server.upstream, &[handshake.as_bytes(), cut].concat());
         assert!([0, 101].contains(&status(&answer)), "{}", answer.escape_ascii());
     }
@@ -153,20 +153,21 @@ fn an_endpoint_id_that_is_none_reaches_nobody(on: Pair) {
     assert_eq!(service.requests(), 0);
 }
 
-/// The tunnel of an agent that knows no features, and grants each call a gibibyte.
+/// Opens a tunnel as a minimal agent that advertises no features and grants each call 1 GiB of
+/// flow-control credit.
 pub(crate) fn bare_agent(server: &Server, endpoint: &str) -> Client {
     let mut tunnel = Client::connect(server.upstream);
     let path = format!("/pico/v1/listener/{endpoint}");
     tunnel.send(handshake(&path, "pico.rpc.v1")).expect("it is taken");
     let hello = b"\0\0\0\x0e\x01\x02\x01\x01\x03\x08\xc0\0\0\0\x40\0\0\0";
-    // A binary message of 30 bytes, masked by zeros.
+    // A 30-byte binary WebSocket message with an all-zero mask.
     let message = [&b"\x82\x9e\0\0\0\0"[..], hello, b"\x08\0\0\x08online? "];
     tunnel.send(message.concat()).expect("it is taken");
     tunnel.until(b"online? ");
     tunnel
 }
 
-/// A request for a tunnel.
+/// Returns a WebSocket handshake request that opens a tunnel.
 fn handshake(path: &str, protocol: &str) -> String {
     format!(
         "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: Upgrade\r\n\

@@ -1,4 +1,4 @@
-//! Ordinary requests through real processes.
+//! End-to-end tests of ordinary HTTP requests.
 
 use pico_sim::e2e::{
     Agent, Client, Pair, Process, Runtime, Server, Service, Upgrades, skip_without,

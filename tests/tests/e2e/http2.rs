@@ -1,5 +1,4 @@
-//! Clients that speak HTTP/2: what they ask for is a call like any other, and streams do not stand
-//! in each other's way.
+//! Tests of HTTP/2 clients: each stream is an ordinary call, and streams do not block each other.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
@@ -37,13 +36,13 @@ pico_sim::once!(
     a_service_that_vanishes_is_missed,
 );
 
-/// A client's connection.
+/// An HTTP/2 client connection.
 struct Client {
     send: SendRequest<Bytes>,
     connection: JoinHandle<Result<(), h2::Error>>,
 }
 
-/// A response whose body is still to come.
+/// A response whose body has not been read yet.
 struct Answer {
     status: u16,
     fields: HeaderMap,
@@ -52,7 +51,7 @@ struct Answer {
 
 fn run<T>(test: impl Future<Output = T>) -> T {
     let runtime = ::tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    // A time-out begins within a runtime.
+    // A tokio timeout can only be created inside a runtime.
     runtime
         .block_on(async { ::tokio::time::timeout(PATIENCE, test).await })
         .expect("it ends in time")
@@ -61,7 +60,7 @@ fn run<T>(test: impl Future<Output = T>) -> T {
 impl Client {
     async fn connect(to: SocketAddr) -> Self {
         let stream = TcpStream::connect(to).await.unwrap();
-        // As every client does that has to wait for windows.
+        // Disable Nagle's algorithm, as real clients do, so that window updates are not delayed.
         stream.set_nodelay(true).unwrap();
         let mut builder = h2::client::Builder::new();
         builder.initial_connection_window_size(1 << 24).enable_push(false);
@@ -69,7 +68,7 @@ impl Client {
         Self { send, connection: ::tokio::spawn(connection) }
     }
 
-    /// Begins a request of the endpoint `web`.
+    /// Starts a request to the endpoint `web`.
     async fn begin(
         &self,
         method: &str,
@@ -81,7 +80,7 @@ impl Client {
         send.send_request(request.body(()).unwrap(), method == "GET").unwrap()
     }
 
-    /// The status of what the endpoint answers whoever shows this.
+    /// Sends a request with a bearer token to `endpoint` and returns the response status.
     async fn ask(&self, endpoint: &str, token: &str) -> u16 {
         let request = Request::get("http://web.test/").header("x-pico-endpoint", endpoint);
         let request = request.header("authorization", format!("Bearer {token}"));
@@ -90,7 +89,7 @@ impl Client {
         Answer::of(response).await.status
     }
 
-    /// Asks an endpoint that nobody serves.
+    /// Sends a request with the content type `kind` to an endpoint that has no upstream.
     async fn ask_nobody(&self, kind: &str, more: &str) -> Answer {
         let request = Request::post("http://nobody.test/").header("content-type", kind);
         let request = request.header("x-more", more);
@@ -124,7 +123,7 @@ impl Answer {
         String::from_utf8(all).unwrap()
     }
 
-    /// Reads the rest, which is the pattern's.
+    /// Reads the rest of the body, checks it against the test pattern and returns its length.
     async fn check(mut self) -> u64 {
         let mut check = Check::new();
         while let Some(bytes) = self.next().await {
@@ -134,7 +133,7 @@ impl Answer {
     }
 }
 
-/// Sends so many bytes of the pattern.
+/// Sends `count` bytes of the test pattern and ends the stream.
 async fn send(stream: &mut SendStream<Bytes>, count: usize) {
     let (mut pattern, mut left) = (Pattern::new(u64::try_from(count).unwrap()), count);
     while left > 0 {
@@ -162,7 +161,7 @@ fn a_stream_is_a_call_like_any_other(on: Pair) {
         let (response, mut body) = client.begin("POST", "/echo").await;
         send(&mut body, 100_000).await;
         assert_eq!(Answer::of(response).await.check().await, 100_000);
-        // One connection serves who asks for another endpoint, too.
+        // The same connection can carry requests for a different endpoint.
         let answer = client.ask_nobody("application/json", "").await;
         assert_eq!(answer.status, 502);
         assert!(answer.text().await.contains("no_upstream"));
@@ -228,12 +227,12 @@ fn trailers_pass_both_ways_and_between_nodes(on: Pair) {
         let answer = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n\
                       2\r\nok\r\n0\r\nx-state: 7\r\n\r\n";
         caller.send(answer).expect("it is taken");
-        // Until the agent has it.
+        // Keep the connection open until the agent has read the response and closed it.
         caller.until_closed();
     });
     run(async {
         let client = Client::connect(far.proxy).await;
-        // The other node hears of the agent soon.
+        // Retry until gossip has delivered the agent's route to the other node.
         let mut answer = loop {
             let request = Request::post("http://web.test/").header("x-pico-endpoint", "web");
             let request = request.header("te", "trailers").body(()).unwrap();
@@ -262,7 +261,7 @@ fn a_websocket_is_a_stream_among_others(on: Pair) {
     let _agent = Agent::start(on.agent, &server, "web", &service.address.to_string());
     run(async {
         let client = Client::connect(server.proxy).await;
-        // Behind an answer it is known what the server takes.
+        // After one response, the client has received the server's SETTINGS.
         assert_eq!(client.ask_nobody("text/plain", "").await.status, 502);
         assert!(client.send.is_extended_connect_protocol_enabled());
         let open = async |url| {
@@ -278,7 +277,7 @@ fn a_websocket_is_a_stream_among_others(on: Pair) {
         let mut answer = Answer::of(response).await;
         assert_eq!(answer.status, 200);
         for _ in 0..2 {
-            // "hi", masked by zeros, and as it comes back.
+            // Send "hi" in a WebSocket frame with an all-zero mask. The echo is unmasked.
             body.send_data(Bytes::from_static(b"\x81\x82\0\0\0\0hi"), false).unwrap();
             assert_eq!(answer.next().await.unwrap(), &b"\x81\x02hi"[..]);
         }
@@ -325,7 +324,7 @@ fn a_drain_loses_no_stream(on: Pair) {
         }
         server.process.terminate();
         server.process.wait_for("the drain", |line| line.contains("draining").then_some(()));
-        // Who comes now is served, and told to go elsewhere afterwards.
+        // A client that connects during the drain is served and then receives GOAWAY.
         let late = Client::connect(server.proxy).await;
         assert_eq!(late.get("/").await.text().await, "service");
         late.connection.await.unwrap().unwrap();
@@ -355,7 +354,7 @@ fn who_calls_by_grpc_is_answered_so(on: &'static Runtime) {
     });
 }
 
-/// Starts a service that speaks HTTP/2 alone, and answers each request at once.
+/// Starts a cleartext HTTP/2-only service that responds to each request immediately.
 fn h2c() -> SocketAddr {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -395,12 +394,13 @@ fn a_service_that_vanishes_is_missed(on: &'static Runtime) {
         let (mut lost, _) = call().await;
         let more = async || ::tokio::time::timeout(Duration::from_secs(1), call().await.0).await;
         while let Err(_) | Ok(Err(_)) = more().await {}
-        // It might still be answered, for all that anybody knows.
+        // The earlier call stays pending, because the service might still respond to it.
         assert!(::tokio::time::timeout(Duration::ZERO, &mut lost).await.is_err());
     });
 }
 
-/// What a program printed that was to succeed; nothing, if there is no such program.
+/// Runs a program that must succeed and returns its standard output, or `None` if the program is
+/// not installed.
 fn output(program: &str, arguments: &[&str]) -> Option<String> {
     let Ok(output) = Command::new(program).args(arguments).output() else {
         skip_without(program);
@@ -438,7 +438,7 @@ fn programs_of_others_speak_it(on: &'static Runtime) {
             assert_eq!(said, format!("a=b {spoken}"), "{version}");
         }
     }
-    // More than a window, for which nobody waits.
+    // The error must arrive even though the node does not read this body, which exceeds a window.
     let (long, url) = ("x".repeat(100_000), format!("https://localhost:{port}/"));
     if let Some(said) = output("curl", &[&own[..4], &show, &["-d", &long, &url]].concat()) {
         assert!(said.contains("missing_endpoint"), "{said}");
@@ -450,7 +450,8 @@ fn programs_of_others_speak_it(on: &'static Runtime) {
     }
 }
 
-/// Browsers and curl ask again by HTTP/1 then.
+/// An NTLM challenge is forwarded to HTTP/2 clients, because browsers and curl then retry over
+/// HTTP/1.
 fn an_offer_to_sign_in_a_connection_is_passed_on(on: Pair) {
     let (service, server, _agent) = crate::wire::stage(on);
     std::thread::spawn(move || {

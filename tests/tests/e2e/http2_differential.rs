@@ -1,4 +1,5 @@
-//! Drawn exchanges between the versions of HTTP, read at both ends by h2 and h11 for Python.
+//! Differential test that sends random messages between HTTP/1 and HTTP/2 through Pico, and parses
+//! them at both ends with Python's h2 and h11.
 
 use pico_sim::e2e::{
     Pair, Process, Server, TOKIO, behind_time, isolated, python_with, skip_without,
@@ -8,7 +9,7 @@ use std::process::Command;
 
 #[test]
 fn what_passes_between_versions_reads_the_same_to_others() {
-    // Installing the packages needs the machine's network.
+    // Install the packages before isolating the test, because installation needs network access.
     let Some(python) = python_with("h2") else { return skip_without("python3") };
     isolated(|| play_exchanges(Pair::from(&TOKIO), &python));
 }
@@ -29,7 +30,7 @@ fn play_exchanges(on: Pair, python: &Path) {
         agent.wait_for("its status", |line| behind_time(line)?.contains("online").then_some(()));
         agent
     });
-    // The clients ask another node. It joins last, so it knows both endpoints once it is ready.
+    // The clients use a second node. It joins last, so it has both routes once it is ready.
     let join = near.gossip.to_string();
     let mut far = Server::start(on.server, &["--cluster.node-id", "far", "--cluster.join", &join]);
     far.process.wait_for("readiness", |line| line.contains("ready").then_some(()));

@@ -1,4 +1,4 @@
-//! Somebody who issues tokens: his keys, and where they can be had.
+//! A mock token issuer: signing keys and an HTTP server for the JWKS.
 
 use data_encoding::BASE64URL_NOPAD;
 use jsonwebtoken::jwk::Jwk;
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// Who signs tokens.
+/// A key pair that signs JWTs.
 pub(crate) struct Signer {
     pub(crate) id: &'static str,
     pub(crate) algorithm: Algorithm,
@@ -40,7 +40,7 @@ impl Signer {
         Self { id, algorithm, key: key.expect("its own key"), public }
     }
 
-    /// Its public key, as issuers write it.
+    /// Returns the public key as a JWK.
     pub(crate) fn public(&self) -> Value {
         if self.algorithm == Algorithm::EdDSA {
             let x = BASE64URL_NOPAD.encode(&self.public);
@@ -66,7 +66,7 @@ impl Signer {
     }
 }
 
-/// An issuer's server on loopback.
+/// An issuer's JWKS server on the loopback interface.
 pub(crate) struct Source {
     pub(crate) address: SocketAddr,
     pub(crate) count: Arc<AtomicUsize>,
@@ -74,7 +74,8 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Answers with this; with the status 0 it says nothing, and keeps the connection.
+    /// Starts a server that responds with `status` and `body`. If `status` is 0, the server keeps
+    /// connections open without responding.
     pub(crate) fn start(status: u16, body: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("its address");
@@ -100,7 +101,7 @@ impl Source {
         Self { address, count, body }
     }
 
-    /// Answers with this from now on.
+    /// Replaces the body of future responses.
     pub(crate) fn say(&self, body: &str) {
         body.clone_into(&mut self.body.lock().expect("nobody panics"));
     }

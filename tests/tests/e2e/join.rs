@@ -1,4 +1,4 @@
-//! Nodes that look for others, over real processes: by IPv6, in vain, and at the wrong place.
+//! End-to-end tests of joining a cluster: over IPv6, with no reachable peer, and at the wrong port.
 
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, dead_address, until};
 
@@ -10,7 +10,7 @@ pico_sim::once!(
 
 fn a_node_that_is_to_end_without_others_says_why_and_ends_with_1(on: &'static Runtime) {
     let join = dead_address().to_string();
-    // It dials at some moment of its first second.
+    // The timeout must exceed one second, because the first attempt can come at any time within it.
     let args = ["--cluster.abort-if-join-fails", "true", "--cluster.join-timeout", "4s"];
     let server = Server::start(on, &[&args[..], &["--cluster.join", &join]].concat());
     let ended = server.process.wait();

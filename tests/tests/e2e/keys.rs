@@ -1,5 +1,4 @@
-//! Nodes under keys, over real processes: requests that cross encrypted links, and those who do
-//! not have the keys.
+//! End-to-end tests of cluster keys: requests over encrypted links, and peers that lack the keys.
 
 use crate::cluster::wait_until_served;
 use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Pattern, Process, Runtime, Server, Service};
@@ -21,7 +20,8 @@ pico_sim::once!(
 const ONE: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
 const TWO: &str = "0202020202020202020202020202020202020202020202020202020202020202";
 
-/// A node that joins those at `join`, under these keys, and is ready.
+/// Starts a node with the cluster keys `keys` that joins the nodes in `join`, and waits until it is
+/// ready.
 fn node(runtime: &Runtime, id: &str, keys: &[&str], join: &[&Server]) -> Server {
     let mut server = start(runtime, id, keys, join);
     server.process.wait_for("readiness", |line| line.contains("ready").then_some(()));
@@ -38,7 +38,7 @@ fn start(runtime: &Runtime, id: &str, keys: &[&str], join: &[&Server]) -> Server
     Server::start(runtime, &args)
 }
 
-/// Waits for word that somebody is not trusted, and why.
+/// Waits until the process logs that a peer is not trusted for the reason `why`.
 fn distrusts(process: &mut Process, why: &str) {
     process.wait_for(&format!("distrust because {why:?}"), |line| {
         (line.contains("not trusted") && line.contains(why)).then_some(())
@@ -89,14 +89,14 @@ fn a_node_without_keys_does_not_join_one_that_has_some(on: Pair) {
     distrusts(&mut first.process, "the peer sent unencrypted data");
     let got = plain.client().call("GET", "/", "web", "");
     assert_eq!((got.status, got.code()), (502, "no_upstream".into()));
-    // And the other way round.
+    // A node with keys cannot join a node without keys either.
     let mut keyed = start(on.server, "n3", &[ONE], &[&plain]);
     distrusts(&mut keyed.process, "the peer sent unencrypted data");
     let got = keyed.client().call("GET", "/", "web", "");
     assert_eq!((got.status, got.code()), (502, "no_upstream".into()));
 }
 
-/// A node with its agent and service.
+/// A node together with its agent and service.
 struct Post {
     server: Server,
     _agent: Agent,
@@ -131,11 +131,11 @@ fn keys_are_rotated_and_no_request_is_lost(on: Pair) {
     let mut posts = [first, second];
     for keys in [&[ONE, TWO][..], &[TWO, ONE], &[TWO]] {
         for at in [0, 1] {
-            // A node of the same name takes the place of the one that stops.
+            // Replace one node with a new node that has the next set of keys.
             let other = &posts[1 - at];
             let id = format!("n{at}-{}", keys.len() + 10 * count.load(Ordering::Relaxed));
             let next = post(runtimes[at], &id, keys, &[&other.server]);
-            // Through the new one to either, and through the other to the new one.
+            // Move the load to the new node, and check that the other node serves the endpoint too.
             *target.lock().expect("nobody panics with it") = next.server.proxy;
             wait_until_served(other.server.proxy, "web");
             let before = count.load(Ordering::Relaxed);
@@ -159,7 +159,7 @@ fn who_does_not_have_the_keys_gets_no_word(on: &'static Runtime) {
         stream.set_read_timeout(Some(PATIENCE)).expect("a socket has a time-out");
         let _ = stream.write_all(words);
         let mut heard = Vec::new();
-        // A reset or a FIN, whichever comes.
+        // The server may close with either a reset or a FIN.
         let _ = stream.read_to_end(&mut heard);
         heard
     };
@@ -167,7 +167,7 @@ fn who_does_not_have_the_keys_gets_no_word(on: &'static Runtime) {
     distrusts(&mut server.process, "the peer sent unencrypted data");
     assert_eq!(say(&[&[0, 48][..], &[7; 48]].concat()), b"");
     assert_eq!(say(&[0xff; 100]), b"");
-    // Who says nothing is let go of too.
+    // A peer that sends nothing, or too little, is disconnected too.
     assert_eq!(say(b""), b"");
     assert_eq!(say(&[0]), b"");
     let none = server.client().call("GET", "/", "web", "");

@@ -1,4 +1,5 @@
-//! Processes that start, fail to start, share, and die.
+//! Tests of the process lifecycle: startup, startup errors, load sharing between agents, and
+//! crashes.
 
 use pico_sim::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until};
 use pico_sim::table;
@@ -29,7 +30,7 @@ fn two_agents_of_one_endpoint_share_its_requests(on: Pair) {
     let _agents = [&one, &two].map(|to| Agent::start(on.agent, &server, "shared", &to.target()));
     let mut counts = BTreeMap::<String, usize>::new();
     let mut client = server.client();
-    // The first is avoided until it has shown that it is still there.
+    // The node avoids the first agent's tunnel until that tunnel has answered a ping.
     for name in ["two", "one"] {
         until(name, || client.call("GET", "/", "shared", "").text() == name);
     }
@@ -39,7 +40,7 @@ fn two_agents_of_one_endpoint_share_its_requests(on: Pair) {
         *counts.entry(got.text()).or_default() += 1;
     }
     assert_eq!(counts.values().sum::<usize>(), 200);
-    // A fair coin falls below 50 of 200 about once in 10^13 times.
+    // With a fair choice, fewer than 50 of 200 has a probability of about 10^-13.
     assert!(counts.len() == 2 && counts.values().all(|count| *count >= 50), "{counts:?}");
 }
 
@@ -47,7 +48,7 @@ fn the_calls_of_a_killed_agent_end_at_once_and_the_next_go_elsewhere(on: Pair) {
     let (dies, stays) = (Service::start("dies"), Service::start("stays"));
     let server = Server::start(on.server, &[]);
     let mut agent = Agent::start(on.agent, &server, "pair", &dies.target());
-    // These can only be where the one agent is.
+    // Only one agent is running so far, so all these calls go to it.
     let mut calls: Vec<Client> = (0..10)
         .map(|at| {
             let mut client = server.client();
@@ -61,7 +62,7 @@ fn the_calls_of_a_killed_agent_end_at_once_and_the_next_go_elsewhere(on: Pair) {
     let _other = Agent::start(on.agent, &server, "pair", &stays.target());
     agent.process.kill();
     for call in &mut calls {
-        // A time-out would be a 504.
+        // Expect a 502: a call that ended only by timing out would get a 504.
         let got = call.response("POST");
         assert_eq!((got.status, got.code()), (502, "upstream_lost".to_owned()));
     }
@@ -73,7 +74,7 @@ fn the_calls_of_a_killed_agent_end_at_once_and_the_next_go_elsewhere(on: Pair) {
 
 fn an_agent_dials_again_when_the_server_is_back(on: Pair) {
     let service = Service::start("patient");
-    // Nobody else is given these while the server is away.
+    // These ports stay reserved, so no other test can take them while the server is down.
     let (proxy, upstream) = (dead_address(), dead_address());
     let binds = [proxy.to_string(), upstream.to_string()];
     let start = || {
@@ -197,7 +198,7 @@ fn help_and_version_are_not_errors(on: &'static Runtime) {
     assert!(version.stdout.join(" ").contains(on.name), "it names the runtime: {version:?}");
 }
 
-/// What a process said on its standard error, empty lines aside.
+/// Returns the non-empty lines of a process's standard error.
 fn complaint(ended: &Ended) -> Vec<&str> {
     ended.stderr.iter().map(String::as_str).filter(|line| !line.is_empty()).collect()
 }

@@ -1,5 +1,5 @@
-//! Limits that are reached: what is beyond is refused as it is written, what is within goes on,
-//! and once there is room again all is as before.
+//! Tests of resource limits: excess load is rejected as documented, load within the limit is
+//! unaffected, and service recovers once capacity is free again.
 
 use pico_sim::e2e::{
     Agent, Check, Client, Load, PATIENCE, Pace, Pair, Pattern, Scripted, Server, Service, until,
@@ -20,7 +20,7 @@ pico_sim::once!(
 
 fn connections_beyond_the_limit_are_refused_and_the_others_go_on(on: Pair) {
     let service = Service::start("one");
-    // The agent's is one of them.
+    // The agent's tunnel counts as one of the eight connections.
     let server = Server::start(on.server, &["--workers", "1", "--proxy.limit.connections", "8"]);
     let _agent = Agent::start(on.agent, &server, "a", &service.target());
     let mut busy: Vec<Client> = (0..7).map(|_| server.client()).collect();
@@ -39,9 +39,9 @@ fn connections_beyond_the_limit_are_refused_and_the_others_go_on(on: Pair) {
     }
     assert_eq!(Client::connect(server.admin).call("GET", "/ready", "", "").status, 200);
     busy.pop();
-    // The node hears of the end in its time.
+    // The node detects the closed connection asynchronously.
     until("room", || said(server.proxy, request).ends_with(b"one"));
-    // Whoever is idle makes room for who asks.
+    // An idle connection is evicted to make room for a new one.
     let mut idle = server.client();
     assert_eq!(idle.call("GET", "/", "a", "").text(), "one");
     let mut next = server.client();
@@ -54,7 +54,7 @@ fn all_workers_take_their_share_and_reach_a_tunnel_of_any(on: Pair) {
     let flags = ["--workers", "4", "--proxy.limit.connections", "32"];
     let server = Server::start(on.server, &flags);
     let _agent = Agent::start(on.agent, &server, "a", &service.target());
-    // A worker that got more than it may hold would close one that is idle.
+    // A worker that accepted more than its limit would evict one of these idle connections.
     let mut clients: Vec<Client> = Vec::new();
     for _ in 0..100 {
         clients.push(server.client());
@@ -67,7 +67,7 @@ fn all_workers_take_their_share_and_reach_a_tunnel_of_any(on: Pair) {
     for client in &mut clients {
         assert_eq!(client.call("GET", "/", "a", "").text(), "one");
     }
-    // Whoever accepts after a rush does so at all ports.
+    // After a burst of connections, a worker must resume accepting on every port.
     drop(clients);
     drop((0..60).map(|_| server.client()).collect::<Vec<_>>());
     until("room", || said(server.upstream, b"GET / HTTP/1.0\r\n\r\n").starts_with(b"HTTP/1.1 404"));
@@ -87,8 +87,8 @@ fn a_client_that_has_stalled_makes_room(on: Pair) {
     assert!(io::copy(&mut stalled.body(&head, "GET"), &mut io::sink()).is_err(), "it is cut");
 }
 
-/// All that is said to whoever sends this there, and be it that it is cut off before it knows that
-/// it has connected.
+/// Sends `bytes` to `port` and returns everything received. Tolerates a reset, even one that
+/// arrives before `connect` returns.
 fn said(port: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut answer = Vec::new();
     if let Ok(mut stream) = TcpStream::connect(port) {
@@ -136,7 +136,7 @@ fn a_head_beyond_the_limits_is_refused_in_either_direction(on: Pair) {
     let many = "x-many: 1\r\n".repeat(1_100);
     for fields in [&long, &many] {
         let mut client = server.client();
-        // It may be answered and closed before all of it is sent.
+        // The server may respond and close the connection before the whole request is sent.
         let _ =
             client.send(format!("GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: a\r\n{fields}\r\n"));
         let got = client.response("GET");
@@ -176,7 +176,7 @@ fn the_largest_head_that_a_node_can_be_set_to_passes_its_agent_in_either_directi
     assert_eq!(client.response("GET").head.all("x-many").len(), 9_990);
 }
 
-/// As little as may be configured, all of it granted to calls whose clients do not read.
+/// Uses the smallest allowed tunnel window, and lets calls whose clients do not read use it up.
 fn calls_that_nobody_reads_share_what_a_tunnel_may_hold_and_arrive_whole_in_the_end(on: Pair) {
     let service = Service::start("one");
     let limits = ["--upstream.limit.streams", "16", "--upstream.limit.tunnel-window", "2MiB"];
@@ -194,7 +194,7 @@ fn calls_that_nobody_reads_share_what_a_tunnel_may_hold_and_arrive_whole_in_the_
     for _ in 0..100 {
         assert_eq!(client.call("POST", "/", "a", "abc").text(), "one");
     }
-    // The same the other way.
+    // Uploads must make progress too.
     client.head("POST", "/sink", "a", &format!("content-length: {BODY}\r\n"));
     let mut writer = client.writer();
     io::copy(&mut Pattern::new(BODY), &mut writer).expect("it is taken");

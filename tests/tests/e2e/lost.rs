@@ -1,5 +1,5 @@
-//! Peers that fall silent, services that go and come, and agents that are told to end or are
-//! pointed at the wrong port.
+//! Tests of peers that stop responding, services that go down and come back, and agents that are
+//! shut down or configured with the wrong port.
 #![cfg(unix)]
 
 use pico_core::Instant;
@@ -57,7 +57,7 @@ fn a_link_that_falls_silent_is_missed_and_replaced(on: Pair) {
     let gossip = dead_address();
     let relay = Relay::start(gossip);
     let (by, gossip) = (relay.address.to_string(), gossip.to_string());
-    // Streams come by the relay, and so does all gossip: it takes no datagrams.
+    // Links go through the relay. So does all gossip, over TCP, because the relay ignores UDP.
     let args = ["--gossip.advertise-addr", &by, "--upstream.heartbeat", "1s"];
     let far = Server::start_at(on.server, &gossip, &args);
     let args = ["--cluster.join", &gossip, "--upstream.heartbeat", "1s"];
@@ -124,7 +124,8 @@ fn a_local_port_that_dies_is_a_502_until_it_is_back(on: Pair) {
         let back = TcpListener::bind(address).expect("it is free again");
         let answer = thread::spawn(move || {
             let (mut stream, _) = back.accept().expect("somebody comes");
-            // A process that another test is starting may hold a copy of it.
+            // Shut the listener down: a process being spawned by another test may hold a copy of
+            // it.
             let _ = socket2::SockRef::from(&back).shutdown(std::net::Shutdown::Both);
             let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\nconnection: close\r\n\r\nback";
             io::Read::read(&mut stream, &mut [0; 4096]).expect("a request");
@@ -159,7 +160,7 @@ fn an_agent_that_is_killed_under_load_costs_what_may_not_run_twice_and_nothing_e
         if method == "GET" {
             assert!(tally.failed.is_empty(), "{:?}", tally.failed);
         } else {
-            // At most one of each client was under way, and none has run twice.
+            // Each client had at most one request in flight, and no request ran twice.
             assert!(tally.failed.len() <= 8, "{:?}", tally.failed);
             let most = tally.answered + tally.failed.len();
             assert!((tally.answered..=most).contains(&ran), "{ran} {tally:?}");
@@ -184,7 +185,7 @@ fn an_agent_that_is_told_to_end_under_load_loses_nothing_and_counts(on: Pair) {
     let mut said = ended.stdout.iter().filter_map(|line| behind_time(line));
     let mut told = |what: &str| said.any(|said| said.starts_with(what));
     assert!(told("Stopping ") && told("Stopped    0 requests aborted"), "{ended:?}");
-    // Each answer has been one request at one service.
+    // Each response corresponds to exactly one request at one service.
     assert_eq!(ends.requests() + stays.requests(), tally.answered);
 }
 
@@ -234,7 +235,7 @@ fn an_agent_that_lacks_descriptors_says_so_to_whom_it_concerns_and_recovers(on: 
             let (writer, sender) = (client.writer(), sender.clone());
             thread::spawn(move || {
                 let got = client.response("GET");
-                // Nobody needs to listen any more.
+                // The test may already have dropped the receiver.
                 let _ = sender.send((got.status, got.code()));
             });
             writer
@@ -250,13 +251,13 @@ fn an_agent_that_lacks_descriptors_says_so_to_whom_it_concerns_and_recovers(on: 
     }
     assert!(failed > 0 && service.requests() > 0, "some have found a place, and some have not");
     for writer in writers {
-        // One that was refused is closed.
+        // Ignore errors, because the connections of rejected calls may already be closed.
         let _ = writer.shutdown(std::net::Shutdown::Both);
     }
     answered(&mut server.client(), "one");
 }
 
-/// Asks until the service of this name answers.
+/// Repeats a request until the service called `name` responds.
 pub(crate) fn answered(client: &mut Client, name: &str) {
     until(&format!("answer of {name}"), || client.call("GET", "/", "a", "").text() == name);
 }
@@ -265,5 +266,5 @@ fn wait_until(process: &mut Process, word: &str) {
     process.wait_for_next(word, |line| line.contains(word).then_some(()));
 }
 
-/// More calls than an agent has descriptors for.
+/// A number of concurrent calls that exceeds the agent's file descriptor limit.
 const CROWD: usize = 80;

@@ -1,4 +1,4 @@
-//! Real processes, over sockets.
+//! End-to-end tests that run real `pico` processes over real sockets.
 
 mod access;
 mod admin;

@@ -1,5 +1,5 @@
-//! Names that fail, that come to stand for something else, and that have addresses of both
-//! families: in a process whose list of hosts is the test's.
+//! Tests of host names that fail to resolve, change their address, or have both IPv4 and IPv6
+//! addresses. Each process under test gets a private `/etc/hosts` that the test controls.
 #![cfg(target_os = "linux")]
 
 use crate::lost::answered;
@@ -38,7 +38,7 @@ fn an_agent_finds_a_server_whose_name_fails_and_changes(on: Pair) {
     let args = ["agent", "http", "a", &service.target(), "--connect.url", &url];
     let mut agent = hosts.run(on.agent, &args);
     wait_until(&mut agent, " offline ");
-    // Nobody listens there.
+    // Nothing listens at this address.
     hosts.say("127.0.0.99 pico.test\n");
     wait_until(&mut agent, "connection refused");
     hosts.say("127.0.0.1 pico.test\n");
@@ -61,7 +61,7 @@ fn a_service_whose_name_fails_and_changes_is_found(on: Pair) {
         let got = client.call(method, "/", "a", "");
         assert_eq!((got.status, got.code()), (502, "service_unreachable".to_owned()));
     }
-    // A dead address is as good as none, and neither is kept for long.
+    // An unreachable address fails like a failed lookup, and neither result is cached for long.
     hosts.say("127.0.0.99 service.test\n");
     assert_eq!(client.call("GET", "/", "a", "").status, 502);
     hosts.say("127.0.0.1 service.test\n");
@@ -81,7 +81,7 @@ fn of_addresses_of_both_families_one_that_answers_is_taken(on: Pair) {
     hosts.say("::1 both.test\n127.0.0.1 both.test\n");
     let ports = ["proxy", "admin", "gossip"].map(|port| format!("--{port}.bind-addr"));
     for ips in [["127.0.0.1", "[::1]"], ["[::1]", "127.0.0.1"]] {
-        // In both families: no other test may answer at the address that is to be dead.
+        // Reserve each port for IPv4 and IPv6, so that no other test listens on the unused address.
         let [(server_at, _server_port), (service_at, _service_port)] = ips.map(|ip| {
             let reserved = listen::reserve((Ipv6Addr::UNSPECIFIED, 0).into()).expect("a port");
             let address = reserved.local_addr().ok().and_then(|address| address.as_socket());
@@ -151,7 +151,7 @@ fn a_node_joins_by_a_name_that_failed_at_first(on: &'static Runtime) {
     answered(&mut Client::connect(proxy), "one");
 }
 
-/// Its SRV records are asked of a name server of the test's.
+/// The node looks up the SRV records on a DNS server that the test runs.
 fn a_node_joins_by_a_service_that_failed_at_first(on: &'static Runtime) {
     let Some(hosts) = Hosts::new(&format!("{}-srv", on.name)) else { return };
     let ip = if on.name == "tokio" { "127.0.0.95" } else { "127.0.0.96" };
@@ -160,14 +160,15 @@ fn a_node_joins_by_a_service_that_failed_at_first(on: &'static Runtime) {
     for target in [*b"list", *b"node"] {
         *ports.lock().expect("no panic") = Vec::new();
         join(on, &hosts, ip, |port| {
-            // At one of both nobody is.
+            // Nothing listens on the first of the two ports.
             *ports.lock().expect("no panic") =
                 vec![(target, reserved_address().port()), (target, port)];
         });
     }
 }
 
-/// Has a node join another, whose port is made known only when it has found nobody.
+/// Checks that a node joins another whose gossip port is passed to `publish` only after the initial
+/// join has failed.
 fn join(on: &'static Runtime, hosts: &Hosts, ip: &str, publish: impl Fn(u16)) {
     let service = Service::start("one");
     let first = Server::start_at(on, "127.0.0.1:0", &[]);
@@ -183,12 +184,14 @@ fn join(on: &'static Runtime, hosts: &Hosts, ip: &str, publish: impl Fn(u16)) {
     answered(&mut Client::connect(proxy), "one");
 }
 
-/// Where a service is: the first label of a name in `test`, and a port.
+/// SRV targets, each as the first label of a name under `.test` and a port.
 type Places = Arc<Mutex<Vec<([u8; 4], u16)>>>;
 
-/// A name server that says of every service that it is at these places, of `node.test` that it is
-/// here, and of any longer name that it is where nobody listens; nothing, if this machine does not let
-/// us have one.
+/// Starts a mock DNS server and returns its list of SRV targets, or `None` if port 53 cannot be
+/// bound.
+///
+/// The server answers every SRV query from that list. It resolves `node.test` to `127.0.0.1`, and
+/// `node.test` with a search domain appended to an address where nothing listens.
 fn name_server(ip: &str) -> Option<Places> {
     let Ok(socket) = UdpSocket::bind((ip, 53)) else {
         skip_without("port 53");
@@ -200,12 +203,12 @@ fn name_server(ip: &str) -> Option<Places> {
         let mut buffer = [0; 1500];
         while let Ok((count, from)) = socket.recv_from(&mut buffer) {
             let query = &buffer[..count];
-            // The question is a name, which ends in a zero, a type and a class.
+            // A DNS question consists of a zero-terminated name, a type and a class.
             let name = query[12..].iter().position(|byte| *byte == 0).unwrap_or(0);
             let question = &query[12..12 + name + 5];
             let (name, kind) = question.split_at(name + 1);
             let place = |(label, port): &([u8; 4], u16)| {
-                // Priority, weight, port and target.
+                // The SRV record's data: priority, weight, port and target.
                 [&[0; 4][..], &port.to_be_bytes(), b"\x04", label, b"\x04test\0"].concat()
             };
             let records = match (kind, name.strip_prefix(b"\x04node\x04test")) {
@@ -219,7 +222,7 @@ fn name_server(ip: &str) -> Option<Places> {
             let head = [0x81, 0x80 | code, 0, 1, 0, count(records.len()), 0, 0, 0, 0];
             let mut answer = [&query[..2], &head, question].concat();
             for data in records {
-                // Its name, type and class are those of the question, and it is good for a second.
+                // The record repeats the question's name, type and class, with a TTL of one second.
                 answer.extend(
                     [&[0xc0, 12], kind, &[0, 0, 0, 1, 0, count(data.len())], &data].concat(),
                 );
@@ -230,11 +233,11 @@ fn name_server(ip: &str) -> Option<Places> {
     Some(ports)
 }
 
-/// What hosts stand in a list of a process's own.
+/// A private hosts file, which is mounted over `/etc/hosts` for the processes under test.
 struct Hosts(PathBuf);
 
 impl Hosts {
-    /// An empty list; nothing, if this machine does not let us have one.
+    /// Creates an empty hosts file. Returns `None` if mount namespaces are not available.
     fn new(name: &str) -> Option<Self> {
         let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.hosts"));
         fs::write(&file, "").expect("a file can be written");
@@ -246,20 +249,20 @@ impl Hosts {
         None
     }
 
-    /// Says what the names stand for from now on.
+    /// Replaces the contents of the hosts file.
     fn say(&self, text: &str) {
         fs::write(&self.0, text).expect("a file can be written");
     }
 
-    /// Runs `pico` with this list, and without a server for other names.
+    /// Runs `pico` with this hosts file and no working DNS server.
     fn run(&self, on: &Runtime, args: &[&str]) -> Process {
         self.run_asking("127.0.0.97", on, args)
     }
 
-    /// The same with a name server there.
+    /// Runs `pico` with this hosts file and the DNS server at the IP address `server`.
     fn run_asking(&self, server: &str, on: &Runtime, args: &[&str]) -> Process {
         let servers = self.0.with_extension("conf");
-        // As in a pod of Kubernetes.
+        // Use a search domain and `ndots:5`, as a Kubernetes pod does.
         let text = format!("nameserver {server}\nsearch local.test\noptions ndots:5\n");
         fs::write(&servers, text).expect("a file can be written");
         let script = "mount --bind $1 /etc/hosts && mount --bind $2 /etc/resolv.conf && \
@@ -271,7 +274,7 @@ impl Hosts {
     }
 }
 
-/// A service that says its name to each who comes, and then ends if it is asked to.
+/// Starts a service that responds to each request with `name`, and stops after a DELETE request.
 fn serve(at: &str, name: &'static str) -> SocketAddr {
     let listener = TcpListener::bind(at).expect("a port");
     let address = listener.local_addr().expect("it is bound");
@@ -281,7 +284,7 @@ fn serve(at: &str, name: &'static str) -> SocketAddr {
             let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\nconnection: close");
             let mut request = Vec::new();
             let mut buffer = [0; 4096];
-            // Its body, if it has one, is three bytes.
+            // Request bodies in these tests are either absent or three bytes long.
             let body = |head: &[u8]| head.windows(17).any(|line| line == b"content-length: 3");
             let end = |head: &[u8]| if body(head) { &b"\nabc"[..] } else { b"\n\r\n" };
             while !request.ends_with(end(&request)) {
@@ -299,7 +302,7 @@ fn serve(at: &str, name: &'static str) -> SocketAddr {
     address
 }
 
-/// The address of a port, from the log.
+/// Waits for the server to log the address of the named port, and returns the address.
 fn port(server: &mut Process, name: &str) -> SocketAddr {
     server.wait_for("its port", |line| {
         let event: serde_json::Value = serde_json::from_str(line).ok()?;

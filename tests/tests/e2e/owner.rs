@@ -1,4 +1,4 @@
-//! What somebody who runs an agent sees of its requests, and how they are stopped for a while.
+//! Tests of the features for an agent's owner: request logs, access rules and pausing an endpoint.
 #![cfg(unix)]
 
 use crate::tokens::Folder;
@@ -31,7 +31,7 @@ fn a_paused_endpoint_says_so_to_clients_and_keeps_its_tunnel(on: Pair) {
     for _ in 0..2 {
         agent.process.signal("USR1");
         agent.process.wait_for_next("its pause", |line| line.contains("Paused").then_some(()));
-        // The agent's worker hears of it a moment later.
+        // The agent's worker applies the pause shortly after it is printed.
         until("refusal", || ask().0 != 200);
         assert_eq!(ask(), (503, "paused".into()));
         let tunnels = Client::connect(server.admin).call("GET", "/status/tunnels", "-", "").text();
@@ -45,12 +45,13 @@ fn a_paused_endpoint_says_so_to_clients_and_keeps_its_tunnel(on: Pair) {
     assert!(ended.stdout.iter().all(|line| !line.contains("offline")), "{ended:?}");
 }
 
-/// An agent whose listeners these are, of this service and with this access.
+/// Starts an agent for `service` with one listener for each pair of endpoint and access rule in
+/// `all`.
 fn agent(on: &Runtime, server: &Server, service: &Service, all: &[(&str, &str)]) -> Process {
     agent_in(&Folder::new(), on, server, service, all)
 }
 
-/// The same with its files in this folder.
+/// Starts an agent like `agent`, with its configuration and users file in `folder`.
 fn agent_in(
     folder: &Folder,
     on: &Runtime,
@@ -112,7 +113,7 @@ fn what_its_owner_does_not_let_through_reaches_no_service(on: Pair) {
 fn names_and_passwords_that_have_changed_hold(on: Pair) {
     let (server, service, folder) =
         (Server::start(on.server, &[]), Service::start("one"), Folder::new());
-    // Each has a worker of its own.
+    // The two listeners run on different workers.
     let both = [("shop", "users-file: \"USERS\""), ("desk", "users-file: \"USERS\"")];
     let mut agent = agent_in(&folder, on.agent, &server, &service, &both);
     let mut client = server.client();
@@ -157,7 +158,7 @@ fn a_client_of_a_service_is_where_the_first_node_says(on: Pair) {
     let _agent = agent(on.agent, &server, &service, &both);
     let mut client = server.client();
     let mut ask = |endpoint: &str, way: &str| {
-        // Nobody but a node is believed.
+        // The agent trusts `x-pico-client` only from a node, so this forged value has no effect.
         let fields = format!("{way}x-pico-client: 192.0.2.1\r\n");
         client.head("GET", "/", endpoint, &fields);
         client.response("GET").status

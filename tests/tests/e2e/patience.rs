@@ -1,4 +1,4 @@
-//! Whoever still reads, sends or thinks is not cut.
+//! Tests that a slow peer is not disconnected while it is still reading, sending or processing.
 
 use crate::wire::stage;
 use pico_core::Limits;
@@ -13,7 +13,7 @@ pico_sim::once!(
     a_service_that_accepts_first_may_pause_while_it_reads,
 );
 
-/// More than all windows and sockets on the way hold together.
+/// A body size larger than all flow-control windows and socket buffers on the path combined.
 const BODY: u64 = 60_000_000;
 
 fn with_every_time_out_off_all_goes_on(on: Pair) {
@@ -38,7 +38,8 @@ fn who_is_not_answered_in_time_hears_which_key_says_so(on: Pair) {
     assert!(told.contains("proxy.timeout.response"), "{told}");
 }
 
-/// What a client is told whose service is silent for so long.
+/// Returns the body of the 504 response for a silent service, with the response timeout set to
+/// `time`.
 fn wait(on: Pair, time: &str) -> String {
     let service = Scripted::start();
     let server = Server::start(on.server, &["--proxy.timeout.response", time]);

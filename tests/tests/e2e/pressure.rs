@@ -1,5 +1,5 @@
-//! Peers that stop reading, and too many of them: what they keep waiting, and what that costs. And
-//! addresses of the other family.
+//! Tests that peers that stop reading, or too many peers, neither block other calls nor exhaust
+//! memory. Also tests IPv6.
 #![cfg(unix)]
 
 use pico_sim::e2e::{
@@ -19,9 +19,9 @@ pico_sim::on_each_runtime!(
     memory_that_a_burst_took_goes_back,
 );
 
-/// Far more than all windows and sockets on the way hold together.
+/// A body size far larger than all flow-control windows and socket buffers on the path combined.
 const HUGE: u64 = 1_000_000_000;
-/// What one stalled call may cost a process, its window of 16 MiB included.
+/// Maximum memory that one stalled call may add to a process, including its 16 MiB window.
 const ROOM_KIB: u64 = 48 * 1024;
 
 fn a_client_that_stops_reading_holds_up_nobody_and_fills_no_memory(on: Pair) {
@@ -38,7 +38,7 @@ fn a_client_that_stops_reading_holds_up_nobody_and_fills_no_memory(on: Pair) {
 
 fn a_service_that_stops_reading_holds_up_nobody_and_fills_no_memory(on: Pair) {
     let service = Service::start("small");
-    // It takes connections and nothing else.
+    // This service accepts connections but never reads from them.
     let deaf = TcpListener::bind("127.0.0.1:0").expect("a port");
     let deaf_at = deaf.local_addr().expect("it is bound").to_string();
     let server = Server::start(on.server, &[]);
@@ -64,7 +64,7 @@ fn a_service_that_stops_reading_holds_up_nobody_and_fills_no_memory(on: Pair) {
     others_go_on(&server, "small", "small");
     within(&before, [&server.process, &agent]);
     drop(held);
-    // What is left of the request is broken off, and its client hears of it.
+    // The rest of the upload is aborted, so the client gets a write error or a 502.
     let end = sending.join().expect("no panic");
     assert!(end.is_err() || stalled.response("PUT").status == 502);
 }
@@ -115,7 +115,7 @@ fn a_node_that_lacks_descriptors_goes_on_with_those_it_has_and_recovers(on: Pair
     let mut server = Process::start("server", Command::new("sh").args(["-c", &script]));
     let (proxy, upstream) = (port(&mut server, "proxy"), port(&mut server, "upstream"));
     let _agent = Agent::towards(on.agent, upstream, "web", &service.target());
-    // Whoever is idle makes room.
+    // The node evicts idle connections to accept new ones.
     let crowd: Vec<Client> = (0..200).map(|_| Client::connect(proxy)).collect();
     for _ in 0..100 {
         assert_eq!(Client::connect(proxy).call("GET", "/", "web", "").text(), "one");
@@ -150,7 +150,8 @@ fn all_goes_over_ipv6_as_well(on: Pair) {
     assert_eq!(Client::connect(proxy).call("GET", "/", "six", "").text(), "six");
 }
 
-/// A thousand calls of others on the same tunnels, each of which is answered.
+/// Makes 1,000 calls to `endpoint` from 20 clients, and asserts that each response body is
+/// `answer`.
 fn others_go_on(server: &Server, endpoint: &str, answer: &str) {
     let proxy = server.proxy;
     thread::scope(|scope| {
@@ -165,7 +166,7 @@ fn others_go_on(server: &Server, endpoint: &str, answer: &str) {
     });
 }
 
-/// The address of a port, from the log.
+/// Waits for the server to log the address of the named port, and returns the address.
 fn port(server: &mut Process, name: &str) -> SocketAddr {
     server.wait_for("its port", |line| {
         let event: serde_json::Value = serde_json::from_str(line).ok()?;
@@ -174,7 +175,8 @@ fn port(server: &mut Process, name: &str) -> SocketAddr {
     })
 }
 
-/// Holds the processes to what one stalled call may cost them.
+/// Asserts that each process's peak memory has grown by less than the allowance for one stalled
+/// call.
 fn within(before: &[Option<u64>; 2], processes: [&Process; 2]) {
     for (before, process) in before.iter().zip(processes) {
         let (Some(before), Some(after)) = (before, peak_kib(process)) else { return };
@@ -183,7 +185,7 @@ fn within(before: &[Option<u64>; 2], processes: [&Process; 2]) {
     }
 }
 
-/// The most memory that a process has ever used, where the system tells.
+/// Returns a process's peak resident memory in KiB, if the operating system reports it.
 fn peak_kib(process: &Process) -> Option<u64> {
     kib(process, "VmHWM:")
 }

@@ -1,4 +1,4 @@
-//! Agents that reach their server by an HTTP proxy only (`spec/proxies.md`).
+//! Tests of agents that can reach their server only through an HTTP proxy (`spec/proxies.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
@@ -19,7 +19,7 @@ pico_sim::once!(
     a_proxy_is_shown_without_its_password,
 );
 
-/// Every variable that speaks of proxies.
+/// All environment variables that configure proxies.
 const VARIABLES: [&str; 8] = [
     "http_proxy",
     "HTTP_PROXY",
@@ -37,7 +37,8 @@ fn without_variables(command: &mut Command) {
     }
 }
 
-/// `pico agent http a` with these further arguments, and these variables alone of [`VARIABLES`].
+/// Starts `pico agent http a` with the extra arguments `args`. Of the proxy variables in
+/// [`VARIABLES`], only those in `set` are defined.
 fn agent(on: &Runtime, service: &str, args: &[&str], set: &[(&str, &str)]) -> Process {
     let mut command = on.command();
     without_variables(&mut command);
@@ -45,7 +46,7 @@ fn agent(on: &Runtime, service: &str, args: &[&str], set: &[(&str, &str)]) -> Pr
     Process::start("agent", &mut command)
 }
 
-/// Waits for a line of the agent's with these words.
+/// Waits for the agent to print a line that contains all of `words`.
 fn wait_for(agent: &mut Process, words: &[&str]) {
     agent.wait_for_next(&format!("{words:?}"), |line| {
         let said = behind_time(line)?;
@@ -53,7 +54,8 @@ fn wait_for(agent: &mut Process, words: &[&str]) {
     });
 }
 
-/// Stops an agent, and looks for a secret in all that it has said.
+/// Stops an agent and asserts that its output does not contain the proxy password, plain or
+/// encoded.
 fn told_no_secret(agent: Process) {
     agent.terminate();
     let ended = agent.wait();
@@ -64,7 +66,8 @@ fn told_no_secret(agent: Process) {
 
 const OPEN: &[u8] = b"HTTP/1.1 200 Connection established\r\n\r\n";
 
-/// A proxy that knows this name and port, which is nobody else's, and who may use it.
+/// Starts a CONNECT proxy that requires credentials and forwards to `to`. Only this proxy can
+/// resolve the host and port in `name`.
 fn proxy_to(name: &'static str, to: SocketAddr) -> ConnectProxy {
     ConnectProxy::start(move |head| leads(head, name, to))
 }
@@ -104,7 +107,7 @@ fn a_server_whose_name_the_proxy_alone_knows_is_reached_by_tls(on: &'static Runt
     assert_eq!(server.client().call("GET", "/", "a", "").text(), "behind");
     assert!(proxy.request().starts_with("CONNECT pico.test:443 "));
     told_no_secret(agent);
-    // Nobody else's certificate will do because a proxy is between.
+    // The agent still rejects an untrusted server certificate when it connects through a proxy.
     let strangers = file(on, "proxied-strangers", &Authority::new("another's").pem);
     let args = ["--connect.url", "https://pico.test", "--connect.tls.root-cas", &strangers];
     let mut agent = self::agent(on, &service.target(), &args, &[("https_proxy", &url)]);
@@ -164,7 +167,7 @@ fn what_a_proxy_answers_is_said_and_nothing_of_the_password(on: &'static Runtime
     ] {
         let url = format!("http://{user}{}", proxy.address);
         let server = format!("http://{name}:8002");
-        // Only one of them is to run out of time.
+        // Use a short timeout only for the case that is expected to time out.
         let patience = if words == "timed out" { "100ms" } else { "1m" };
         let own = ["--connect.url", &server, "--connect.timeout", patience];
         let args = [&own[..], &["--connect.proxy-url", &url]].concat();
@@ -193,7 +196,7 @@ fn a_proxy_that_was_away_or_cuts_everything_is_used_again(on: &'static Runtime) 
 fn what_comes_together_with_the_proxys_answer_is_the_servers(on: &'static Runtime) {
     let roots = file(on, "early-roots", &Authority::new("somebody's").pem);
     let server = dead_address().to_string();
-    // A server that is too busy to listen, and one that ends each handshake.
+    // The early data is a 503 from an overloaded server, or a TLS `handshake_failure` alert.
     let busy = b"HTTP/1.1 503 Busy\r\ncontent-length: 0\r\n\r\n";
     let alert = [21, 3, 3, 0, 2, 2, 40];
     for (scheme, early, words) in [
@@ -211,7 +214,7 @@ fn what_comes_together_with_the_proxys_answer_is_the_servers(on: &'static Runtim
 }
 
 fn a_variable_that_names_another_kind_of_proxy_is_said_and_left_aside(on: &'static Runtime) {
-    // No resolver is asked for a name with so long a label.
+    // A label of 64 bytes is invalid in DNS, so the lookup fails without sending a query.
     let url = format!("https://{}.test:8002", "a".repeat(64));
     let args = ["--connect.url", &url, "--connect.tls.server-name", "pico.test"];
     let set = [("ALL_PROXY", "socks5://me:secret@127.0.0.1:9")];

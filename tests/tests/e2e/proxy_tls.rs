@@ -1,4 +1,5 @@
-//! Agents whose proxy speaks TLS itself, with the server's TLS within it (`spec/proxies.md`).
+//! Tests of agents that use an HTTPS proxy, with the server's TLS nested inside the proxy's TLS
+//! (`spec/proxies.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::{Authority, Pair};
@@ -16,7 +17,8 @@ pico_sim::once!(
     what_is_wrong_with_the_tls_of_a_proxy_is_said,
 );
 
-/// A port that passes what comes by TLS on to another, and back.
+/// Starts a relay that terminates TLS and forwards the plaintext to `to`. Returns the relay's
+/// address.
 fn by_tls(pair: &Pair, to: SocketAddr) -> SocketAddr {
     let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
@@ -29,13 +31,13 @@ fn by_tls(pair: &Pair, to: SocketAddr) -> SocketAddr {
     thread::spawn(move || {
         for near in listener.incoming().flatten() {
             let (near, far) = (Arc::new(near), Arc::new(TcpStream::connect(to).unwrap()));
-            // Each record would wait for the one before it to be acknowledged.
+            // With Nagle's algorithm, each TLS record would wait for the previous one's ACK.
             near.set_nodelay(true).unwrap();
             far.set_nodelay(true).unwrap();
             let tls = ServerConnection::new(Arc::clone(&config)).unwrap();
             let tls = Arc::new(Mutex::new(tls));
             let there = (Arc::clone(&near), Arc::clone(&far), Arc::clone(&tls));
-            // Whoever goes away ends both.
+            // When either side disconnects, forward the FIN to the other side.
             thread::spawn(move || {
                 let _ = open_records(&there.0, &there.1, &there.2);
                 let _ = there.1.shutdown(Shutdown::Write);
@@ -69,7 +71,7 @@ fn open_records(
                 tls.write_tls(&mut near)?;
             }
             known.map_err(io::Error::other)?;
-            // It ends where nothing more is known yet.
+            // Ignore the `WouldBlock` error that follows the plaintext decrypted so far.
             let _ = tls.reader().read_to_end(&mut plain);
         }
         drop(tls);
@@ -99,7 +101,7 @@ fn seal_records(
     }
 }
 
-/// `pico agent http a` behind this proxy.
+/// Starts `pico agent http a` with the proxy URL `proxy`.
 fn agent(on: &Runtime, service: &str, server: &str, proxy: &str, roots: &str) -> Process {
     let args = ["agent", "http", "a", service, "--connect.url", server];
     on.run(&[&args[..], &["--connect.proxy-url", proxy, "--connect.tls.root-cas", roots]].concat())
@@ -153,7 +155,7 @@ fn what_is_wrong_with_the_tls_of_a_proxy_is_said(on: &'static Runtime) {
     let answers = plain.local_addr().unwrap();
     thread::spawn(move || {
         for mut stream in plain.incoming().flatten() {
-            // All that the other has said, so that nothing resets the answer.
+            // Read the whole `ClientHello`, because closing with unread data resets the connection.
             let mut record = [0; 5];
             if stream.read_exact(&mut record).is_ok() {
                 let length = usize::from(u16::from_be_bytes([record[3], record[4]]));

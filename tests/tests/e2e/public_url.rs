@@ -1,4 +1,4 @@
-//! The URL by which clients reach an agent's endpoint, and the name that an agent draws.
+//! Tests of the public URL that an agent prints, and of randomly generated endpoint names.
 
 use crate::tokens::{Folder, KEY, now, sign};
 use pico_sim::e2e::{Pair, Server, Service, behind_time};

@@ -1,4 +1,5 @@
-//! How much one address, token or endpoint may have of a node (`spec/access.md`).
+//! Tests of a node's rate limits and quotas per client address, token and endpoint
+//! (`spec/access.md`).
 
 use super::tokens::{Folder, KEY, own};
 use pico_sim::e2e::{Client, Response, Runtime, Server, until, until_some};
@@ -49,7 +50,7 @@ fn a_trusted_proxy_has_each_client_counted_for_itself(on: &Runtime) {
     let mut clients = [(); 3].map(|()| server.client());
     ask_until(&mut clients[0], "x-forwarded-for: 192.0.2.1\r\n", 429);
     for (at, client) in clients.iter_mut().enumerate() {
-        // One of IPv6 has a whole network.
+        // IPv6 clients are counted by network prefix, so give each client its own prefix.
         let fields = format!("x-forwarded-for: 2001:db8:{at}::1\r\n");
         assert_eq!(ask(client, &fields).status, 502);
     }
@@ -71,7 +72,7 @@ fn a_token_serves_so_many_endpoints(on: &Runtime) {
     let keys = folder.write("keys", KEY);
     let quotas = ["--upstream.quota.token.endpoints", "2", "--upstream.quota.token.tunnels", "3"];
     let server = Server::start(on, &[&["--upstream.auth.keys-file", &keys], &quotas[..]].concat());
-    // It is who the token is for that counts, and not the token.
+    // The quota applies to the token's subject, not to the individual token.
     let register = |endpoint: &str| {
         let token = own("pico-upstream", &["*"], 600);
         let mut agent = Client::connect(server.upstream);
@@ -105,8 +106,8 @@ fn ask(client: &mut Client, fields: &str) -> Response {
     client.response("GET")
 }
 
-/// Asks until this is the answer: other workers hear of it in their time, and a quota is there again
-/// after a while.
+/// Repeats a request until the response has the given status. Rate limits reach other workers
+/// asynchronously, and they refill over time.
 fn ask_until(client: &mut Client, fields: &str, status: u16) -> Response {
     until_some(&status.to_string(), || Some(ask(client, fields)).filter(|got| got.status == status))
 }

@@ -1,4 +1,4 @@
-//! `proxy.redirect-addr`, over sockets (`spec/tls.md`, "Redirects").
+//! End-to-end tests of `proxy.redirect-addr` (`spec/tls.md`, "Redirects").
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
@@ -10,7 +10,7 @@ pico_sim::once!(
     an_address_that_clients_have_already_is_told_by_the_key_of_the_redirects,
 );
 
-/// A file of a certificate for `localhost` and its key.
+/// Writes a certificate for `localhost` and its key to one file, and returns the path.
 fn certificate(on: &Runtime, test: &str) -> String {
     let pair = Authority::new("redirects").issue(&["localhost"]);
     let both = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{}-{test}.pem", on.name));

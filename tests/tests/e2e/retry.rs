@@ -1,6 +1,5 @@
-//! What is tried once more, and what is not: each method at each moment at which its upstream, or
-//! its connection to the service, is lost. A request that may run once only reaches no service
-//! twice.
+//! Tests which requests are retried, for each method and each stage at which the upstream or the
+//! connection to the service is lost. A non-idempotent request must never reach a service twice.
 
 use pico_sim::e2e::{
     Agent, Client, Head, Pair, Process, Scripted, Server, Service, behind_time, dead_address, until,
@@ -19,24 +18,25 @@ pico_sim::once!(
     what_may_run_once_runs_once_however_often_a_service_closes_what_it_kept,
 );
 
-/// How far a request has come when its upstream is lost.
+/// The stage that a request has reached when its upstream is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Moment {
-    /// The service has its head, and there is no body.
+    /// The service has received the headers of a request without a body.
     Head,
-    /// The service has its head and a part of its body.
+    /// The service has received the headers and part of the body.
     Part,
-    /// The service has all of it.
+    /// The service has received the whole request.
     Whole,
-    /// The service has more of its body than is held for a second try.
+    /// The service has received more of the body than the node buffers for a retry.
     Long,
-    /// The client has seen an interim response.
+    /// The client has received an interim (1xx) response.
     Interim,
-    /// The client has seen the head of the response and a part of the body.
+    /// The client has received the response headers and part of the body.
     Begun,
 }
 
-/// Methods at moments, and whether there is a second try.
+/// The test cases: a method, the stage at which the upstream is lost, and whether a retry is
+/// expected.
 const ROWS: [(&str, Moment, bool); 26] = [
     ("GET", Moment::Head, true),
     ("HEAD", Moment::Head, true),
@@ -78,14 +78,14 @@ fn when_an_upstream_beyond_a_link_is_lost_only_what_may_run_twice_is_tried_again
     lose_all(on, &near, &far);
 }
 
-/// Has an agent at `far` serve all rows, asks for them at `near`, has another agent serve them
-/// there, and kills the first.
+/// Sends every request in `ROWS` to the node `near`, served by an agent at the node `far`. Then
+/// starts a second agent at `near`, kills the first agent, and checks which requests are retried.
 fn lose_all(on: Pair, near: &Server, far: &Server) {
     let (dies, lives) = (Scripted::start(), Scripted::start());
     let mut first = agent(on, far, &dies, "first");
     let order = Service::start("order");
     let _last = Agent::start(on.agent, far, "order", &order.target());
-    // Nodes hear of endpoints in the order in which they came.
+    // Gossip delivers endpoints in registration order, so `order` arrives after all the others.
     until("upstream of order", || near.client().call("GET", "/", "order", "").status == 200);
     let mut calls: Vec<(Client, Client)> = Vec::new();
     for (at, (method, moment, _)) in ROWS.into_iter().enumerate() {
@@ -115,7 +115,8 @@ fn lose_all(on: Pair, near: &Server, far: &Server) {
     first.kill();
     for (at, (_, moment, again)) in ROWS.into_iter().enumerate() {
         if again || moment == Moment::Long {
-            // What is not taken any more is not missed.
+            // Ignore errors: the node may already have failed the request and closed the
+            // connection.
             let _ = calls[at].0.send(&body(moment)[early(moment)..]);
         }
     }
@@ -140,7 +141,7 @@ fn lose_all(on: Pair, near: &Server, far: &Server) {
     assert!(dies.is_left_alone(), "nothing was tried again where it had been");
 }
 
-/// Answers each of those that are tried again with its path, once it is whole.
+/// Reads each expected retry in full and responds with the request's path.
 fn answer_again(lives: &Scripted) {
     let mut missing: BTreeMap<String, Moment> = ROWS
         .into_iter()
@@ -173,8 +174,8 @@ fn what_a_dead_service_never_had_goes_to_the_other_upstream_whatever_the_method(
     let mut client = server.client();
     for method in ["GET", "HEAD", "PUT", "DELETE", "OPTIONS", "POST", "PATCH", "BREW"] {
         for body in ["", "hello"] {
-            // Either upstream may be chosen first: a fair coin falls on one side ten times in a
-            // row for one of a thousand.
+            // Either upstream may be chosen first. The chance that ten requests all skip the dead
+            // service is about one in a thousand.
             for _ in 0..10 {
                 let fields = format!("content-length: {}\r\n", body.len());
                 client.head(method, "/", "a", &fields);
@@ -206,7 +207,7 @@ fn when_a_kept_connection_breaks_only_what_may_run_twice_is_tried_again(on: Pair
         client.head(method, "/", "a", "content-length: 5\r\n");
         client.send("hello").expect("it is taken");
         if !may_run_twice {
-            // It goes where no end can meet it.
+            // A non-idempotent request uses a new connection, which cannot race with an idle close.
             kept = service.accept();
         }
         assert_eq!(kept.next_head().word(0), method);
@@ -227,8 +228,8 @@ fn when_a_kept_connection_breaks_only_what_may_run_twice_is_tried_again(on: Pair
     }
 }
 
-/// A service that closes each connection behind its first answer without a word of that, which is
-/// when the next request is on its way.
+/// The service closes each connection after one response without sending `Connection: close`, so
+/// the close races with the next request.
 fn what_may_run_once_runs_once_however_often_a_service_closes_what_it_kept(on: Pair) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("it is bound").to_string();
@@ -262,7 +263,7 @@ fn what_may_run_once_runs_once_however_often_a_service_closes_what_it_kept(on: P
     }
 }
 
-/// An agent that serves all rows at `service`.
+/// Starts an agent that forwards one endpoint for each entry of `ROWS` to `service`.
 fn agent(on: Pair, server: &Server, service: &Scripted, name: &str) -> Process {
     let file = format!(
         "{TMP}/retry-{}-{}-{name}-{}.yaml",
@@ -284,7 +285,7 @@ fn agent(on: Pair, server: &Server, service: &Scripted, name: &str) -> Process {
     agent
 }
 
-/// What a request says of its body.
+/// Returns the request's `content-length` header line, or an empty string if it needs none.
 fn fields(method: &str, moment: Moment) -> String {
     match moment {
         Moment::Head if ["GET", "HEAD", "TRACE"].contains(&method) => String::new(),
@@ -305,13 +306,13 @@ fn body(moment: Moment) -> &'static [u8] {
     }
 }
 
-/// How much of the body is sent before the upstream is lost.
+/// Returns the number of body bytes to send before the upstream is lost.
 fn early(moment: Moment) -> usize {
     match moment {
         Moment::Head | Moment::Interim | Moment::Begun => 0,
         Moment::Part => 5,
         Moment::Whole => 10,
-        // More than is held for a second try.
+        // This exceeds what the node buffers for a retry.
         Moment::Long => 80_000,
     }
 }

@@ -1,5 +1,5 @@
-//! What an operator ends before its time (`spec/tokens.md`): by the program, on all nodes, and beyond
-//! a restart.
+//! Tests of revocation (`spec/tokens.md`): the commands, propagation to all nodes, and persistence
+//! across a restart.
 
 use crate::tokens::{Folder, KEY, now, sign};
 use pico_sim::e2e::{Ended, Pair, Process, Runtime, Server, Service, closing_answer, until};
@@ -12,7 +12,7 @@ pico_sim::on_each_pair!(
 
 pico_sim::once!(what_was_revoked_is_refused_after_a_restart, whoever_has_no_token_ends_nothing,);
 
-/// A token for endpoint `a`, issued so many seconds from now on.
+/// Returns a token for the endpoint `a` whose issue time is `issued` seconds from now.
 fn token(audience: &str, issued: i64) -> String {
     let iat = now().saturating_add_signed(issued);
     let subject = if audience == "pico-admin" { "operator" } else { "ci:Build" };
@@ -25,7 +25,7 @@ fn with(mut claims: Value, name: &str, value: Value) -> Value {
     claims
 }
 
-/// What `pico` says to this at the admin port.
+/// Runs `pico` with `args` and an admin token against the server's admin port.
 fn operate(on: &Runtime, server: &Server, folder: &Folder, args: &[&str]) -> Ended {
     let file = folder.write("admin", &token("pico-admin", 0));
     let url = format!("http://{}", server.admin);
@@ -94,13 +94,13 @@ fn what_was_revoked_is_refused_after_a_restart(on: &Runtime) {
         ["--cluster.revocations-file", &kept],
     ]
     .concat();
-    // Issued before anything is revoked, however long the rest takes.
+    // Backdate old tokens to this time, so that they predate every revocation even in a slow run.
     let begun = now();
     let old = || begun.checked_signed_diff(now()).expect("not so long ago");
     let ask = |server: &Server, issued| {
         let token = token("pico-proxy", issued);
         let head = format!("GET / HTTP/1.1\r\nhost: a.x\r\nauthorization: Bearer {token}\r\n\r\n");
-        // What is under way by a token is cut when it is revoked.
+        // A revocation aborts the token's requests in flight, so the response may be missing.
         let answer = closing_answer(server.proxy, head.as_bytes());
         let codes = ["no_upstream", "forbidden", "unauthenticated"];
         let answer = String::from_utf8_lossy(&answer);
@@ -122,7 +122,7 @@ fn what_was_revoked_is_refused_after_a_restart(on: &Runtime) {
 
 fn whoever_has_no_token_ends_nothing(on: &Runtime) {
     let folder = Folder::new();
-    // The port is open to all who reach it, and tells them what it knows.
+    // Without authentication, the admin port allows anyone to read the status, but not to revoke.
     let server = Server::start(on, &[]);
     let seen = operate(on, &server, &folder, &["status", "revocations"]);
     assert!(seen.status.success(), "{seen:?}");

@@ -1,4 +1,4 @@
-//! A node that is killed and comes back, and a thousand tunnels that come back with it.
+//! Tests a reconnection storm: a node is killed and restarted, and a thousand tunnels reconnect.
 #![cfg(unix)]
 
 use crate::cluster::wait_until_served;
@@ -38,7 +38,7 @@ fn a_thousand_tunnels_that_come_back_cost_no_request(on: Pair) {
 
     drop(server);
     let _again = start("node-2");
-    // One that was asked to move has said more than once that it is online at the first.
+    // An agent that was asked to move may have reported being online at the old node several times.
     while steady.node() != 2 {
         steady.wait_until_online();
     }
@@ -55,7 +55,7 @@ fn a_thousand_tunnels_that_come_back_cost_no_request(on: Pair) {
     wait_until_served(other.proxy, &last);
 }
 
-/// An agent with so many endpoints.
+/// Starts an agent with `MANY` endpoints.
 fn crowd(on: Pair, to: SocketAddr, service: &str) -> Process {
     let file = format!("{TMP}/rush-{}-{}.yaml", on.server.name, on.agent.name);
     let url = format!("connect.url: http://{to}\nlisteners:\n");

@@ -1,4 +1,5 @@
-//! A shortcut through the holder, over real processes with tokens and the keys of a cluster.
+//! End-to-end test of a shortcut (an agent's extra tunnel to the client's node) that is spliced
+//! through the node holding the regular tunnel, with tokens and cluster keys enabled.
 
 use crate::cluster::wait_until_served;
 use crate::tokens::{Folder, KEY, now, sign};

@@ -1,4 +1,4 @@
-//! What processes do when they are asked to end.
+//! Tests of how servers and agents handle shutdown signals.
 
 use pico_sim::e2e::{Agent, Pair, Process, Runtime, Server, Service, skip_without, until};
 use std::fs;
@@ -40,7 +40,7 @@ fn a_second_signal_ends_a_process_that_waits_for_a_call(on: Pair) {
 
 fn a_hangup_ends_no_call_before_a_drain_or_during_one(on: Pair) {
     let service = Service::start("slow");
-    // With one worker, as the agent has, the thread that heeds signals carries the call.
+    // With one worker, as in the agent, the thread that handles signals also carries the call.
     let server = Server::start(on.server, &["--drain-delay", "0s", "--workers", "1"]);
     let agent = Agent::start(on.agent, &server, "slow", &service.target());
     let mut client = server.client();
@@ -50,12 +50,12 @@ fn a_hangup_ends_no_call_before_a_drain_or_during_one(on: Pair) {
     let mut echo = client.body(&head, "POST");
     let mut both = [agent.process, server.process];
     for (process, word) in both.iter_mut().zip(["Stopping", "draining"]) {
-        // Whoever runs this test may have been told to ignore it.
+        // The process may have inherited an ignored SIGHUP from the test runner, as under `nohup`.
         process.signal(if pico_shell::platform::ignores_hangup() { "TERM" } else { "HUP" });
         process.wait_for("word of the drain", |line| line.contains(word).then_some(()));
         process.hang_up();
         until("delivery of the signal", || !has_pending_signal(process));
-        // The first byte may pass in the turn in which the runtime learns of the signal.
+        // Echo two bytes, because the first may pass in the same turn that receives the signal.
         for _ in 0..2 {
             writer.write_all(b"1\r\nx\r\n").expect("it is not cut");
             echo.read_exact(&mut [0]).expect("it is not cut");
@@ -69,7 +69,8 @@ fn a_hangup_ends_no_call_before_a_drain_or_during_one(on: Pair) {
     }
 }
 
-/// Whether a signal was sent to it that no thread has taken yet, which only Linux tells.
+/// Returns whether the process has a signal that no thread has handled yet. Always false outside
+/// Linux.
 fn has_pending_signal(process: &Process) -> bool {
     let status = fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap_or_default();
     let pending = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"));
@@ -82,7 +83,8 @@ fn a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that(
     let ports = ["proxy", "upstream", "admin", "gossip"];
     let ports = ports.map(|port| format!("--{port}.bind-addr 127.0.0.1:0")).join(" ");
     let run = format!("exec {} server {ports}", on.path().display());
-    // Whoever runs this test may have been told to ignore it.
+    // Skip the default case if the test runner itself ignores SIGHUP, because children inherit
+    // that.
     let usual = (!pico_shell::platform::ignores_hangup()).then_some(("true", 1));
     for (before, code) in usual.into_iter().chain([("trap '' HUP", 0)]) {
         let mut command = Command::new("sh");
@@ -101,7 +103,7 @@ fn a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that(
     }
 }
 
-/// In a network of its own, whose name server never answers.
+/// Runs the agent in a private network namespace whose DNS server never responds.
 fn a_name_that_is_looked_up_does_not_keep_an_agent(on: &'static Runtime) {
     let network = "ip link set lo up && ip route add 10.9.9.9 dev lo";
     let mut command = Command::new("unshare");
@@ -119,11 +121,11 @@ fn a_name_that_is_looked_up_does_not_keep_an_agent(on: &'static Runtime) {
     );
     let mut command = Command::new("unshare");
     command.args(["-rmn", "sh", "-c", &script]);
-    // Longer than a test waits.
+    // Make the lookup take longer than the test's own timeout.
     command.env("RES_OPTIONS", "timeout:30 attempts:5").env("NO_COLOR", "1");
     let mut agent = Process::start("an agent without names", &mut command);
     agent.wait_for("its endpoint", |line| line.contains("Endpoint").then_some(()));
-    // It asks, by a socket to port 53.
+    // The lookup is in progress once the agent has a UDP socket to port 53.
     let sockets = format!("/proc/{}/net/udp", agent.id());
     until("look-up", || fs::read_to_string(&sockets).expect("it runs").contains(":0035 "));
     agent.terminate();

@@ -1,4 +1,4 @@
-//! An agent comes back by another node, and its old tunnel is dead without a word.
+//! Tests an agent that reconnects to another node while its old tunnel is dead but still open.
 #![cfg(unix)]
 
 use crate::lost::answered;
@@ -8,7 +8,7 @@ pico_sim::once!(a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_
 
 fn a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node(on: Pair) {
     let service = Service::start("back");
-    // No heartbeat will tell.
+    // Use a heartbeat interval too long to detect the dead tunnel.
     let old = Server::start(on.server, &["--upstream.heartbeat", "1h"]);
     let seed = old.gossip.to_string();
     let [new, third] = ["newer", "third"]

@@ -1,5 +1,5 @@
-//! Requests that are routed by what is no longer so, or not yet: to an agent that has just come online,
-//! after a node has stood still, and by a balancer that does not know of a drain.
+//! Tests of requests routed with outdated information: to an agent that has just come online, by a
+//! node that was paused, and by a load balancer that has not noticed a drain.
 #![cfg(unix)]
 
 use crate::cluster::{node, wait_until_served};
@@ -19,9 +19,9 @@ pico_sim::once!(
 fn an_agent_that_is_online_is_reached_by_another_node_at_the_first_try(on: &'static Runtime) {
     let far = node(on, "n1", &[]);
     let near = node(on, "n2", &[&far]);
-    // News that follows other news goes out a little later.
+    // Register several endpoints in a row, because gossip delays an update that follows another.
     let mut endpoints = (0..).map(|at| format!("e{at}"));
-    // A busy machine may keep a node from its work for longer than a request is held.
+    // Allow retries: on a busy machine, gossip may take longer than a request waits for a route.
     until("five in a row", || {
         endpoints.by_ref().take(5).all(|endpoint| {
             let mut agent = bare_agent(&far, &endpoint);
@@ -33,7 +33,7 @@ fn an_agent_that_is_online_is_reached_by_another_node_at_the_first_try(on: &'sta
 
 fn a_node_that_stood_still_refuses_nothing_that_another_serves(on: &'static Runtime) {
     let service = Service::start("well");
-    // So that their link does not outlast the pause.
+    // Use a short heartbeat, so that the link between the nodes times out during the pause.
     let beat = "--upstream.heartbeat=1s";
     let mut well = Server::start(on, &[beat]);
     let still = Server::start(on, &[beat, "--cluster.join", &well.gossip.to_string()]);

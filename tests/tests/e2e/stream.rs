@@ -1,4 +1,4 @@
-//! Bodies that are long, slow or many.
+//! Tests of large bodies, streamed bodies and many concurrent requests.
 
 use pico_sim::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, affordable};
 use std::io::{self, Read};
@@ -61,7 +61,7 @@ fn an_event_arrives_before_the_next_one_is_produced(on: Pair) {
     let mut first = [0; 11];
     body.read_exact(&mut first).expect("the first event");
     assert_eq!(&first, b"data: one\n\n");
-    // Only now may the service produce the second.
+    // The service produces the second event only after the first one has arrived.
     service.release();
     let mut rest = String::new();
     body.read_to_string(&mut rest).expect("the second event and a clean end");
@@ -78,7 +78,7 @@ fn a_thousand_requests_are_under_way_at_once_on_one_tunnel(on: Pair) {
     thread::scope(|scope| {
         let call = || {
             start.wait();
-            // The service answers none of them until all have reached it.
+            // The service responds only after it has received all the requests.
             let got = Client::connect(server.proxy).call("GET", &target, "many", "");
             (got.status, got.text())
         };

@@ -1,4 +1,4 @@
-//! What the system does for Pico's sockets, as its own table of them shows.
+//! Tests the TCP options of Pico's sockets by reading the kernel's socket table, `/proc/net/tcp`.
 #![cfg(target_os = "linux")]
 
 use crate::wire::stage;
@@ -11,7 +11,7 @@ pico_sim::on_each_runtime!(
     the_system_holds_little_for_a_client_that_reads_slowly_which_is_not_cut_for_its_fin,
 );
 
-/// Pico's end of a connection: the bytes that wait there, and the timer that runs.
+/// Returns the send queue length and the active TCP timer of Pico's end of a connection.
 fn other_end(ours: &Client) -> Option<(u64, u64)> {
     let ours = ours.writer();
     let ends = [ours.peer_addr().ok()?, ours.local_addr().ok()?];
@@ -25,7 +25,7 @@ fn other_end(ours: &Client) -> Option<(u64, u64)> {
 }
 
 const KEEP_ALIVE: u64 = 2;
-/// The timer by which a closed window is asked after.
+/// The code in `/proc/net/tcp` for the persist timer, which probes a zero window.
 const PERSIST: u64 = 4;
 
 fn silent_clients_and_services_are_asked_whether_they_are_there(on: Pair) {
@@ -50,7 +50,8 @@ fn the_system_holds_little_for_a_client_that_reads_slowly_which_is_not_cut_for_i
         |client| until_some("full window", || other_end(client).filter(|end| end.1 == PERSIST));
     stalled(&client);
     client.finish();
-    // One for which nothing waits is taken to be gone, some time after its FIN.
+    // A half-closed client with no pending data times out. The slow reader must outlast that
+    // client.
     let mut gone = server.client();
     gone.head("GET", "/", "a", "");
     let _silent = service.accept();

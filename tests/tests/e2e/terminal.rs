@@ -1,5 +1,5 @@
-//! A server that loses its terminal, which the system tells it by a SIGHUP that nobody has sent; and how
-//! an agent leaves its own.
+//! Tests of a server that receives SIGHUP from the kernel because its terminal has closed, and of
+//! the state in which an agent leaves its terminal.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
@@ -19,7 +19,8 @@ pico_sim::on_each_runtime!(
     an_agent_in_the_background_does_not_draw_over_its_terminal,
 );
 
-/// Starts what follows with the usual signals, and with its standard input as its terminal.
+/// A command prefix that starts a new session, with default SIGHUP handling and with standard input
+/// as the controlling terminal.
 const IN_A_SESSION: &str = "env --default-signal=HUP setsid --ctty";
 
 fn begins_sessions() -> bool {
@@ -27,9 +28,9 @@ fn begins_sessions() -> bool {
     able.is_ok_and(|output| output.status.success())
 }
 
-/// A terminal, and the name by which a process has it.
+/// Opens a pseudoterminal and returns its master side and the path of its device.
 fn terminal() -> (OwnedFd, String) {
-    // Whoever else is started meanwhile must not keep it open.
+    // `CLOEXEC` prevents processes spawned by other tests from keeping the terminal open.
     let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
     let terminal = openpt(flags).unwrap();
     grantpt(&terminal).unwrap();
@@ -73,7 +74,7 @@ fn an_agent_in_the_background_does_not_draw_over_its_terminal(on: &'static Runti
     }
     shell.terminate();
     shell.wait();
-    // Colours end with an `m`, and nothing else does.
+    // Allow only color escape sequences, which are the only ones that end in `m`.
     let mut ends =
         shown.split("\x1b[").skip(1).map(|rest| rest.chars().find(char::is_ascii_alphabetic));
     assert!(ends.all(|end| end == Some('m')), "{shown:?}");

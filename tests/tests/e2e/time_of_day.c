@@ -1,4 +1,4 @@
-/* Loaded into a process, it sets its time of day: ahead by as many seconds as a file says. */
+/* LD_PRELOAD library that shifts the wall clock by the seconds in the file $SECONDS_AHEAD. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/syscall.h>

@@ -1,4 +1,4 @@
-//! A node whose time of day is set while it runs (`spec/tokens.md`).
+//! Tests a node whose wall clock jumps while it runs (`spec/tokens.md`).
 #![cfg(target_os = "linux")]
 
 use crate::tokens::{Folder, KEY, own};
@@ -9,7 +9,8 @@ use std::{env, fs};
 
 pico_sim::once!(tokens_are_verified_anew_when_the_time_of_day_is_set);
 
-/// What sets the time of day of a process that it is loaded into, if there is a compiler for C.
+/// Builds an `LD_PRELOAD` library that shifts a process's wall clock. Returns `None` if compiling
+/// it fails, for example because there is no C compiler.
 fn library(folder: &Path) -> Option<PathBuf> {
     let (to, from) = (folder.join("time_of_day.so"), "tests/e2e/time_of_day.c");
     let compiler = env::var_os("CC").unwrap_or_else(|| "cc".into());
@@ -23,14 +24,14 @@ fn tokens_are_verified_anew_when_the_time_of_day_is_set(on: Pair) {
     let near = Path::new(&ahead).parent().expect("it lies in a folder");
     let Some(library) = library(near) else { return skip_without("cc") };
     let set = |seconds: &str| {
-        // Nobody finds half of it.
+        // Replace the file atomically, so that the server never reads a partial value.
         let next = folder.write("next", seconds);
         fs::rename(next, &ahead).expect("both are in one folder");
     };
     let mut command = on.server.command();
     command.env("LD_PRELOAD", library).env("SECONDS_AHEAD", &ahead);
     let ask_for_tokens = ["--proxy.auth.keys-file", &keys, "--upstream.auth.keys-file", &keys];
-    // None but the one that knows the tokens.
+    // Use one worker, so that every request reaches the worker that has cached the tokens.
     let server = Server::start_as(command, &[&ask_for_tokens[..], &["--workers", "1"]].concat());
     let (service, url) = (Service::start("one"), format!("http://{}", server.upstream));
     let token = folder.write("token", &own("pico-upstream", &["web"], 600));
@@ -51,7 +52,7 @@ fn tokens_are_verified_anew_when_the_time_of_day_is_set(on: Pair) {
             until("401", || ask() == 401);
             agent.wait_for_next("its end", |line| line.contains(" offline ").then_some(()));
         } else {
-            // A token that has no beginning is valid early on.
+            // A token without a start time is still valid when the clock is set back.
             agent.wait_for_next("its return", |line| line.contains(" online ").then_some(()));
         }
     }

@@ -1,5 +1,5 @@
-//! HTTPS on a node's own ports, over sockets (`spec/tls.md`). The clients speak by the buffered half
-//! of rustls, of which Pico uses the other.
+//! End-to-end tests of HTTPS on a node's ports (`spec/tls.md`). The clients use the buffered API of
+//! rustls, whereas Pico uses the unbuffered API.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::{Authority, Pair};
@@ -31,7 +31,7 @@ pico_sim::once!(
 
 type Tls = BufReader<StreamOwned<ClientConnection, TcpStream>>;
 
-/// A server with TLS at its port for clients, and a service behind it.
+/// A server with TLS on its proxy port, together with an agent and a service.
 struct Rig {
     server: Server,
     _agent: Agent,
@@ -108,7 +108,7 @@ fn answer(tls: &mut Tls) -> io::Result<(Head, String)> {
     Ok((head, String::from_utf8(body).unwrap()))
 }
 
-/// The answer to a request for `/`, or why there is none.
+/// Requests `/` and returns the response body.
 fn call(tls: &mut Tls) -> io::Result<String> {
     ask(tls, "GET /", "")?;
     answer(tls).map(|(_, body)| body)
@@ -122,7 +122,7 @@ fn a_service_hears_that_its_client_came_by_https(on: &'static Runtime) {
     ask(&mut tls, "GET /head", "connection: close\r\nx-forwarded-proto: gopher\r\n").unwrap();
     let (_, head) = answer(&mut tls).unwrap();
     assert!(head.contains("\nx-forwarded-proto: https\n"), "{head}");
-    // Without close_notify, rustls would say that the end was made up.
+    // rustls would return an error here if the server closed without sending `close_notify`.
     assert_eq!(tls.read_to_end(&mut Vec::new()).unwrap(), 0);
     let metrics = Client::connect(rig.server.admin).call("GET", "/metrics", "", "").text();
     let ends = "pico_certificate_expiry_seconds{port=\"proxy\"} 3786912000\n";
@@ -178,7 +178,7 @@ fn each_name_has_its_certificate(on: &'static Runtime) {
     let ca = Authority::new("names");
     let names: [&[&str]; 3] = [&["first.test", "127.0.0.1"], &["*.a.test"], &["www.a.test"]];
     let pairs = names.map(|names| ca.issue(names));
-    // In one file, a certificate and its key.
+    // Store each certificate and its key in one file.
     let files: Vec<PathBuf> = (0..)
         .zip(&pairs)
         .map(|(at, pair)| {
@@ -191,7 +191,7 @@ fn each_name_has_its_certificate(on: &'static Runtime) {
         let tls = connect(server.proxy, client(&ca, None), name).unwrap();
         assert_eq!(shown(&tls), pairs[at].chain(), "{name}");
     }
-    // Which is right, because a client can only be told by some certificate that there is none.
+    // For an unknown name, the server still presents a certificate, which the client rejects.
     assert!(connect(server.proxy, client(&ca, None), "x.www.a.test").is_err());
 }
 
@@ -202,7 +202,7 @@ fn shown(tls: &Tls) -> Vec<rustls::pki_types::CertificateDer<'static>> {
 fn new_certificates_are_taken_and_open_connections_stay(on: &'static Runtime) {
     let mut rig = Rig::start(on, "renewed", &[]);
     let mut old = rig.connect();
-    // Who has asked nothing yet is not waited for as long.
+    // Send a request now, because a connection that has sent none times out sooner.
     assert_eq!(call(&mut old).unwrap(), "service");
     let new = rig.ca.issue(&["localhost"]);
     std::fs::write(&rig.cert, &new.cert).unwrap();
@@ -251,7 +251,7 @@ fn who_connects_may_have_to_show_a_certificate(on: &'static Runtime) {
     let rig = Rig::start(on, "optional", &[&flags[..], &told].concat());
     assert_eq!(ask(&rig, None).unwrap(), "service");
     assert!(ask(&rig, Some(&stranger)).is_err());
-    // Whom it names, its service learns: what stands in the PEM file between its first and last line.
+    // The service receives the client certificate in `client-cert`, as the base64 body of its PEM.
     let base64: String = good.cert.lines().filter(|line| !line.starts_with('-')).collect();
     for (own, told) in [(Some(&good), Some(format!("\nclient-cert: :{base64}:\n"))), (None, None)] {
         let mut tls = connect(rig.server.proxy, client(&rig.ca, own), "localhost").unwrap();
@@ -264,8 +264,8 @@ fn who_connects_may_have_to_show_a_certificate(on: &'static Runtime) {
 
 fn who_only_connects_keeps_nobody_out_for_long(on: &'static Runtime) {
     let rig = Rig::start(on, "silent", &["--proxy.limit.connections", "16", "--workers", "1"]);
-    // Half of them are accepted, and the others wait in front of whoever comes now. Some go away,
-    // and some are given up when their time is over.
+    // Half of these connections are accepted, and the rest wait in the accept queue ahead of the
+    // real client. Some disconnect, and others reach the handshake timeout.
     let silent = [(); 16].map(|()| TcpStream::connect(rig.server.proxy).unwrap());
     silent.iter().take(4).for_each(|stream| stream.shutdown(Shutdown::Both).unwrap());
     assert_eq!(call(&mut rig.connect()).unwrap(), "service");
@@ -274,7 +274,7 @@ fn who_only_connects_keeps_nobody_out_for_long(on: &'static Runtime) {
 fn a_handshake_under_way_is_finished_before_a_node_drains(on: &'static Runtime) {
     let mut rig = Rig::start(on, "drains", &["--drain-delay", "0s"]);
     let stream = TcpStream::connect(rig.server.proxy).unwrap();
-    // Who was accepted later has been served, and so this one was accepted.
+    // Once a later connection has been served, the first one must have been accepted too.
     assert_eq!(call(&mut rig.connect()).unwrap(), "service");
     rig.server.process.terminate();
     rig.server.process.wait_for("the drain", |line| line.contains("draining").then_some(()));

@@ -1,4 +1,4 @@
-//! Agents that dial by TLS: their server, and services.
+//! Tests of agents that connect to their server and to services over TLS.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::{self, Authority};
@@ -18,7 +18,7 @@ pico_sim::once!(
     a_self_signed_certificate_is_taken_where_it_is_named_and_under_its_name,
 );
 
-/// A file of this test, with this text.
+/// Writes `text` to a temporary PEM file and returns its path.
 fn file(on: Pair, name: &str, text: &str) -> String {
     let name = format!("{}-{}-{name}.pem", on.server.name, on.agent.name);
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
@@ -26,14 +26,14 @@ fn file(on: Pair, name: &str, text: &str) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// A server whose port for agents speaks TLS as `localhost`.
+/// Starts a server with TLS on its upstream port and a certificate for `localhost`.
 fn server(on: Pair, test: &str, ca: &Authority) -> Server {
     let pair = ca.issue(&["localhost"]);
     let both = file(on, &format!("{test}-upstream"), &format!("{}{}", pair.cert, pair.key));
     Server::start(on.server, &["--upstream.tls.cert", &both])
 }
 
-/// A service that speaks TLS with this certificate, and answers each connection once.
+/// Starts an HTTPS service with the certificate `pair`. It responds to one request per connection.
 fn https_service(pair: &kit::Pair) -> SocketAddr {
     let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
@@ -65,7 +65,7 @@ fn https_service(pair: &kit::Pair) -> SocketAddr {
     address
 }
 
-/// An agent for the endpoint `a` towards a port of `localhost`.
+/// Starts an agent for the endpoint `a` that connects to the server at `https://localhost`.
 fn agent(on: Pair, service: &str, server: &Server, more: &[&str]) -> Process {
     let url = format!("https://localhost:{}", server.upstream.port());
     let own = ["agent", "http", "a", service, "--connect.url", &url];
@@ -100,7 +100,7 @@ fn clients_and_agents_share_one_port(on: Pair) {
         Server::start(on.server, &["--proxy.tls.cert", &both, "--proxy.agents", "true"]);
     let secured = https_service(&pair);
     let service = format!("https://localhost:{}", secured.port());
-    // The agent is told of no other port.
+    // Point the agent at the proxy port instead of the upstream port.
     server.upstream = server.proxy;
     let more = ["--connect.tls.root-cas", &roots, "--service.tls.root-cas", &roots];
     let mut agent = agent(on, &service, &server, &more);
@@ -123,7 +123,7 @@ fn a_self_signed_certificate_is_taken_where_it_is_named_and_under_its_name(on: P
         wait_for(&mut agent, &["Status", "online"]);
         assert_eq!(server.client().call("GET", "/", "a", "").status, status, "{name}");
     }
-    // Where it is not named, nobody knows it, though it may call itself an authority.
+    // A self-signed certificate that is not configured as a root is rejected, even if it is a CA.
     let plain = ["--connect.tls.root-cas", roots.as_str()];
     let mut agent = agent(on, &format!("https://localhost:{port}"), &server, &plain);
     wait_for(&mut agent, &["Status", "online"]);
@@ -145,7 +145,7 @@ fn whom_an_agent_cannot_trust_is_said_with_the_reason(on: Pair) {
     let got = server.client().call("GET", "/", "a", "");
     assert_eq!((got.status, got.code()), (502, "service_unreachable".to_owned()));
     wait_for(&mut found, &["Service", "does not match the host name"]);
-    // Who is told to believe anybody does, and says so.
+    // With `insecure-skip-verify`, the agent accepts any certificate and logs a warning.
     drop(found);
     let blind = [&more[..], &["--service.tls.insecure-skip-verify", "true"]].concat();
     let mut blind = agent(on, &service, &server, &blind);

@@ -1,4 +1,4 @@
-//! TLS with the programs that people use: clients, proxies in front, and services behind.
+//! TLS interoperability tests with common programs as clients, front proxies and services.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 #![cfg(unix)]
 
@@ -17,8 +17,8 @@ pico_sim::once!(
     haproxy_stands_in_front_and_behind,
 );
 
-/// A node that speaks TLS as `localhost`, with clients and an agent at one port, and a folder with
-/// its certificate and whom to trust.
+/// A node that serves clients and an agent on one TLS port as `localhost`, and a directory with its
+/// certificate and the CA certificate.
 struct Rig {
     folder: PathBuf,
     ca: Authority,
@@ -41,7 +41,7 @@ impl Rig {
         Self { folder, ca, server, agent: None }
     }
 
-    /// Starts an agent for the endpoint `a`.
+    /// Starts an agent for the endpoint `a` and waits until it is online.
     fn serve(&mut self, on: &'static Runtime, service: &str) {
         let (url, ca) = (self.url("/"), self.file("ca.pem"));
         let own = ["agent", "http", "a", service, "--connect.url", &url];
@@ -61,7 +61,8 @@ impl Rig {
     }
 }
 
-/// What a program printed that was to succeed; nothing, if there is no such program.
+/// Runs a program that must succeed and returns its standard output, or `None` if the program is
+/// not installed.
 fn output(program: &str, arguments: &[&str]) -> Option<String> {
     let Ok(output) = Command::new(program).args(arguments).output() else {
         skip_without(program);
@@ -123,7 +124,8 @@ require('https').get('https://localhost/', options, (answer) => {
 });
 ";
 
-/// A client asks the program by TLS, which asks the node by TLS, whose agent asks the program.
+/// Tests `program` as both the front proxy and the service. Requests travel over TLS from the
+/// client to the program, to the node, to the agent, and back to the program.
 fn around(on: &'static Runtime, program: &str, options: &[&str], write: fn(&Rig, u16) -> String) {
     if Command::new(program).arg("-v").output().is_err() {
         return skip_without(program);
@@ -192,12 +194,12 @@ fn haproxy_stands_in_front_and_behind(on: &'static Runtime) {
     });
 }
 
-/// A process that ends with its test.
+/// A child process that is killed on drop.
 struct Program(Child);
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // If it has ended already, that is as well.
+        // Ignore errors, because the process may already have exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -1,4 +1,4 @@
-//! `pico status` by TLS, as an agent speaks it (`spec/tls.md`).
+//! Tests of `pico status` over TLS, which it configures the same way as an agent (`spec/tls.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;

@@ -1,4 +1,4 @@
-//! A cluster that is in use turns from plain HTTP to TLS, node by node.
+//! Tests migrating a cluster under load from plain HTTP to TLS, one node at a time.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 #![cfg(unix)]
 
@@ -13,7 +13,7 @@ use std::thread::{self, JoinHandle};
 
 pico_sim::once!(a_cluster_turns_to_tls_node_by_node_and_loses_no_request);
 
-/// Requests with bodies and without, while something happens to a cluster.
+/// Starts a GET load and a POST load on the cluster, with the extra headers `fields`.
 pub(crate) fn loads(local: &Local, fields: &str) -> [Load; 2] {
     ["GET", "POST"].map(|method| {
         let pace = Pace { per_second: 100, clients: 4, method };
@@ -40,14 +40,14 @@ fn a_cluster_turns_to_tls_node_by_node_and_loses_no_request(on: Pair) {
     let wait = || loads.iter().for_each(|load| load.wait_for_more(20));
     wait();
 
-    // At first, every node takes both.
+    // First, make every node accept both TLS and plain HTTP.
     let port = |more: &str| format!("  tls:\n    cert: {cert}\n{more}");
     let both = port("    accept-plain: true\n");
     std::fs::write(&config, format!("proxy:\n{both}upstream:\n{both}")).unwrap();
     restart_all(&mut local);
     wait();
 
-    // Then the agents change, and the clients.
+    // Next, switch the agents and then the clients to TLS.
     let url = format!("https://localhost:{}", local.upstream.port());
     let own = ["agent", "http", "web", &service.target(), "--connect.url", &url];
     let mut secure = on.agent.run(&[&own[..], &["--connect.tls.root-cas", &roots]].concat());
@@ -61,7 +61,7 @@ fn a_cluster_turns_to_tls_node_by_node_and_loses_no_request(on: Pair) {
         assert!(tally.failed.is_empty(), "{tally:?}");
     }
 
-    // Now nobody needs plain HTTP.
+    // Finally, disable plain HTTP, which is no longer in use.
     std::fs::write(&config, format!("proxy:\n{0}upstream:\n{0}", port(""))).unwrap();
     restart_all(&mut local);
     let answered = secured.stop().unwrap();
@@ -80,7 +80,7 @@ fn online(agent: &mut Process) {
     agent.wait_for("word that it is online", |line| line.contains("online").then_some(()));
 }
 
-/// A client by TLS that asks again and again.
+/// A TLS client that sends requests continuously on a background thread.
 struct Secured {
     stop: Sender<()>,
     thread: JoinHandle<io::Result<usize>>,
@@ -106,14 +106,14 @@ impl Secured {
         Self { stop, thread }
     }
 
-    /// How many requests were answered, if all were.
+    /// Stops the client and returns the number of responses, or the error if a request failed.
     fn stop(self) -> io::Result<usize> {
         drop(self.stop);
         self.thread.join().unwrap()
     }
 }
 
-/// Makes a request, and says whether the connection may be used again.
+/// Sends a request and returns whether the connection can be reused.
 fn call(client: &mut BufReader<Client>) -> io::Result<bool> {
     client
         .get_mut()

@@ -1,5 +1,5 @@
-//! Ports that ask for tokens: which are taken, by whom they may be signed, and what becomes of those
-//! who have shown one (`spec/tokens.md`).
+//! Tests of token authentication: which tokens and signers are accepted, and what happens to
+//! connections when a token expires or its key is removed (`spec/tokens.md`).
 
 use crate::issuer::{Signer, Source};
 use data_encoding::BASE64URL_NOPAD;
@@ -27,7 +27,7 @@ pico_sim::once!(
 );
 
 const ISSUER: &str = "https://issuer.test";
-/// What they are told who are let in: that nobody serves it.
+/// The response to an admitted request: `no_upstream`, because no agent serves the endpoint.
 const IN: (u16, &str) = (502, "no_upstream");
 const OUT: (u16, &str) = (401, "unauthenticated");
 
@@ -39,7 +39,7 @@ fn whoever_has_signed_it_a_token_says_whom_it_is_for_and_until_when(on: &Runtime
         Signer::new("ed", Algorithm::EdDSA),
         Signer::new("rsa", Algorithm::RS256),
     ];
-    // Some issuers give one ID to several keys, and list keys for other uses.
+    // Some issuers use one key ID for several keys, and list keys that are not for signing.
     let twin = Signer { id: "p256", ..Signer::new("twin", Algorithm::ES256) };
     let mut set: Vec<Value> = keys.iter().chain([&twin]).map(Signer::public).collect();
     let mut other = set[3].clone();
@@ -123,7 +123,7 @@ fn keys_are_fetched_and_rotate(on: &Runtime) {
     }
     assert_eq!(source.count(), asked, "an issuer is not asked for each token");
 
-    // They outlive rules that were wrong for a while.
+    // Fetched keys stay cached while the rules file is temporarily invalid.
     source.say("gone");
     let anew = format!("# anew\n{}", rule(&format!("http://{}/keys", source.address)));
     for (text, told) in [("- what", "cannot be used"), (&*anew, "have changed: they are used")] {
@@ -225,7 +225,7 @@ fn a_tunnel_ends_with_its_token_and_a_new_one_brings_it_back(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let keys = folder.write("keys", KEY);
     let server = Server::start(on.server, &["--upstream.auth.keys-file", &keys]);
-    // It has ended, and clocks may differ by a minute.
+    // This token has expired, but stays within the one-minute allowance for clock skew for 8 s.
     let file = folder.write("token", &own("pico-upstream", &["a"], -52));
     let mut agent = agent(on.agent, &server, "a", &service, &["--connect.token-file", &file]);
     wait_for(&mut agent, " online ");
@@ -245,7 +245,7 @@ fn people_are_told_that_a_token_ends_until_there_is_a_fresh_one(on: Pair) {
         let (aud, sub) = ("pico-upstream", "ci:\nx");
         sign(&json!({"aud": aud, "sub": sub, "endpoints": ["a"], "iat": iat, "exp": exp}))
     };
-    // Nine tenths of its life are over.
+    // Nine tenths of this token's lifetime have passed.
     let file = folder.write("token", &token(-6_000));
     let mut agent = agent(on.agent, &server, "a", &service, &["--connect.token-file", &file]);
     wait_for(&mut agent, "the token ends soon");
@@ -310,7 +310,7 @@ fn a_key_that_its_issuer_takes_back_does_so_too(on: Pair) {
         let token = key.sign(claims());
         let mut agent = agent(on.agent, &server, "team-a", &service, &["--connect.token", &token]);
         wait_for(&mut agent, " online ");
-        // The second one names a key that has to be asked for.
+        // Rotate the JWKS. The second token's unknown key ID then makes the node fetch it again.
         source.say(&keys[1].set());
         agent
     });
@@ -319,7 +319,8 @@ fn a_key_that_its_issuer_takes_back_does_so_too(on: Pair) {
     two.kill();
 }
 
-/// What the proxy port says to who asks for an endpoint and shows this.
+/// Requests `endpoint` with the `Authorization` value `shown`, and returns the status and error
+/// code.
 fn ask(client: &mut Client, endpoint: &str, shown: &str) -> (u16, &'static str) {
     client.head("GET", "/", endpoint, &format!("authorization: {shown}\r\n"));
     let answer = client.response("GET");
@@ -337,12 +338,13 @@ fn wait_for(process: &mut Process, word: &str) {
     process.wait_for_next(word, |line| line.contains(word).then_some(()));
 }
 
-/// What a good token claims.
+/// Returns the claims of a valid token.
 fn claims() -> Value {
     json!({"iss": ISSUER, "aud": "pico", "exp": now() + 600, "sub": "me", "team": "a"})
 }
 
-/// A rule for such tokens.
+/// Returns a rules file that accepts tokens with the claims from `claims`, using the JWKS at
+/// `keys`.
 fn rule(keys: &str) -> String {
     format!(
         "- issuer: {ISSUER}\n  audience: pico\n  keys: {keys}\n  match: {{ team: a }}\n  \
@@ -350,13 +352,13 @@ fn rule(keys: &str) -> String {
     )
 }
 
-/// A token that nobody has signed.
+/// Returns a token with the given `alg` header and a signature that no key produced.
 fn unsigned(algorithm: &str, signature: &str) -> String {
     let part = |json: Value| BASE64URL_NOPAD.encode(json.to_string().as_bytes());
     format!("{}.{}.{signature}", part(json!({"alg": algorithm, "typ": "JWT"})), part(claims()))
 }
 
-/// A token that takes a public key for a secret.
+/// Returns a token for an algorithm confusion attack: HS256 with an RSA public key as the secret.
 fn confused(key: &Signer) -> String {
     let public = key.public();
     let secret = EncodingKey::from_secret(public["n"].as_str().expect("a number").as_bytes());
@@ -364,16 +366,16 @@ fn confused(key: &Signer) -> String {
     encode(&header, &claims(), &secret.expect("a secret")).expect("a token")
 }
 
-/// A key of the cluster's own: 32 bytes that are 0.
+/// The key for tokens that the cluster issues itself: 32 zero bytes in base64.
 pub(crate) const KEY: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n";
 
-/// A token of it, which ends in so many seconds.
+/// Returns a token signed with `KEY` that expires in `ends` seconds.
 pub(super) fn own(audience: &str, endpoints: &[&str], ends: i64) -> String {
     let exp = now().checked_add_signed(ends);
     sign(&json!({"aud": audience, "endpoints": endpoints, "exp": exp}))
 }
 
-/// A token of it with these claims.
+/// Returns a token with the given claims, signed with `KEY`.
 pub(crate) fn sign(claims: &Value) -> String {
     let key = EncodingKey::from_secret(&[0; 32]).expect("a secret");
     encode(&Header::new(Algorithm::HS256), claims, &key).expect("a token")
@@ -383,12 +385,12 @@ pub(crate) fn now() -> u64 {
     Clock::wall().as_unix()
 }
 
-/// As some libraries write a date.
+/// Returns a future timestamp with fractional seconds, as some JWT libraries write it.
 fn now_with_a_fraction() -> f64 {
     f64::from(u32::try_from(now()).expect("a date of this century")) + 600.5
 }
 
-/// Files that are there as long as this is.
+/// A temporary directory that is removed on drop.
 pub(crate) struct Folder(PathBuf);
 
 impl Folder {

@@ -1,4 +1,5 @@
-//! A cluster that is in use begins to ask agents and clients for tokens, node by node.
+//! Tests enabling token authentication for agents and clients in a cluster under load, one node at
+//! a time.
 #![cfg(unix)]
 
 use crate::tls_switch::{loads, restart_all};
@@ -12,7 +13,7 @@ fn a_cluster_turns_tokens_on_node_by_node_and_loses_no_request(on: Pair) {
     let keys = folder.write("keys", KEY);
     let config = folder.write("nodes.yaml", "# nothing yet\n");
     let mut local = Local::start_as(on.server.command(), &["--server-config", &config]);
-    // Agents and clients have theirs first: a node that asks for none does not look at them.
+    // Give agents and clients their tokens first. A node without authentication ignores them.
     let (target, url) = (service.target(), format!("http://{}", local.upstream));
     let token = folder.write("token", &own("pico-upstream", &["web"], 600));
     let plain = ["agent", "http", "web", &target, "--connect.url", &url];

@@ -1,5 +1,6 @@
-//! What works without Pico works through it: clients that sign in a connection, upgrades with a
-//! body, answers of old devices, and services that know themselves by another name.
+//! Tests that unusual traffic also works through Pico: connection-bound authentication such as
+//! NTLM, upgrades with a body, responses from legacy devices, and services that expect another host
+//! name.
 
 use crate::hostile::bare_agent;
 use crate::wire::stage;
@@ -26,7 +27,7 @@ pico_sim::once!(
 
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 
-/// A client's request and the service's answer to it, on this connection.
+/// Sends a request from `client` and responds to it on the service's existing connection `local`.
 fn answered(client: &mut Client, fields: &str, local: &mut Client) {
     client.head("GET", "/", "a", fields);
     local.next_head();
@@ -49,14 +50,14 @@ fn a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it(on: Pair
     assert_eq!(other.response("GET").text(), "ok");
     answered(&mut one, "", &mut signed_in);
     assert!(service.is_left_alone(), "it needs no other connection");
-    // Who has lost it signs in anew.
+    // A client whose authenticated service connection has closed authenticates on a new one.
     drop(signed_in);
     one.head("GET", "/", "a", "authorization: NTLM abcd\r\n");
     let mut signed_in = service.accept();
     signed_in.next_head();
     signed_in.send(OK).expect("it is taken");
     assert_eq!(one.response("GET").text(), "ok");
-    // Nobody inherits it: whoever needs one gets a new one.
+    // When the client leaves, its authenticated connection is not reused for other clients.
     drop((one, local));
     other.head("GET", "/", "a", "");
     service.accept().next_head();
@@ -105,7 +106,7 @@ fn an_upload_whose_client_has_left_reaches_a_busy_service_which_is_told_then(on:
         client.send(vec![b'x'; length]).expect("it is taken");
         service.accept()
     });
-    // By then the first client has been gone for as long.
+    // Once the second call is canceled, the first client has been gone at least as long.
     given_up.until_closed();
     upload.next_head();
     assert_eq!(upload.bytes(200_000).len(), 200_000);
@@ -163,7 +164,8 @@ fn a_malformed_head_request_is_refused_without_a_body(on: &'static Runtime) {
     }
 }
 
-/// Only once the agent has seen that connections last: until then each gets a new one.
+/// POST requests reuse a connection only after the agent has seen the service keep connections
+/// alive. Until then, each POST gets a new connection.
 fn posts_go_by_connections_that_a_service_keeps(on: Pair) {
     let service = Service::start("kept");
     let server = Server::start(on.server, &[]);

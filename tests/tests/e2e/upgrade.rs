@@ -1,5 +1,5 @@
-//! How upgraded streams end: each direction for itself by FIN, or all at once by a reset, and
-//! what is one at one end is the same at the other.
+//! Tests how upgraded streams close: one direction at a time with a FIN, or both at once with a
+//! reset. A FIN must arrive as a FIN, and a reset as a reset.
 
 use pico_sim::e2e::{Agent, PATIENCE, Pair, Server};
 use std::io::{ErrorKind, Read, Write};
@@ -13,7 +13,7 @@ pico_sim::on_each_pair!(
     the_end_of_a_process_in_between_is_a_reset_for_both,
 );
 
-/// A server, an agent, and the two ends of an upgraded stream through both.
+/// A server, an agent, and both ends of an upgraded stream that passes through them.
 struct Stream {
     server: Server,
     agent: Agent,

@@ -1,5 +1,5 @@
-//! What two parsers could read in two ways, and what must pass as it is, byte by byte on the
-//! sockets of a client and of a service that records what it hears.
+//! Byte-level tests on the client's and the service's sockets. They cover ambiguous messages that
+//! could enable request smuggling, and data that must be forwarded unchanged.
 
 use pico_sim::e2e::{Agent, Client, Pair, Scripted, Server};
 use std::io::Read as _;
@@ -21,12 +21,12 @@ pico_sim::once!(
 const OK: &str = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 2\r\n\r\nok";
 const SMUGGLED: &str = "GET /smuggled HTTP/1.1\r\nhost: a\r\nx-pico-endpoint: a\r\n\r\n";
 
-/// A server and an agent before a service that a test speaks for.
+/// Starts a server, an agent and a service whose connections the test controls.
 pub(crate) fn stage(on: Pair) -> (Scripted, Server, Agent) {
     stage_with(on, &[])
 }
 
-/// The same, where a client that has finished may wait for as long as a busy machine takes.
+/// Like `stage`, but disables the half-close timeout, which could expire on a busy machine.
 fn patient_stage(on: Pair) -> (Scripted, Server, Agent) {
     stage_with(on, &["--proxy.half-close", "keep"])
 }
@@ -38,17 +38,17 @@ pub(crate) fn stage_with(on: Pair, flags: &[&str]) -> (Scripted, Server, Agent) 
     (service, server, agent)
 }
 
-/// A POST to the endpoint with these fields, and this behind its head.
+/// Returns a POST to the endpoint `a` with the headers `fields`, followed by the raw text `rest`.
 fn post(fields: &str, rest: &str) -> String {
     format!("POST /x HTTP/1.1\r\nhost: a\r\nx-pico-endpoint: a\r\n{fields}\r\n\r\n{rest}")
 }
 
-/// The bytes up to the end of a head.
+/// Reads up to and including the blank line that ends the headers.
 fn raw_head(from: &mut Client) -> String {
     String::from_utf8(from.until(b"\r\n\r\n")).expect("text")
 }
 
-/// The first status in what a client heard, and how many answers there are.
+/// Returns the first status code and the number of responses in the bytes that a client received.
 fn answers(heard: &[u8]) -> (u16, usize) {
     let text = String::from_utf8_lossy(heard);
     let status = text.get(9..12).and_then(|digits| digits.parse().ok()).unwrap_or(0);
@@ -81,13 +81,13 @@ fn heads_that_smuggle_are_refused_and_reach_no_service(on: Pair) {
         "host: b",
     ] {
         let mut client = server.client();
-        // It may close before all is sent.
+        // The server may close the connection before the whole request is sent.
         let _ = client.send(post(fields, &format!("0\r\n\r\n{SMUGGLED}")));
         let (status, count) = answers(&client.until_closed());
         assert!([400, 501].contains(&status), "{fields:?}: {status}");
         assert_eq!(count, 1, "{fields:?}");
     }
-    // Nobody has called: the first connection that comes is this request's.
+    // No rejected request reached the service, so its first connection carries this request.
     let mut client = server.client();
     client.head("GET", "/plain", "a", "");
     let mut local = service.accept();
@@ -152,7 +152,7 @@ fn names_keep_their_case_and_order_and_nothing_of_pico_leaks_either_way(on: Pair
 
 fn an_answer_before_the_end_of_the_upload_arrives_whole(on: Pair) {
     let (service, server, _agent) = patient_stage(on);
-    // The client goes on sending.
+    // First case: the client keeps uploading after the response.
     let mut client = server.client();
     client.head("POST", "/", "a", "content-length: 100000000\r\n");
     let mut local = service.accept();
@@ -167,7 +167,7 @@ fn an_answer_before_the_end_of_the_upload_arrives_whole(on: Pair) {
     assert_eq!((got.status, got.text()), (413, "large".into()));
     client.finish();
     sending.join().expect("it stops");
-    // The client stops at the head of the answer, and finishes.
+    // Second case: the client sends a FIN as soon as it receives the response headers.
     let mut client = server.client();
     client.head("POST", "/", "a", "content-length: 100000000\r\n");
     let mut local = service.accept();
@@ -216,11 +216,12 @@ fn a_kept_connection_that_the_service_closes_costs_no_get_and_repeats_no_post(on
         let length = if method == "POST" { "content-length: 0\r\n" } else { "" };
         client.head(method, "/second", "a", length);
         if method == "POST" {
-            // It may run once, and goes where no end can meet it.
+            // A POST cannot be retried, so it uses a new connection that cannot race with an idle
+            // close.
             kept = service.accept();
         }
         assert_eq!(kept.next_head().word(1), "/second");
-        // As if it had been closed before.
+        // To the agent, this looks like a connection that closed just before the request.
         kept.writer().shutdown(Shutdown::Both).expect("it is open");
         if method == "GET" {
             let mut other = service.accept();
@@ -251,7 +252,8 @@ fn an_answer_is_whole_though_the_client_finishes_in_its_next_request(on: Pair) {
     let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
     local.send(head + &body).expect("it is taken");
     assert!(client.response("GET").text() == body, "the first answer is whole");
-    // Whatever became of the second request: no answer, and FIN instead of a reset.
+    // The truncated second request gets no response, and the connection ends with a FIN, not a
+    // reset.
     let end = (&client.writer()).read(&mut [0]);
     assert_eq!(end.map_err(|error| error.kind()), Ok(0));
 }

@@ -1,4 +1,4 @@
-"""Calls the service beside this file at the address that it is given, and says what it has seen."""
+"""A gRPC test client that calls the methods of service.py at the address given as its argument."""
 
 import queue
 import sys
@@ -24,7 +24,7 @@ TO = (("x-pico-endpoint", "web"),)
 
 
 def code(call, *arguments, **more):
-    """The status by which a call fails, and what is said of it."""
+    """Return the status code and details of a failing call, or (None, None) on success."""
     try:
         answer = call(*arguments, **more)
         list(answer) if hasattr(answer, "__next__") else answer

@@ -1,4 +1,4 @@
-"""A gRPC service for a test: its messages are bytes, and its methods do what they are called."""
+"""A gRPC test service. Its messages are raw bytes, and its methods are named for their behavior."""
 
 import os
 import threading
@@ -43,7 +43,7 @@ def chat(requests, context):
 def wait(request, context):
     over = threading.Event()
     context.add_callback(over.set)
-    # Nothing behind the yield runs if the call is cancelled while that message is being sent.
+    # Use a callback: code after the yield does not run if the call is canceled during the send.
     context.add_callback(cancelled.release)
     yield b"waiting"
     over.wait()

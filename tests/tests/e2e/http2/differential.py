@@ -1,7 +1,8 @@
-"""What Pico forwards between versions of HTTP reads the same to h2 and to h11.
+"""Checks that messages that Pico translates between HTTP versions parse the same in h2 and h11.
 
-This is both services and the clients. It says where the services listen, which are to be the
-endpoints `h1` and `h2`, and is then told the address of a node. An argument is another seed.
+This script runs the clients and both services. It prints the addresses of the services, which the
+caller must expose as the endpoints `h1` and `h2`, and then reads a node's proxy address from
+standard input. An optional argument sets the random seed.
 """
 
 import collections
@@ -32,7 +33,7 @@ PLAIN = [("x-a", "1"), ("x-a", "2, 3"), ("x-b", ""), ("x-b", "a: b \t c"), ("x-c
          ("x!#$%&'*+.^_`|~", ":path"), ("set-cookie", "a=1"), ("set-cookie", "b=2, c"),
          ("authorization", "Basic YTpi"), ("x-long", "long" * 300)]
 COOKIES = [("cookie", "a=1"), ("cookie", "b=2; c=3"), ("cookie", "d=4,5"), ("cookie", "")]
-# HTTP/1 may say these, and HTTP/2 may not.
+# Headers that are valid in HTTP/1 but not in HTTP/2.
 OF_HTTP_1 = [("X-Up", "Case"), ("x-a", " padded\t"), ("Connection", "X-A, x-b"), ("TE", "gzip"),
              ("connection", "keep-alive"), ("keep-alive", "timeout=5"), ("upgrade", "h2c"),
              ("proxy-connection", "close"), ("connection", "te"), ("te", "trailers, gzip"),
@@ -40,7 +41,7 @@ OF_HTTP_1 = [("X-Up", "Case"), ("x-a", " padded\t"), ("Connection", "X-A, x-b"),
 ODD = [("x-a", "a\rb"), ("x-a", "a\0b"), ("x-a", "a\x7f"), ("x a", "1"), ("x-a ", "1"), ("", "1"),
        ("x\0", "1"), ("x\xe9", "1"), ("x(a)", "1"), (":path", "/other"), (":status", "200"),
        (":other", "1"), (":protocol", "websocket"), ("te", "trailers"), ("http2-settings", "a")]
-# Written in HTTP/1 these would be other fields or another framing, so only HTTP/2 says them.
+# Headers sent only over HTTP/2. In HTTP/1 they would inject headers or change the framing.
 OF_HTTP_2 = [("x-a", "1\r\nx-evil: 1"), ("x-a", "1\nx-evil: 1"), ("x-evil: 1\r\nx-a", "1"),
              ("x-a", "1\r\n\r\nGET /evil HTTP/1.1\r\nhost: a"), ("x-evil:1", "1"), (" x-a", "1"),
              ("transfer-encoding", "chunked")]
@@ -57,7 +58,7 @@ BODIES = ["", "a", "0\r\n\r\nGET /evil HTTP/1.1\r\nhost: a\r\n\r\n", "\0\xff" * 
 
 @dataclasses.dataclass
 class Message:
-    """In either version its first line is pseudo fields, and a character stands for a byte."""
+    """An HTTP/1 or HTTP/2 message. Its start line is pseudo-headers, and strings are Latin-1."""
 
     head: list
     interim: list = dataclasses.field(default_factory=list)
@@ -87,7 +88,7 @@ def text(fields):
 
 
 def draw(version, head, more, bodiless=False):
-    """A message that is right, with this head and some fields beside."""
+    """Generate a valid message from `head` and some random additional headers."""
     fields = PLAIN + more + (OF_HTTP_1 if version is H1 else [])
     message = Message(head + dice.sample(fields, dice.randrange(7)), bodiless=bodiless)
     body = dice.choice(BODIES)
@@ -103,14 +104,14 @@ def draw(version, head, more, bodiless=False):
 
 
 def spoil(version, message):
-    """Makes one thing wrong or doubtful."""
+    """Make one part of the message invalid or questionable."""
     message.ordinary = False
     head, kind = message.head, dice.randrange(8)
     at = dice.choice([at for at, (name, _) in enumerate(head) if name in ODD_PSEUDO])
     if kind < 2:
         head[at] = head[at][0], dice.choice(ODD_PSEUDO[head[at][0]])
     elif kind == 2 and version is H2:
-        # It is missing, comes twice, or comes behind the others.
+        # Remove a pseudo-header, duplicate it, or move it after the regular headers.
         field = head.pop(at)
         head[:] = dice.choice([head, [field, field, *head], [*head, field]])
     elif kind == 3 and values(head, ":method"):
@@ -119,8 +120,8 @@ def spoil(version, message):
     elif kind == 4 and not message.bodiless:
         size = len(message.body)
         wrong = [size + 1, f"+{size}", f"{size}, {size + 1}", "", "-1"]
-        # In HTTP/1 what lies behind a length is the next message.
-        # With 0 the head alone looks like a whole message there, so that is tried more often.
+        # Only HTTP/2 gets short lengths: in HTTP/1, the excess would be the next message.
+        # Try 0 more often, because the headers alone then form a complete HTTP/1 message.
         wrong += [size // 2, 0, 0, 0] if version is H2 else []
         head[:] = [it for it in head if it[0] not in ("content-length", "transfer-encoding")]
         head.append(("content-length", str(dice.choice(wrong))))
@@ -132,7 +133,7 @@ def spoil(version, message):
 
 def draw_exchange(number, client, service):
     wrong = dice.choice([None, None, "request", "response"])
-    # After a bad response Pico would pause, and make an idempotent request again.
+    # After a bad response, Pico would back off and retry an idempotent request.
     idempotent = [] if wrong == "response" else ["GET", "GET", "HEAD", "PUT", "OPTIONS"]
     method = dice.choice(["POST", "m-search", *idempotent])
     path = dice.choice(["/", "//a/../b?c=%0d%0a", "*" if method == "OPTIONS" else "/a:b@c;d?"])
@@ -141,7 +142,7 @@ def draw_exchange(number, client, service):
             (named, dice.choice(HOSTS)), ("x-case", number), ("x-pico-endpoint", service.name)]
     request = draw(client, head, COOKIES + [("te", "trailers")] * 2)
     if method == "HEAD":
-        # h2 forgets the method of a request when it sends trailers.
+        # The h2 library loses track of the request method when it sends trailers.
         request.trailers = []
     status = dice.choice(["200", "200", "200", "204", "304", "404", "503", "599"])
     bodiless = method == "HEAD" or status in ("204", "304")
@@ -150,7 +151,7 @@ def draw_exchange(number, client, service):
         response.interim.append([(":status", dice.choice(["102", "103"])), dice.choice(PLAIN)])
     if wrong:
         spoil(*((client, request) if wrong == "request" else (service, response)))
-    # A head with `Expect` goes on at once, and with a length of 0 it is a whole request.
+    # Headers with `Expect` are forwarded at once, and with length 0 would be a complete request.
     if request.body and first(request.head, "content-length") != "0" and dice.random() < 0.2:
         request.head.append(("expect", "100-continue"))
         response.interim.insert(0, [(":status", "100")])
@@ -158,14 +159,14 @@ def draw_exchange(number, client, service):
 
 
 def malformed(version, message, is_response):
-    """Whether it must not arrive: by h2's word, by its length, or for user information."""
+    """Return whether Pico must reject the message: invalid for h2, wrong length, or userinfo."""
     lengths = set(values(message.head, "content-length"))
     if lengths - {str(len(message.body))} and not message.bodiless:
         return True
     sections = [(head, False) for head in [*message.interim, message.head]]
     for fields, is_trailer in sections + [(message.trailers, True)] if version is H2 else []:
         if is_response:
-            # The one exception: blanks around a service's values are dropped.
+            # As the only exception, Pico trims whitespace around a service's header values.
             fields = [(name, value.strip(" \t")) for name, value in fields]
         flags = h2.utilities.HeaderValidationFlags(
             is_client=is_response, is_trailer=is_trailer,
@@ -178,7 +179,7 @@ def malformed(version, message, is_response):
 
 
 def tidy(fields, without, join):
-    """The values of each name in their order; that of different names means nothing."""
+    """Group header values by name, because only the order within one name is significant."""
     found = {}
     for name, value in fields:
         if name not in without:
@@ -189,7 +190,7 @@ def tidy(fields, without, join):
 
 
 def due(message, sender, reader):
-    """What is to arrive of a message, by spec/http.md and spec/http2.md."""
+    """Return the message that must arrive according to spec/http.md and spec/http2.md."""
     def options(head, name):
         return {word.strip().lower() for value in values(head, name) for word in value.split(",")}
 
@@ -210,14 +211,14 @@ def due(message, sender, reader):
             head["te"] = ["trailers"]
             if reader is H1:
                 head["connection"] = ["TE"]
-    # HTTP/1 has no place for trailers behind a length.
+    # HTTP/1 cannot carry trailers after a body with a Content-Length.
     kept = [] if reader is H1 and "content-length" in head else message.trailers
     interim = [forwarded(fields, fields, set()) for fields in message.interim]
     return interim, head, message.body, forwarded(kept, message.head, NO_TRAILERS)
 
 
 def arrived(message, said, reader):
-    """The same of what has arrived, without what Pico adds."""
+    """Return a received message in the format of `due`, without the headers that Pico adds."""
     added = ADDED | {"transfer-encoding"}
     if values(message.head, "content-length") == ["0"] and not values(said.head, "content-length"):
         added.add("content-length")
@@ -227,14 +228,14 @@ def arrived(message, said, reader):
 
 
 class Peer:
-    """Writes whatever it is given, and reads strictly."""
+    """A client or service that sends without validation and parses strictly."""
 
     def __init__(self, sock, is_client):
         self.sock, self.is_client = sock, is_client
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def write(self, data):
-        # Pico may have heard enough. What it has said is read all the same.
+        # Pico may have closed the connection early. Its response can still be read.
         with contextlib.suppress(ConnectionError):
             self.sock.sendall(data)
 
@@ -264,7 +265,7 @@ class H1(Peer):
             return self.lines(chunk + ["0"], message.trailers)
         self.write(message.body.encode("latin-1"))
         if first(message.head, "content-length") == str(len(message.body) + 1):
-            # Nothing else says that the rest will not come.
+            # Only a FIN can signal that the rest of the body will not arrive.
             with contextlib.suppress(OSError):
                 self.sock.shutdown(socket.SHUT_WR)
 
@@ -374,7 +375,7 @@ def accept(listener, version):
 
 
 def ask(version, request):
-    """The service's response, if it arrives whole."""
+    """Send a request and return the service's response, or None unless it arrives complete."""
     with socket.create_connection((host, int(port)), PATIENCE) as sock:
         peer, waits = version(sock, True), values(request.head, "expect")
         peer.send_head(1, request.head, not request.body and not request.trailers)
@@ -415,11 +416,11 @@ for client, service in [(H2, H1), (H1, H2), (H2, H2)] * EXCHANGES:
         answers[number] = ask(client, request)
     except Exception as error:  # noqa: BLE001 (any exception is a test failure)
         sys.exit(f"{client.name}->{service.name}: {error!r} for {request}, {response}; {faults}")
-    # The test takes a long silence for a hang, and a busy machine needs long for all of them.
+    # Print progress, because the Rust test treats a long silence as a hang.
     if len(exchanges) % 100 == 0:
         print(len(exchanges), "exchanges", flush=True)
 
-# Only now, so that what reached a service after its client was refused counts too.
+# Check at the end, to include requests that reached a service after the client got an error.
 outcomes = collections.Counter()
 for number, (client, service, request, response) in exchanges.items():
     pair = f"{client.name}->{service.name}"
