@@ -1,5 +1,5 @@
-//! What happens when the process has no descriptors left. A program of its own, because it
-//! takes them from the whole process.
+//! Tests the driver when the process runs out of file descriptors. This is a separate test binary
+//! because the descriptor limit affects the whole process.
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -25,7 +25,7 @@ fn without_descriptors_nobody_is_accepted_and_nobody_is_lost<P: Platform>() {
 
     let before @ Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: Some(128), maximum }).unwrap();
-    // The clients have theirs already; the rest is taken away.
+    // Create the clients' sockets first, then use up all remaining descriptors.
     let sockets: Vec<_> =
         (0..8).map(|_| Socket::new(Domain::IPV4, Type::STREAM, None).unwrap()).collect();
     let mut taken = Vec::new();
@@ -39,7 +39,7 @@ fn without_descriptors_nobody_is_accepted_and_nobody_is_lost<P: Platform>() {
         waiting.push(socket.into());
     }
 
-    // Who was there is served all the same.
+    // The existing connection is still served.
     talk(&mut first);
     drop(taken);
     for client in &mut waiting {
@@ -48,7 +48,7 @@ fn without_descriptors_nobody_is_accepted_and_nobody_is_lost<P: Platform>() {
     setrlimit(Resource::Nofile, before).unwrap();
 }
 
-/// The limit is the process's: one runtime after the other.
+/// Serializes the tests of the runtimes, because the descriptor limit is process-wide.
 static ALONE: Mutex<()> = Mutex::new(());
 
 fn talk(client: &mut TcpStream) {

@@ -1,4 +1,4 @@
-//! `pico` as a user meets it.
+//! Tests of the `pico` command line: its commands, help, error messages and output.
 
 mod bench;
 mod cert;

@@ -1,4 +1,4 @@
-//! The driver's UDP socket over loopback.
+//! Tests of the driver's UDP socket over loopback.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Host, Input};
@@ -54,13 +54,13 @@ fn a_flood_is_taken_in_several_turns_and_none_of_it_is_forgotten<P: Platform>() 
     assert!(turns.len() > 1, "{turns:?}");
 }
 
-/// A datagram that begins with this is sent back twice in one.
+/// A datagram that starts with this byte is echoed with its payload repeated twice.
 const DOUBLE: u8 = 255;
 
-/// A host that sends each datagram back.
+/// A host that echoes each datagram to its sender.
 struct Echo {
     actions: VecDeque<Action<()>>,
-    /// How many came in this turn.
+    /// Number of datagrams received in the current turn of the event loop.
     count: usize,
     turns: Sender<usize>,
 }
@@ -96,10 +96,10 @@ impl Machine for Echo {
         }
     }
 
-    /// A turn begins with a tick.
+    /// Reports the previous turn's datagram count. The driver starts every turn with a tick.
     fn tick(&mut self, _now: Instant) {
         if self.count > 0 {
-            // Not every test looks.
+            // Tests that do not check the counts drop the receiver.
             let _ = self.turns.send(self.count);
             self.count = 0;
         }
@@ -126,7 +126,7 @@ impl Host for Echo {
     }
 }
 
-/// A driven host, ended with the test.
+/// An echo host running on its own driver thread, which is stopped on drop.
 struct Running {
     address: SocketAddr,
     post: Post<()>,
@@ -135,7 +135,8 @@ struct Running {
 
 const ME: Address = Address::Worker(WorkerId(0));
 
-/// Drives a host, to which a peer has sent these datagrams, of a byte each, before it began.
+/// Starts an echo host. Each byte of `before` is sent to it as a separate datagram before its
+/// driver starts. Returns the host, the peer's socket and the datagram counts per turn.
 fn start<P: Platform>(before: &[u8]) -> (Running, UdpSocket, Receiver<usize>) {
     let (_, datagrams) = listen::bind_both((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let address = datagrams.local_addr().unwrap();

@@ -1,4 +1,4 @@
-//! What drives machines over real sockets, on every runtime.
+//! Tests of the driver, which runs state machines over real sockets, on every runtime.
 
 mod datagrams;
 mod kit;

@@ -1,5 +1,5 @@
-//! The same exchange on every runtime, between the same machines: what they are told and what
-//! they ask for is the same, however a runtime cuts bytes and time.
+//! Runs the same traffic through the same state machines on every runtime. The machines' inputs and
+//! actions must match, apart from timing and from how the runtime splits the bytes.
 
 mod exchange;
 
@@ -18,7 +18,7 @@ pico_sim::on_each_pair_of_platforms!(
     a_recording_played_to_fresh_machines_has_them_do_the_same,
 );
 
-/// What the others are compared with.
+/// Returns the reference recording, made on tokio, with which the other recordings are compared.
 fn first(shape: Shape) -> &'static Recording {
     static FIRST: [OnceLock<Recording>; 2] = [const { OnceLock::new() }; 2];
     let [together, apart] = &FIRST;
@@ -49,7 +49,7 @@ fn machines_with_another_seed_are_told_apart() {
     assert!(found.is_some());
 }
 
-/// Every single step that no driver may leave out, left out.
+/// Removes each mandatory step from a recording in turn, and checks that the comparison detects it.
 #[test]
 fn a_step_that_is_missing_is_found() {
     for shape in [Shape::Together, Shape::Apart] {
@@ -114,7 +114,7 @@ fn a_recording_that_was_changed_does_not_replay() {
     let mut recording = record::<Tokio, Tokio>(Shape::Together, 1);
     recording.replay().expect("as it was");
     for at in 0..recording.agent.len() {
-        // The answer to a close is followed by a FIN, which says as much.
+        // Skip the reply to a WebSocket close frame: the FIN after it has the same effect.
         if let Step::Input(_, Input::Received { bytes, .. }) = &recording.agent[at]
             && !bytes.starts_with(b"\x88")
         {
@@ -125,13 +125,13 @@ fn a_recording_that_was_changed_does_not_replay() {
     }
 }
 
-/// Whether any driver does this.
+/// Returns whether a step must occur with every driver. `letter` decides this for messages.
 fn matters<L>(step: &Step<L>, letter: fn(&L) -> bool) -> bool {
     match step {
         Step::Tick(..)
         | Step::Input(_, Input::Sent { .. } | Input::Wall(_))
         | Step::Polled(None | Some(Action::Write(_) | Action::Read(_))) => false,
-        // Frames may say nothing but what depends on cuts.
+        // Only HTTP responses count, because a frame's content may depend on how reads are split.
         Step::Wrote(_, bytes) => bytes.starts_with(b"HTTP/1.1 "),
         Step::Input(_, Input::Received { bytes, .. }) => bytes.starts_with(b"HTTP/1.1 "),
         Step::Input(_, Input::Letter(said))
@@ -140,7 +140,8 @@ fn matters<L>(step: &Step<L>, letter: fn(&L) -> bool) -> bool {
     }
 }
 
-/// Credit depends on cuts.
+/// Returns whether a message must occur with every driver. Flow-control credit is excluded, because
+/// it depends on how reads are split.
 fn said_by_a_call(letter: &Letter) -> bool {
     let (Letter::Ask { word, .. } | Letter::Answer { word, .. }) = letter else { return true };
     !matches!(word, Word::Credit(_))

@@ -1,4 +1,4 @@
-//! The driver over real loopback sockets.
+//! Tests of the driver's TCP connections over loopback.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use crate::kit::alarms::{Alarms, NEVER, PAST};
@@ -49,7 +49,8 @@ fn what_is_sent_comes_back<P: Platform>() {
     }
 }
 
-/// Where the system shows its timers; elsewhere the option is set alike.
+/// Checks that TCP keepalive is enabled. The check needs `/proc/net/tcp`, but the socket option is
+/// set the same way on other systems.
 fn a_peer_that_says_nothing_is_asked_whether_it_is_there<P: Platform>() {
     let (echo, _) = movers::<P>(&[Way::Echo]);
     let mut client = echo.client();
@@ -131,7 +132,7 @@ fn one_who_comes_as_another_is_lost_is_served<P: Platform>() {
     assert_eq!(saw.recv_timeout(PATIENCE).unwrap(), Saw::Accepted(Port::Proxy));
     (&first).read_exact(&mut [0; 2]).unwrap();
 
-    // Both are found in the turn after the one in which it halts.
+    // The driver detects the reset and the new connection in the same turn, after the host resumes.
     let (order, halted) = halt(None, 0);
     host.tell(order);
     let go = halted();
@@ -162,10 +163,10 @@ fn what_a_peer_said_before_it_broke_the_connection_is_read<P: Platform>() {
     halted().on();
     let (mut stream, _) = service.accept().unwrap();
     assert_eq!(saw.recv_timeout(PATIENCE).unwrap(), Saw::Connected);
-    // It is there, and not read: dropping the connection resets it.
+    // Leave the byte unread, so that dropping the stream resets the connection.
     assert_eq!(stream.peek(&mut [0]).unwrap(), 1);
 
-    // The host finds out by writing.
+    // The host first detects the reset when a write fails.
     let (order, halted) = halt(None, 1_000_000);
     host.tell(order);
     let go = halted();
@@ -199,7 +200,7 @@ fn a_dial_to_a_closed_port_is_refused<P: Platform>() {
 fn names_and_literal_addresses_are_resolved<P: Platform>() {
     for name in ["localhost", "127.0.0.1", "[127.0.0.1]"] {
         let (echo, _) = movers::<P>(&[Way::Echo]);
-        // `localhost` may be ::1 first, where nobody listens; then there is an answer as well.
+        // `localhost` may resolve to `::1` first, where nothing listens. A refusal is then correct.
         let (relay, seen) = movers::<P>(&[Way::Named(name, echo.address.port())]);
         let mut client = relay.client();
         client.write_all(b"hello").unwrap();
@@ -242,7 +243,8 @@ fn an_alarm_at_the_end_of_time_or_in_the_past_harms_no_other<P: Platform>() {
         let alarms = drive::<P, _, _>(vec![|_| Alarms::default()], || ());
         let mut client = alarms.client();
         for byte in bytes {
-            // One after the other, so that each is set while the one before is.
+            // Send the bytes one by one, so that each timer is set while the previous one is
+            // pending.
             client.write_all(&[*byte]).unwrap();
         }
         let mut order = [1; 2];
@@ -250,7 +252,7 @@ fn an_alarm_at_the_end_of_time_or_in_the_past_harms_no_other<P: Platform>() {
         let timed = *bytes.iter().find(|byte| ![PAST, NEVER].contains(byte)).unwrap();
         let mut expected = [PAST, timed];
         if order[0] == timed {
-            // The host may have been slow to hear of the other.
+            // The timer may have fired before the host received the `PAST` byte.
             expected.reverse();
         }
         assert_eq!(order, expected);
@@ -272,7 +274,7 @@ fn either_end_of_a_relay_may_finish_first<P: Platform>() {
         let mut got = Vec::new();
         two.read_to_end(&mut got).unwrap();
         assert_eq!(got, b"the last");
-        // The other way goes on for as long as it likes.
+        // The opposite direction stays open after the FIN.
         let long = pattern(1_000_000);
         let got = thread::scope(|scope| {
             scope.spawn(|| {
@@ -292,7 +294,7 @@ fn who_waits_when_a_port_is_closed_is_let_in_and_who_comes_later_is_refused<P: P
     let (order, halted) = unlisten();
     host.tell(order);
     let go = halted();
-    // More than one turn accepts.
+    // Queue more connections than the driver accepts in one turn.
     let mut waiting: Vec<_> = (0..40).map(|_| host.client()).collect();
     go.on();
     for client in &mut waiting {
@@ -320,7 +322,7 @@ fn a_rush_at_one_port_keeps_nobody_waiting_at_another<P: Platform>() {
     drop((rush, one));
 }
 
-/// Many more than one turn accepts.
+/// A number of connections far above what the driver accepts in one turn.
 const RUSH: usize = 200;
 
 fn a_port_in_use_is_an_error<P: Platform>() {
@@ -340,7 +342,8 @@ fn an_ended_worker_drops_its_connections<P: Platform>() {
     assert!(std::net::TcpStream::connect(address).is_err());
 }
 
-/// Sends `total` bytes and reads them back in gulps, both at once.
+/// Sends `total` bytes while concurrently reading and checking the echo, up to `gulp` bytes per
+/// read.
 fn bulk(client: &std::net::TcpStream, total: usize, gulp: usize) {
     let piece = pattern(251 * 512);
     thread::scope(|scope| {
@@ -364,7 +367,7 @@ fn bulk(client: &std::net::TcpStream, total: usize, gulp: usize) {
     });
 }
 
-/// Bytes of period 251, which no power of two divides.
+/// Returns a byte pattern with the prime period 251, which never aligns with a buffer size.
 fn pattern(length: usize) -> Vec<u8> {
     (0..251).cycle().take(length).collect()
 }

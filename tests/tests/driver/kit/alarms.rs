@@ -1,4 +1,5 @@
-//! A host that sends each byte back after as many milliseconds as it says, or at once, or never.
+//! A host for timer tests. It echoes each byte after a delay of that many milliseconds, except for
+//! two special values that are echoed immediately or never.
 
 use bytes::{Buf as _, BytesMut};
 use pico_core::host::{Action, Host, Input};
@@ -7,12 +8,12 @@ use pico_core::{Instant, Machine, Outbox};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A byte that was due when the process began.
+/// The byte whose deadline is the start of the process, so that it is echoed immediately.
 pub const PAST: u8 = 0;
-/// A byte that is due at the end of time.
+/// The byte whose deadline is the latest possible instant, so that it is never echoed.
 pub const NEVER: u8 = 255;
 
-/// The host. One connection is all it takes.
+/// A host that echoes bytes after a delay. It supports only one connection.
 #[derive(Default)]
 pub struct Alarms {
     conn: Option<ConnId>,

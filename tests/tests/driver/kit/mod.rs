@@ -1,4 +1,4 @@
-//! Small hosts, and threads that drive them.
+//! Minimal host state machines for driver tests, and helpers that run them on driver threads.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
@@ -20,16 +20,16 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// What the hosts say to each other.
+/// A message to a [`Mover`].
 #[derive(Debug)]
 pub enum Letter {
-    /// Say `Done`.
+    /// Stops the host, which then emits `Action::Done`.
     Stop,
-    /// Bytes that came on a connection of that worker, with how often they have crossed.
+    /// Bytes received on connection `conn` of worker `from`. `back` is true on the return trip.
     Carry { from: WorkerId, conn: ConnId, bytes: BytesMut, back: bool },
 }
 
-/// What a host has seen, for a test to look at.
+/// A connection event that a [`Mover`] reports to the test.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Seen {
     Accepted,
@@ -38,20 +38,20 @@ pub enum Seen {
     Unreachable(Fault),
 }
 
-/// What a host does with the bytes that it receives.
+/// How a [`Mover`] forwards the bytes that it receives.
 #[derive(Clone, Copy)]
 pub enum Way {
-    /// Sends them back.
+    /// Echoes the bytes on the same connection.
     Echo,
-    /// Dials there once for each connection and pipes both ways.
+    /// Connects to this address for each accepted connection and relays bytes in both directions.
     Relay(SocketAddr),
-    /// Sends them back by way of another worker.
+    /// Echoes the bytes after a round trip through another worker's mailbox.
     Mail { me: WorkerId, other: WorkerId },
-    /// Finds a name, dials it, and pipes.
+    /// Resolves this host name, connects to the given port and relays bytes in both directions.
     Named(&'static str, u16),
 }
 
-/// A host that moves bytes.
+/// A host that echoes or relays bytes.
 pub struct Mover {
     way: Way,
     conns: ConnMap<Conn>,
@@ -63,7 +63,7 @@ pub struct Mover {
 #[derive(Default)]
 struct Conn {
     outbox: Outbox,
-    /// Where what it receives goes.
+    /// The connection to which received bytes are forwarded.
     peer: Option<ConnId>,
     full: bool,
 }
@@ -226,7 +226,7 @@ impl Host for Mover {
     }
 }
 
-/// Threads that drive hosts, stopped and joined at the end of a test.
+/// Driver threads that run test hosts. They are stopped and joined on drop.
 pub struct Running<L: Send + 'static = Letter> {
     pub address: SocketAddr,
     pub post: Post<L>,
@@ -234,7 +234,7 @@ pub struct Running<L: Send + 'static = Letter> {
     stop: fn() -> L,
 }
 
-/// Drives one host per worker, all behind one port of the system's choice.
+/// Runs each host on its own driver thread. All hosts share one listening socket on a free port.
 pub fn drive<P, H, F>(hosts: Vec<F>, stop: fn() -> H::Letter) -> Running<H::Letter>
 where
     P: Platform,
@@ -246,7 +246,8 @@ where
     drive_at::<P, _, _>(&[(Port::Proxy, bound)], hosts, stop)
 }
 
-/// The same behind these ports, of which the first is the one to be told of.
+/// Runs each host on its own driver thread. All hosts share the listening sockets in `ports`, and
+/// the returned handle has the address of the first socket.
 pub fn drive_at<P, H, F>(
     ports: &[(Port, TcpListener)],
     hosts: Vec<F>,
@@ -282,7 +283,7 @@ where
     Running { address, post, threads, stop }
 }
 
-/// Drives one host that does as it is told.
+/// Runs a [`Script`] host, and returns it with a receiver for its events.
 pub fn script<P: Platform>(greeting: &'static [u8], end: End) -> (Running<Order>, Receiver<Saw>) {
     let (sender, receiver) = channel();
     (
@@ -291,7 +292,7 @@ pub fn script<P: Platform>(greeting: &'static [u8], end: End) -> (Running<Order>
     )
 }
 
-/// Drives movers, one per way.
+/// Runs one [`Mover`] for each entry of `ways`, and returns them with a receiver for their events.
 pub fn movers<P: Platform>(ways: &[Way]) -> (Running, Receiver<Seen>) {
     let (sender, receiver) = channel();
     let make = |way: &Way| {
@@ -302,12 +303,12 @@ pub fn movers<P: Platform>(ways: &[Way]) -> (Running, Receiver<Seen>) {
 }
 
 impl<L: Send + 'static> Running<L> {
-    /// Sends a letter to the first worker.
+    /// Sends a message to the first worker.
     pub fn tell(&self, letter: L) {
         self.post.send(Address::Worker(WorkerId(0)), letter);
     }
 
-    /// A client, which gives up rather than hang.
+    /// Connects to the hosts, with read and write timeouts so that a test cannot hang.
     pub fn client(&self) -> TcpStream {
         client(self.address)
     }
@@ -325,7 +326,7 @@ impl<L: Send + 'static> Drop for Running<L> {
     }
 }
 
-/// A client, which gives up rather than hang.
+/// Connects to `to`, with read and write timeouts so that a test cannot hang.
 pub fn client(to: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(to).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -333,11 +334,11 @@ pub fn client(to: SocketAddr) -> TcpStream {
     stream
 }
 
-/// Ends a connection by a reset.
+/// Closes a connection with a TCP reset.
 pub fn reset(stream: TcpStream) {
     socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO)).unwrap();
     drop(stream);
 }
 
-/// How long a test waits before it fails.
+/// Maximum time that a test waits for an event before it fails.
 pub const PATIENCE: Duration = Duration::from_mins(1);

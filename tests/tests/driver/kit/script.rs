@@ -1,4 +1,4 @@
-//! A host that does as it is told, and can be halted within a turn.
+//! A host that executes commands from the test, and can block in the middle of an event loop turn.
 
 use bytes::{Buf as _, BytesMut};
 use pico_core::host::{Action, Fault, Host, Input, Port, Wire};
@@ -8,17 +8,18 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// What it is told.
+/// A command from the test to a [`Script`] host.
 pub enum Order {
-    /// Say `Done`.
+    /// Stops the host, which then emits `Action::Done`.
     Stop,
-    /// Halt until the test goes on, then dial, and write so many bytes to all connections.
+    /// Blocks until the test resumes the host, then connects to `dial`, if set, and writes `write`
+    /// bytes to every connection.
     Halt { halted: Sender<()>, resumed: Receiver<()>, dial: Option<SocketAddr>, write: usize },
-    /// Halt until the test goes on, then stop listening.
+    /// Blocks until the test resumes the host, then stops listening.
     Unlisten { halted: Sender<()>, resumed: Receiver<()> },
 }
 
-/// What it has seen.
+/// An event that a [`Script`] host reports to the test.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Saw {
     Accepted(Port),
@@ -29,7 +30,7 @@ pub enum Saw {
     Unlistened,
 }
 
-/// How it ends a connection once what it greeted with is written.
+/// Whether and how a [`Script`] host closes a connection after writing its greeting.
 #[derive(Clone, Copy)]
 pub enum End {
     Not,
@@ -37,13 +38,13 @@ pub enum End {
     FinishAndClose,
 }
 
-/// The host.
+/// A host that writes a greeting to each accepted connection and executes [`Order`]s.
 pub struct Script {
     greeting: &'static [u8],
     end: End,
     conns: ConnMap<Outbox>,
     ids: ConnIds,
-    /// Lost ones, which it lets go of when it is polled.
+    /// Lost connections, which the host removes when it is next polled.
     gone: Vec<ConnId>,
     actions: VecDeque<Action<Order>>,
     saw: Sender<Saw>,
@@ -56,7 +57,7 @@ impl Script {
     }
 
     fn tell(&self, saw: Saw) {
-        // The test may have seen enough.
+        // The test may already have dropped the receiver.
         let _ = self.saw.send(saw);
     }
 
@@ -164,7 +165,7 @@ impl Host for Script {
     }
 }
 
-/// An order to halt, and then to dial and write; with how to wait for it and to go on.
+/// Returns an [`Order::Halt`] and a function that waits until the host is blocked.
 pub fn halt(dial: Option<SocketAddr>, write: usize) -> (Order, impl FnOnce() -> Go) {
     let (halted, waits) = channel();
     let (go, resumed) = channel();
@@ -175,7 +176,7 @@ pub fn halt(dial: Option<SocketAddr>, write: usize) -> (Order, impl FnOnce() -> 
     (Order::Halt { halted, resumed, dial, write }, wait)
 }
 
-/// An order to halt, and then to stop listening; with how to wait for it and to go on.
+/// Returns an [`Order::Unlisten`] and a function that waits until the host is blocked.
 pub fn unlisten() -> (Order, impl FnOnce() -> Go) {
     let (halted, waits) = channel();
     let (go, resumed) = channel();
@@ -186,11 +187,11 @@ pub fn unlisten() -> (Order, impl FnOnce() -> Go) {
     (Order::Unlisten { halted, resumed }, wait)
 }
 
-/// A host that is halted.
+/// A handle for resuming a blocked host.
 pub struct Go(Sender<()>);
 
 impl Go {
-    /// Lets it go on.
+    /// Resumes the host.
     pub fn on(self) {
         self.0.send(()).unwrap();
     }

@@ -1,6 +1,6 @@
-//! A whole exchange between production machines, over loopback sockets, recorded: a node, an
-//! agent, clients and a service, who take turns so strictly that only a driver's own cuts differ
-//! from run to run.
+//! Records a scripted exchange over loopback sockets between a production node, a production agent,
+//! test clients and a test service. The participants run in lockstep, so recordings differ only in
+//! how the driver splits the bytes.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
@@ -26,7 +26,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread::{JoinHandle, spawn};
 use std::time::Duration;
 
-/// All that was recorded of one exchange.
+/// The recorded steps of all state machines in one exchange.
 pub struct Recording {
     began: Instant,
     seed: u64,
@@ -36,16 +36,16 @@ pub struct Recording {
     pub names: Names,
 }
 
-/// Which machines there are.
+/// Whether the clients and the tunnel are on the same worker.
 #[derive(Clone, Copy, Debug)]
 pub enum Shape {
-    /// One worker holds the clients and the tunnel.
+    /// One worker owns both the client connections and the tunnel.
     Together,
-    /// One holds the tunnel, another the clients: each call is mail.
+    /// One worker owns the tunnel and another the client connections, so calls travel as messages.
     Apart,
 }
 
-/// What a thread records, as it comes.
+/// The steps of one state machine, collected while its thread runs.
 pub struct Tape<L> {
     pub steps: Vec<Step<L>>,
     scene: usize,
@@ -54,7 +54,8 @@ pub struct Tape<L> {
 }
 
 impl<L: Debug> Tape<L> {
-    /// Waits for a step of this scene.
+    /// Waits for a step that matches `found`, ignoring steps from before the last `next_scene`
+    /// call.
     pub fn wait(&mut self, what: &str, found: impl Fn(&Step<L>) -> bool) {
         while !self.steps[self.scene..].iter().any(&found) {
             let step = self.coming.recv_timeout(PATIENCE);
@@ -63,23 +64,23 @@ impl<L: Debug> Tape<L> {
         }
     }
 
-    /// What was waited for so far will not be found again.
+    /// Makes later waits ignore the steps collected so far.
     pub fn next_scene(&mut self) {
         self.scene = self.steps.len();
     }
 
-    /// Waits for an action of that kind.
+    /// Waits for an action that matches `found`.
     pub fn acted(&mut self, what: &str, found: impl Fn(&Action<L>) -> bool) {
         self.wait(what, |step| matches!(step, Step::Polled(Some(action)) if found(action)));
     }
 
-    /// Waits for a letter that shows itself like that.
+    /// Waits until the machine receives a message whose `Debug` output contains `what`.
     pub fn heard(&mut self, what: &str) {
         let found = |letter: &L| format!("{letter:?}").contains(what);
         self.wait(what, |step| matches!(step, Step::Input(_, Input::Letter(l)) if found(l)));
     }
 
-    /// Waits for the machine's end, and returns all that it did.
+    /// Waits for the machine to finish and returns all its steps.
     fn end(mut self) -> Vec<Step<L>> {
         self.acted("the end", |action| matches!(action, Action::Done));
         self.thread.join().unwrap();
@@ -88,7 +89,7 @@ impl<L: Debug> Tape<L> {
     }
 }
 
-/// Runs a machine on a thread of its own.
+/// Runs a state machine on its own thread and records its steps.
 fn run<P: Platform, H: Host + Send + 'static>(
     machine: H,
     wiring: Wiring<H::Letter>,
@@ -104,7 +105,7 @@ where
     Tape { steps: Vec::new(), scene: 0, coming, thread }
 }
 
-/// Bounds that no slow machine comes near.
+/// Returns limits with timeouts so long that they do not expire even on a slow computer.
 fn limits() -> Arc<Limits> {
     let hour = Duration::from_hours(1);
     Arc::new(Limits {
@@ -155,7 +156,7 @@ fn agent(began: Instant, names: &Names, seed: u64) -> Agent {
     Agent::new(began, settings, Seed::from_u64(seed), limits()).unwrap()
 }
 
-/// Runs the exchange with the server's machines on `S` and the agent on `A`.
+/// Records the exchange, with the server on runtime `S` and the agent on runtime `A`.
 pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let [proxy, upstream] = [(); 2].map(|()| listen::bind(any).unwrap());
@@ -208,7 +209,7 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
 }
 
 impl Recording {
-    /// What of each machine must be the same on every driver.
+    /// Returns the part of each machine's recording that must be the same with every driver.
     pub fn seen(&self) -> Vec<(String, Seen)> {
         let workers = self.workers.iter().enumerate();
         let workers = workers.map(|(at, steps)| (format!("worker {at}"), seen(steps, &self.names)));
@@ -218,7 +219,7 @@ impl Recording {
         all
     }
 
-    /// Plays what was recorded to fresh machines.
+    /// Replays the recorded inputs to new state machines and checks that they act the same way.
     pub fn replay(&self) -> Result<(), String> {
         let Self { began, seed, names, .. } = self;
         let count = u16::try_from(self.workers.len()).unwrap();
@@ -231,7 +232,7 @@ impl Recording {
     }
 }
 
-/// Where two recordings differ, in words.
+/// Describes the first difference between two recordings, if there is one.
 pub fn difference(left: &Recording, right: &Recording) -> Option<String> {
     left.seen().iter().zip(right.seen()).find_map(|((machine, left), (_, right))| {
         let found = left.difference("left", &right, "right")?;

@@ -1,11 +1,11 @@
-//! One end of a connection that takes its turn.
+//! A blocking TCP peer that acts as the client or the service in the scripted exchange.
 
 use pico_sim::e2e::PATIENCE;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-/// A socket, and what came on it and was not waited for.
+/// A socket and the bytes that were read from it but not yet consumed.
 pub struct Peer {
     stream: TcpStream,
     heard: Vec<u8>,
@@ -30,7 +30,7 @@ impl Peer {
         self.stream.write_all(text.as_bytes()).unwrap();
     }
 
-    /// Reads up to and with `end`.
+    /// Reads up to and including the string `end`.
     pub fn hear(&mut self, end: &str) -> String {
         loop {
             let heard = String::from_utf8_lossy(&self.heard).into_owned();
@@ -43,13 +43,13 @@ impl Peer {
         }
     }
 
-    /// Reads up to the FIN.
+    /// Reads until the other side sends a FIN.
     pub fn hear_fin(&mut self) -> String {
         while self.read().unwrap() > 0 {}
         String::from_utf8(std::mem::take(&mut self.heard)).unwrap()
     }
 
-    /// Reads up to the reset.
+    /// Reads until the connection is reset. Panics on a FIN.
     pub fn hear_cut(&mut self) -> String {
         let end = loop {
             match self.read() {

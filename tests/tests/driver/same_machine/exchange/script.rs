@@ -1,4 +1,4 @@
-//! Who says what when.
+//! The sequence of requests and responses in the recorded exchange.
 
 use super::Tape;
 use super::peer::Peer;
@@ -9,12 +9,12 @@ use pico_core::{agent, server};
 use pico_shell::Post;
 use std::net::{SocketAddr, TcpListener};
 
-/// The machines at work, and how to reach them.
+/// The running state machines, with their addresses and mailboxes.
 pub struct Stage {
     pub to: SocketAddr,
     pub service: TcpListener,
     pub node: Tape<server::Letter>,
-    /// The first has the tunnel, the last the clients.
+    /// The workers' recordings. The first worker owns the tunnel, and the last one the clients.
     pub workers: Vec<Tape<server::Letter>>,
     pub agent: Tape<agent::Letter>,
     pub post: Post<server::Letter>,
@@ -39,13 +39,13 @@ impl Stage {
         self.workers.last_mut().unwrap()
     }
 
-    /// Waits until the last client is forgotten.
+    /// Waits until the worker has closed the most recent client's connection.
     fn forgotten(&mut self) {
         self.clients().acted("a close", |action| matches!(action, Action::Close(_)));
         self.clients().next_scene();
     }
 
-    /// Requests of one client, one after the other. Returns the connection to the service.
+    /// Sends several requests on one keep-alive connection. Returns the service's connection.
     fn kept_alive(&mut self) -> Peer {
         let mut client = Peer::dial(self.to);
         client.say(&head("GET /plain", ""));
@@ -54,7 +54,7 @@ impl Stage {
         service.say("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello");
         client.hear("hello");
 
-        // A body in pieces, each of which arrives before the next is sent.
+        // Send the bodies in pieces. Each piece arrives before the next one is sent.
         client.say(&head("PUT /pieces", "Content-Length: 12\r\n"));
         service.hear("\r\n\r\n");
         for piece in ["one,", "two,", "last"] {
@@ -68,7 +68,7 @@ impl Stage {
             client.hear(piece);
         }
 
-        // Chunks both ways at once, and trailers.
+        // Stream chunked bodies with trailers in both directions at once.
         client.say(&head("PUT /chunks", "Transfer-Encoding: chunked\r\nTrailer: x-sum\r\n"));
         service.hear("\r\n\r\n");
         service.say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");
@@ -95,7 +95,7 @@ impl Stage {
         service
     }
 
-    /// An upgraded stream that each side ends for itself, on a connection of its own.
+    /// Upgrades a new connection, then closes each direction separately with a FIN.
     fn upgraded(&mut self, mut kept: Peer) {
         let mut client = Peer::dial(self.to);
         client.say(&head("GET /up", "Connection: upgrade\r\nUpgrade: echo\r\n"));
@@ -120,7 +120,7 @@ impl Stage {
         assert_eq!(kept.hear_fin(), "");
     }
 
-    /// A client that leaves before its answer.
+    /// Resets a client's connection before the response arrives.
     fn aborted(&mut self) {
         let mut client = Peer::dial(self.to);
         client.say(&head("GET /hang", ""));
@@ -139,7 +139,7 @@ impl Stage {
         self.forgotten();
     }
 
-    /// A service that breaks off, by a reset and by a FIN.
+    /// Truncates a response at the service, once with a reset and once with a FIN.
     fn cut(&mut self) {
         for reset in [true, false] {
             let mut client = Peer::dial(self.to);
@@ -167,7 +167,7 @@ impl Stage {
         self.forgotten();
     }
 
-    /// The agent drains, and then the node.
+    /// Drains the agent and then the node.
     fn drained(&mut self) {
         let tunnels = self.workers.first_mut().unwrap();
         tunnels.next_scene();
