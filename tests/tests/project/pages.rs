@@ -1,17 +1,18 @@
-//! Types what the README and the pages of `docs` tell their readers to type.
+//! Runs the examples in the README and in `docs`.
 //!
-//! Each section of a page is one shell in a folder and a network of its own, so all ports are free
-//! and `example.com` is this machine. What the languages of its blocks mean:
+//! Each section of a page runs in its own shell, directory and network namespace, so all ports are
+//! free and `pico.example.com` resolves to the local machine. The language of a code block
+//! determines how it is checked:
 //!
-//! - `sh`: commands, one after the other. Each has to end with 0; one that [stays](STAYING) has to
-//!   say that it is up.
-//! - `text`: what the command before it prints. `…` stands for any words, and so do digits and what
-//!   is behind them for the rest of a word.
-//! - `yaml`: a file, with its name in a comment on the first line. It is a configuration in which
-//!   nothing is wrong, unless it is a list.
-//! - `rust`: a program, which `cargo test` runs with the documentation of `pico-sim`.
+//! - `sh`: commands, run in order. Each must exit with status 0, except that a [long-running
+//!   command](STAYING) must print its readiness message.
+//! - `text`: the expected output of the preceding command. `…` matches any number of words. Within
+//!   a word, everything from the first digit on is ignored.
+//! - `yaml`: a file, named by a comment on its first line. Unless it is a list, it must pass `pico
+//!   config check`.
+//! - `rust`: a program, which `cargo test` runs as a doctest of `pico-sim`.
 //!
-//! A comment of the page's source is a command that readers are not told.
+//! An HTML comment in a page is a setup command that is hidden from readers.
 #![cfg(unix)]
 
 use pico_sim::e2e::{Process, TOKIO, skip_without};
@@ -22,7 +23,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
 
-/// What begins so goes on until it is stopped, and says this when it is up.
+/// The prefixes of long-running commands, each with the text that the command prints when it is
+/// ready.
 const STAYING: [(&str, &str); 4] = [
     ("pico server", r#""ready""#),
     ("pico agent", " online "),
@@ -30,8 +32,8 @@ const STAYING: [(&str, &str); 4] = [
     ("python3 -m http.server", "Serving"),
 ];
 
-/// Three machines in one: `machine` says on which of them the next server starts. What cargo would
-/// build is there already.
+/// A shell prelude that emulates three machines with three IP addresses. Its `machine` function
+/// selects the address of the next server. The `pico` binary is already built and on the `PATH`.
 const SETUP: &str = r#"
 set -e
 ip link set lo up
@@ -72,17 +74,17 @@ fn what_readers_are_told_to_type_works() {
     });
 }
 
-/// A shell that takes whatever it has started along when it ends.
+/// Returns a shell in new namespaces. When it exits, all processes that it started are killed.
 fn alone() -> Command {
     let mut command = Command::new("unshare");
     command.args(["-rmnpf", "--mount-proc", "--kill-child", "bash"]);
     command
 }
 
-/// What a section has its reader do, in its order.
+/// One step of the examples in a section.
 enum Step {
     Type(String),
-    /// What nobody is told to type.
+    /// A setup command from an HTML comment, which is hidden from readers.
     Prepare(String),
     Print(String),
     Write(String),
@@ -103,7 +105,7 @@ fn play(page: &Path) {
             match step {
                 Step::Type(command) => {
                     shell.run(&command);
-                    // curl ends with 0 whatever it is answered.
+                    // curl exits with 0 even for an error response, so detect Pico's error body.
                     let failed = shell.said().contains("request_id");
                     let is_shown = matches!(steps.peek(), Some(Step::Print(_)));
                     assert!(!failed || is_shown, "{title}: {command}\n{}", shell.said());
@@ -144,7 +146,7 @@ fn steps(section: &str, title: &str) -> Vec<Step> {
 struct Shell {
     process: Process,
     folder: PathBuf,
-    /// What those that stay have yet to say.
+    /// The readiness messages that long-running commands have not printed yet.
     awaited: Vec<&'static str>,
 }
 
@@ -160,8 +162,8 @@ impl Shell {
         Self { process, folder, awaited: Vec::new() }
     }
 
-    /// Runs a command that relies on those before it: all that stay are up by then. Only nodes need
-    /// not be, because they wait for each other.
+    /// Waits until all long-running commands are ready, then runs `command`. A `pico server`
+    /// command starts without waiting, because nodes wait for each other.
     fn run(&mut self, command: &str) {
         if !self.awaited.is_empty() && !command.starts_with("pico server") {
             self.wait("word that all are up", |_, awaited| awaited.is_empty().then_some(()));
@@ -181,8 +183,8 @@ impl Shell {
         assert_eq!(status, "0", "{command}\n{}", self.said());
     }
 
-    /// Waits for a line from which `found` makes something. Any line may be word of one that stays
-    /// and was not up so far; `found` is told who is not.
+    /// Waits for an output line for which `found` returns a value, and tracks readiness messages in
+    /// the meantime. `found` also receives the readiness messages that are still outstanding.
     fn wait<T>(&mut self, what: &str, found: impl Fn(&str, &[&str]) -> Option<T>) -> T {
         let awaited = RefCell::new(&mut self.awaited);
         self.process.wait_for_next(what, |line| {

@@ -1,8 +1,8 @@
-//! What the last release has, users rely on: its flags, configuration keys, metrics, paths, fields
-//! of answers and codes are all still there.
+//! Checks that every flag, configuration key, metric, admin path, response field and error code of
+//! the last release still exists.
 //!
-//! `released.txt` lists them, one a line. A release writes what it adds by `PICO_RELEASE=1 cargo
-//! test --workspace --test project released`; a line that goes is a promise that is taken back.
+//! `released.txt` lists them, one per line. To add a new release's items, run `PICO_RELEASE=1 cargo
+//! test --workspace --test project released`. Removing a line is a breaking change.
 
 use pico_core::Reason;
 use pico_sim::e2e::{Client, Runtime, Server};
@@ -35,7 +35,7 @@ fn output(on: &Runtime, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// The flags of a command, as its help has them.
+/// Returns the flags that a command lists in its help.
 fn flags(on: &Runtime, command: &str) -> Vec<String> {
     let arguments: Vec<&str> = command.split(' ').chain(["--help"]).collect();
     let help = output(on, &arguments);
@@ -44,7 +44,7 @@ fn flags(on: &Runtime, command: &str) -> Vec<String> {
     flags.map(|flag| format!("flag {command} {flag}")).collect()
 }
 
-/// The configuration keys of a process.
+/// Returns the configuration keys of `process`, which is `server` or `agent`.
 fn keys(on: &Runtime, process: &str) -> Vec<String> {
     let shown = output(on, &["config", "show", process, "--json"]);
     let all: Vec<Value> = serde_json::from_str(&shown).expect("a list");
@@ -52,7 +52,7 @@ fn keys(on: &Runtime, process: &str) -> Vec<String> {
     keys.map(|key| format!("key {process} {key}")).collect()
 }
 
-/// The metrics, the paths, and the fields of what is answered there.
+/// Starts a node and returns its metrics, its admin paths and the fields of its admin responses.
 fn told_by_a_node(on: &Runtime) -> Vec<String> {
     let server = Server::start(on, &[]);
     let get = |path: &str| Client::connect(server.admin).call("GET", path, "-", "");
@@ -91,5 +91,5 @@ const COMMANDS: [&str; 15] = [
     "cluster",
 ];
 
-/// Those that are not in the description of the status API.
+/// The admin paths that `openapi.json` does not list.
 const PATHS: [&str; 5] = ["/", "/health", "/ready", "/metrics", "/openapi.json"];

@@ -1,4 +1,4 @@
-//! Holds `spec/metrics.md` and `spec/openapi.json` to what a node answers.
+//! Checks `spec/metrics.md` and `spec/openapi.json` against the responses of a node's admin port.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -11,7 +11,7 @@ use pico_sim::table;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-/// A node in a cluster of one, with an agent and some requests behind it.
+/// Returns a single-node cluster that has one agent and has received some requests.
 fn rig() -> Rig {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
     let settings = Settings { write, node_id: "n1".into(), boot: Boot(1), ..Settings::default() };
@@ -27,7 +27,7 @@ fn rig() -> Rig {
     rig
 }
 
-/// What the admin port answers: the head, and the body behind it.
+/// Requests `path` from the admin port and returns the response's head and body.
 fn get(rig: &mut Rig, path: &str, accept: &str) -> (String, String) {
     let at = rig.accept(0, Port::Admin);
     let request = format!("GET {path} HTTP/1.1\r\nHost: n\r\nAccept: {accept}\r\n\r\n");
@@ -56,12 +56,12 @@ fn every_metric_has_its_row_and_every_row_its_metric() {
     let (head, body) = get(&mut rig(), "/metrics", "*/*");
     assert!(head.contains("content-type: text/plain; version=0.0.4; charset=utf-8"), "{head}");
     let mut rows = written();
-    // Prometheus text has no `info`.
+    // The Prometheus text format has no `info` type and uses `gauge` instead.
     rows.iter_mut().filter(|row| row.kind == "info").for_each(|row| row.kind = "gauge".into());
     assert_eq!(scrape::families(&body), rows);
 }
 
-/// Each metric that a text asks Prometheus for, and what its labels are to be.
+/// Returns the name and the label matchers of each Pico metric queried in `text`.
 fn asked(text: &str) -> Vec<(&str, &str)> {
     fn is_word(sign: char) -> bool {
         sign.is_ascii_lowercase() || sign == '_'
@@ -72,7 +72,7 @@ fn asked(text: &str) -> Vec<(&str, &str)> {
     ends.map(|(name, rest)| (name.trim_end_matches("_bucket"), labels_of(rest))).collect()
 }
 
-/// What stands in the braces that a text begins with.
+/// Returns the contents of the braces at the start of `text`, or an empty string if there are none.
 fn labels_of(text: &str) -> &str {
     text.strip_prefix('{').and_then(|rest| rest.split_once('}')).map_or("", |(labels, _)| labels)
 }
@@ -116,7 +116,7 @@ fn openmetrics_says_the_same_and_ends() {
         };
         assert_eq!(format!("{}{suffix}", told.name), row.name);
         assert_eq!((&told.kind, &told.labels), (&row.kind, &row.labels), "{}", row.name);
-        // The encoder ends the sentence, unless it has an end.
+        // The encoder appends a period to help text that lacks one.
         assert_eq!(told.help.trim_end_matches('.'), row.help.trim_end_matches('.'));
     }
     let units = body.lines().filter_map(|line| line.strip_prefix("# UNIT "));
@@ -145,8 +145,8 @@ fn description() -> Value {
     serde_json::from_str(&table::page("openapi.json")).unwrap()
 }
 
-/// The schema of one kind of answer. What is not described is not allowed, other than for
-/// readers, so that nothing is forgotten.
+/// Returns a validator for the response schema `name`. Unlike the published schema, it rejects
+/// undocumented fields, so that a field cannot be left out of the description.
 fn schema(name: &str) -> jsonschema::Validator {
     let mut components = description()["components"].take();
     close(&mut components["schemas"]);
@@ -171,7 +171,7 @@ fn close(schema: &mut Value) {
     }
 }
 
-/// What is wrong with an answer.
+/// Returns the errors from validating a response against the schema `name`.
 fn faults(name: &str, answer: &Value) -> Vec<String> {
     schema(name)
         .iter_errors(answer)
@@ -199,7 +199,7 @@ fn answers_are_what_the_description_says() {
         assert!(head.starts_with("HTTP/1.1 200 "), "{path}: {head}");
         let answer: Value = serde_json::from_str(&body).unwrap();
         assert_eq!(faults(name, &answer), [""; 0], "{path}: {body}");
-        // The same with a field too many, or one too few, is not.
+        // An extra field or a missing field must fail validation.
         let mut more = answer.clone();
         more["surprise"] = 1.into();
         assert_ne!(faults(name, &more), [""; 0]);
@@ -250,7 +250,7 @@ fn the_page_for_people_loads_nothing_from_elsewhere() {
     for text in [&home, &script, &style] {
         assert!(!text.contains("http://") && !text.contains("https://") && !text.contains("//cdn"));
     }
-    // What the policy would not let run.
+    // The content security policy would block inline styles and event handlers.
     assert!(!home.contains(" style=") && !home.contains("<style") && !home.contains(" onclick="));
     assert!(!script.contains("innerHTML") && !script.contains("eval("), "names are texts");
 }

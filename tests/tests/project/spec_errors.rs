@@ -1,10 +1,10 @@
-//! Holds `spec/errors.md` and [`Reason`] together.
+//! Checks that `spec/errors.md` matches [`Reason`].
 
 use pico_core::Reason;
 use pico_sim::table;
 use std::collections::BTreeSet;
 
-/// A row of the table: code, HTTP status, WebSocket close code, RPC code.
+/// A row of the error table: error code, HTTP status, WebSocket close code and RPC code.
 type Row = (String, u16, u16, u8);
 
 fn written() -> Vec<Row> {

@@ -1,10 +1,10 @@
-//! Holds `spec/limits.md` and [`Limits`] together.
+//! Checks that `spec/limits.md` matches [`Limits`].
 
 use pico_core::Limits;
 use pico_sim::table;
 use std::time::Duration;
 
-/// A limit's value, as the page writes it.
+/// The value of a limit in `spec/limits.md`: a count or a duration.
 #[derive(PartialEq, Eq, Debug)]
 enum Value {
     Count(usize),
@@ -23,7 +23,8 @@ impl From<Duration> for Value {
     }
 }
 
-/// Every field of [`Limits`] by name: a new one does not compile until it is named here.
+/// Lists the name and value of every field of [`Limits`]. A new field causes a compile error until
+/// it is added to the macro's arguments.
 macro_rules! named {
     ($limits:expr, $($field:ident),+ $(,)?) => {{
         let Limits { $($field),+ } = $limits;

@@ -1,4 +1,4 @@
-//! Reads `spec/vectors/routing.txt`.
+//! Runs the routing test vectors in `spec/vectors/routing.txt`.
 
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
@@ -8,7 +8,7 @@ use pico_sim::table;
 struct Case {
     name: String,
     head: RequestHead,
-    /// An endpoint ID, or `!` and a code.
+    /// The expected result: an endpoint ID, or `!` followed by an error code.
     outcome: String,
 }
 
@@ -37,7 +37,7 @@ fn case(lines: &[&str]) -> Case {
     Case { name: name.to_owned(), head, outcome }
 }
 
-/// The bytes that an escaped value stands for.
+/// Decodes the escape sequences in a value from the vector file.
 fn bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut rest = text;

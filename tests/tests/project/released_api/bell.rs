@@ -1,4 +1,5 @@
-//! A machine of somebody else, who read the manual: it rings as often as it is told.
+//! An example of a third-party state machine that uses only the documented API. It responds to each
+//! digit with that many repetitions of `ding`.
 
 use bytes::{Buf as _, BytesMut};
 use pico_core::host::{Action, Host, Input, Port, Told};
@@ -8,11 +9,11 @@ use pico_sim::choices::Choices;
 use pico_sim::laws::{Event, Seen, Subject};
 use std::collections::VecDeque;
 
-/// Tells a bell to end.
+/// The message that stops a [`Bell`].
 #[derive(Debug)]
 pub(crate) struct Silence;
 
-/// Rings for each digit that comes, so many times.
+/// A host that responds to each digit with that many repetitions of `ding`.
 #[derive(Default)]
 pub(crate) struct Bell {
     conns: ConnMap<(Outbox, Told)>,
@@ -79,10 +80,10 @@ impl Host for Bell {
     }
 }
 
-/// Whom a bell meets under law.
+/// The simulated client of a [`Bell`] in the checker for state machine laws.
 pub(crate) struct Visitor(ConnId);
 
-/// What that one does.
+/// An input that a [`Visitor`] generates: sending bytes, disconnecting or stopping the host.
 #[derive(Debug)]
 pub(crate) enum Step {
     Says(Vec<u8>),

@@ -1,5 +1,5 @@
-//! A platform of somebody else, who changes one thing of tokio's: what the trait asks for, and no
-//! more than it did.
+//! An example of a third-party `Platform` that wraps tokio's under a new name. It implements
+//! only the items that the trait required in the last release.
 
 use pico_runtime_tokio::Tokio;
 use pico_shell::Platform;

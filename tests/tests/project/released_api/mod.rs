@@ -1,6 +1,6 @@
-//! What programs that embed Pico were promised by the last release: whoever wrote these lines then
-//! has nothing to change. A line that no longer compiles is a promise that was broken; variants and
-//! machines may be added, and lines here with them once they are released.
+//! Checks that code written against the last released library API still compiles unchanged. A
+//! compile error here indicates a breaking change. New variants and state machines are allowed, and
+//! are added to these tests once they are released.
 #![allow(
     clippy::wildcard_enum_match_arm,
     deprecated,

@@ -1,4 +1,5 @@
-//! Values as others write them down: all fields, and no `..` but where a default is there for it.
+//! Constructs public types as downstream code does. Each literal lists all fields, and uses `..`
+//! only for types that provide a default for that purpose.
 
 use bytes::{Bytes, BytesMut};
 use http::{Method, StatusCode};
