@@ -1,4 +1,4 @@
-//! The way through an HTTP proxy, byte by byte (`spec/proxies.md`).
+//! Byte-level tests of the CONNECT handshake with an HTTP proxy (`spec/proxies.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use bytes::BytesMut;
@@ -8,7 +8,7 @@ use pico_core::note::{AuthSchemes, ProxyError};
 use pico_shell::wire::{Channel, Connect, ConnectRequest, Event, Origin, Socket, Stop, Wire};
 use std::collections::VecDeque;
 
-/// A socket on which these pieces arrive, and then a FIN if it `ends`.
+/// A mock socket that delivers the chunks in `says`, followed by a FIN if `ends` is set.
 #[derive(Default)]
 struct Proxy {
     says: VecDeque<Vec<u8>>,
@@ -43,10 +43,11 @@ fn channel(user: Option<&[u8]>) -> Channel {
     channel
 }
 
-/// What a machine hears where a proxy says this, in pieces of this size, and the end of it.
+/// Delivers the proxy response `says` in chunks of `size` bytes. Returns the channel's events and
+/// the reason that reading stopped.
 fn hears(user: Option<&[u8]>, says: &[u8], size: usize) -> (Vec<Event>, Stop) {
     let mut channel = channel(user);
-    // It is asked first.
+    // Let the channel send its CONNECT request before the proxy responds.
     let mut proxy = Proxy::default();
     assert_eq!(channel.read(&mut proxy, 1), Err(Stop::Pending));
     proxy.says = says.chunks(size).map(<[u8]>::to_vec).collect();
@@ -86,7 +87,7 @@ fn the_server_is_named_and_who_asks_if_that_is_known() {
     assert!(lines[2].starts_with("User-Agent: pico/"), "{head}");
     assert_eq!(lines[3..], ["Proxy-Authorization: Basic bWU6c2VjcmV0", "", ""]);
     assert!(!format!("{channel:?}").contains("bWU6"), "{channel:?}");
-    // What was to be said goes as it is, once there is a way.
+    // Once the proxy has accepted the CONNECT request, the pending data passes through unchanged.
     proxy.says.push_back(b"HTTP/1.1 200 OK\r\n\r\n".to_vec());
     assert_eq!(channel.read(&mut proxy, 0), Ok(Event::Negotiated(None)));
     assert_eq!(channel.write(&mut proxy, Some(&said)), Ok(said.len()));

@@ -1,5 +1,6 @@
-//! A key of TLS 1.2 protects only so many records: before it is used up, whoever needs more goes on by
-//! another connection, and nothing is lost (`spec/tls.md`). Here that is soon.
+//! Tests the limit on the number of records that a TLS 1.2 key may protect (`spec/tls.md`). Traffic
+//! must move to a new connection before the limit, without losing requests. The tests lower the
+//! limit.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use crate::kit::Authority;
@@ -34,10 +35,10 @@ pico_sim::on_each_platform!(
     an_agent_moves_to_another_tunnel_in_time,
 );
 
-/// Records that a key may protect, where it is to be used up.
+/// The lowered limit on records per key, for the side whose key is to be exhausted.
 const FEW: u64 = 200;
 
-/// What the system offers, but for TLS 1.2 with keys that protect so many records.
+/// Returns the default crypto provider, with TLS 1.2 keys limited to `records` records.
 pub(crate) fn provider(records: u64) -> Arc<CryptoProvider> {
     let mut provider = default_provider();
     for suite in &mut provider.cipher_suites {
@@ -67,7 +68,7 @@ fn client(ca: &Authority, records: u64) -> Arc<ClientConfig> {
     builder.with_root_certificates(ca.roots()).with_no_client_auth().into()
 }
 
-/// A node with TLS at its port for clients or for agents, an agent, and a service.
+/// A node with TLS on its proxy port or upstream port, together with an agent and a service.
 struct Rig {
     proxy: SocketAddr,
     notes: Receiver<Note>,
@@ -77,7 +78,7 @@ struct Rig {
 }
 
 impl Rig {
-    /// One whose agent speaks by TLS if its keys protect as many records as said there.
+    /// Starts a node with TLS on `ports`, and an agent that uses TLS if `dials` is set.
     fn start<P: Platform>(ports: &[(Port, Arc<ServerConfig>)], dials: Option<Profile>) -> Self {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let [proxy, upstream] = [(); 2].map(|()| listen::bind(any).unwrap());
@@ -113,12 +114,12 @@ impl Rig {
         let identity = Identity { id: "agent".into(), agent: "test".into() };
         let settings = agent::Settings::new(server, identity, vec![listener]);
         let settings = agent::Settings { wire, ..settings };
-        // It does not linger on a tunnel whose keys are nearly used up.
+        // Make the agent leave the old tunnel immediately, because its keys are nearly exhausted.
         let limits = Arc::new(Limits { leave_delay: Duration::ZERO, ..Limits::default() });
         let agent = Agent::new(began, settings, seed, limits).unwrap();
         let (sender, notes) = channel();
         let tell: Notes = Arc::new(move |note| {
-            // Nobody may be listening any more.
+            // The test may already have dropped the receiver.
             let _ = sender.send(note);
         });
 
@@ -140,7 +141,8 @@ impl Rig {
         while !matches!(self.notes.recv_timeout(PATIENCE).unwrap(), Note::Online { .. }) {}
     }
 
-    /// Asks until the agent has moved so often, and says how many requests that took.
+    /// Sends requests until the agent has replaced its tunnel `times` times, and returns the number
+    /// of requests.
     fn ask_until_moved(&mut self, times: usize) -> usize {
         let mut client = Client::connect(self.proxy);
         let (mut asked, mut moved) = (0, 0);
@@ -212,7 +214,7 @@ fn a_client_is_told_in_time_to_ask_by_another_connection<P: Platform>() {
                 break;
             }
         }
-        // Each answer takes a record or two.
+        // Each response takes one or two TLS records.
         assert!((FEW / 4..=FEW / 2 + 1).contains(&asked), "{asked}");
         assert_eq!(client.read_to_end(&mut Vec::new()).unwrap(), 0, "and then it ends in order");
     }

@@ -1,4 +1,4 @@
-//! Certificates that are made when a test asks for them.
+//! Generates CAs and certificates for tests.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
@@ -15,17 +15,17 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A client's connection by TLS.
+/// A blocking TLS client connection.
 pub type Client = StreamOwned<ClientConnection, TcpStream>;
 
-/// Who issues certificates.
+/// A test CA.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     der: CertificateDer<'static>,
     pub pem: String,
 }
 
-/// A certificate and its key.
+/// A certificate and its private key.
 pub struct Pair {
     pub cert: String,
     pub key: String,
@@ -46,7 +46,7 @@ impl Authority {
         Self { issuer: Issuer::new(params, key), der, pem }
     }
 
-    /// A client that trusts it connects to `localhost` there.
+    /// Connects to `to` with the server name `localhost`, trusting only this CA.
     pub fn connect(&self, to: SocketAddr) -> io::Result<Client> {
         let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
@@ -60,12 +60,12 @@ impl Authority {
         Ok(StreamOwned::new(client, stream))
     }
 
-    /// A certificate for these names that ends in the year 2090.
+    /// Issues a certificate for `names` that expires in 2090.
     pub fn issue(&self, names: &[&str]) -> Pair {
         self.issue_until(names, 2090)
     }
 
-    /// The same, until this year begins.
+    /// Issues a certificate for `names` that expires at the start of `year`.
     pub fn issue_until(&self, names: &[&str], year: i32) -> Pair {
         static SERIAL: AtomicU64 = AtomicU64::new(1);
         let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
@@ -85,7 +85,7 @@ impl Authority {
         }
     }
 
-    /// A list that revokes these.
+    /// Returns a PEM certificate revocation list (CRL) that revokes the certificates in `pairs`.
     pub fn revoke(&self, pairs: &[&Pair]) -> String {
         let revoked = pairs.iter().map(|pair| RevokedCertParams {
             serial_number: SerialNumber::from(pair.serial),
@@ -104,7 +104,7 @@ impl Authority {
         list.signed_by(&self.issuer).unwrap().pem().unwrap()
     }
 
-    /// Trusts this one alone.
+    /// Returns a root store that contains only this CA.
     pub fn roots(&self) -> RootCertStore {
         let mut roots = RootCertStore::empty();
         roots.add(self.der.clone()).unwrap();
@@ -113,7 +113,7 @@ impl Authority {
 }
 
 impl Pair {
-    /// One that is its own authority, as `openssl req -x509` makes it.
+    /// Creates a self-signed CA certificate, as `openssl req -x509` does.
     pub fn self_signed(name: &str) -> Self {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -1,4 +1,4 @@
-//! What is between a socket and a machine: TLS, the keys of a cluster, and HTTP proxies.
+//! Tests of the transports between a socket and a state machine: TLS, Noise and HTTP proxies.
 
 mod connect;
 mod keys_used_up;

@@ -1,4 +1,5 @@
-//! Wires under the keys of a cluster, end by end (`spec/link.md`, "Transport encryption").
+//! Tests both ends of the Noise transport, which encrypts connections with the cluster keys
+//! (`spec/link.md`, "Transport encryption").
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use bytes::{Buf as _, BytesMut};
@@ -34,7 +35,7 @@ fn outbox(bytes: &[u8]) -> Outbox {
     outbox
 }
 
-/// Everything that waits for the socket.
+/// Removes and returns all bytes that are waiting to be written to the socket.
 fn drain(noise: &mut Noise) -> BytesMut {
     let all: Vec<u8> = noise.outbox().pieces().flatten().copied().collect();
     noise.sent(all.len());
@@ -56,7 +57,7 @@ fn bytes(bytes: &[u8]) -> Event {
     Event::Bytes(BytesMut::from(bytes))
 }
 
-/// Both ends, after the handshake.
+/// Returns the dialing and accepting ends of a connection after the handshake.
 fn pair() -> (Noise, Noise) {
     let (mut one, mut two) = (dialler(1), acceptor(1));
     pass(&mut one, &mut two);
@@ -153,7 +154,7 @@ fn the_end_is_what_was_sealed_and_not_what_the_net_makes_up() {
     one.finish();
     let sent = drain(&mut one);
     assert_eq!(sent.len(), 2 + 3 + 16 + 2 + 16);
-    // Cut off in front of the end, it is none.
+    // A stream that is truncated before the end record does not produce an end event.
     two.received(BytesMut::from(&sent[..21]));
     assert_eq!(heard(&mut two), [Event::Open, bytes(b"all")]);
     assert_eq!(two.cut(), None);
@@ -189,7 +190,7 @@ fn no_more_is_sealed_than_may_wait_for_the_socket() {
         got += taken;
     }
     assert_eq!((got, times), (200_000, 4));
-    // The other end has missed bytes, and notices.
+    // The receiver missed the earlier records, so the next record fails authentication.
     one.seal(&outbox(b"more"));
     pass(&mut one, &mut two);
     assert_eq!(two.poll(), Err(Distrust::Forged));
@@ -204,7 +205,7 @@ fn who_waits_for_more_keeps_nothing_of_the_buffer_that_was_read_into() {
     let mut sent = drain(&mut one);
     one.seal(&outbox(&[7; 10_000]));
     sent.unsplit(drain(&mut one));
-    // A record, then a part of one, and the rest.
+    // Deliver a whole record, then part of the next record, then the rest.
     for part in [sent.split_to(23), sent.split_to(9_000), sent] {
         buffer.extend_from_slice(&part);
         two.received(buffer.split());

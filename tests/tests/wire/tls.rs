@@ -1,4 +1,4 @@
-//! Wires under TLS, end by end (`spec/tls.md`).
+//! Tests both ends of the TLS transport (`spec/tls.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::keys_used_up::provider;
@@ -33,13 +33,13 @@ fn client(version: &'static SupportedProtocolVersion, trusted: &Authority) -> Cl
     builder.unwrap().with_root_certificates(trusted.roots()).with_no_client_auth()
 }
 
-/// Both ends, before anything was said.
+/// Returns the client and server ends of a connection before the handshake.
 fn ends(client: ClientConfig, server: ServerConfig) -> (Tls, Tls) {
     let name = "pico.test".try_into().unwrap();
     (Tls::dial(client.into(), name).unwrap(), Tls::accept(server.into()).unwrap())
 }
 
-/// Both ends, after the handshake.
+/// Returns the client and server ends of a connection after the handshake.
 fn pair(version: &'static SupportedProtocolVersion) -> (Tls, Tls) {
     let (mut one, mut two) = ends(client(version, &CA), server());
     assert_eq!(talk(&mut one, &mut two), (opened(), opened()));
@@ -57,7 +57,7 @@ fn outbox(bytes: &[u8]) -> Outbox {
     outbox
 }
 
-/// Everything that waits for the socket.
+/// Removes and returns all bytes that are waiting to be written to the socket.
 fn drain(tls: &mut Tls) -> BytesMut {
     let all: Vec<u8> = tls.outbox().pieces().flatten().copied().collect();
     tls.sent(all.len());
@@ -77,7 +77,7 @@ fn heard(tls: &mut Tls) -> Vec<Event> {
     std::iter::from_fn(|| tls.poll().unwrap()).collect()
 }
 
-/// Passes on what each says until both are silent, and returns what they heard.
+/// Exchanges bytes until neither end has any to send, and returns the events of each end.
 fn talk(one: &mut Tls, two: &mut Tls) -> (Vec<Event>, Vec<Event>) {
     let mut all = (heard(one), heard(two));
     while pass(one, two) | pass(two, one) {
@@ -87,7 +87,7 @@ fn talk(one: &mut Tls, two: &mut Tls) -> (Vec<Event>, Vec<Event>) {
     all
 }
 
-/// The same, until one of them fails; returns how each ended.
+/// Exchanges bytes for ten rounds and returns the error of each end, if any.
 fn fail(one: &mut Tls, two: &mut Tls) -> [Option<Distrust>; 2] {
     let mut ends = [None, None];
     for _ in 0..10 {
@@ -367,7 +367,7 @@ fn who_waits_for_more_keeps_nothing_of_the_buffer_that_was_read_into() {
     let first = sent.len();
     one.seal(&outbox(&[7; 10_000]));
     sent.unsplit(drain(&mut one));
-    // A record, then a part of one, and the rest.
+    // Deliver a whole record, then part of the next record, then the rest.
     for part in [sent.split_to(first), sent.split_to(9_000), sent] {
         buffer.extend_from_slice(&part);
         two.received(buffer.split());
@@ -379,7 +379,7 @@ fn who_waits_for_more_keeps_nothing_of_the_buffer_that_was_read_into() {
 #[test]
 fn a_message_that_never_becomes_whole_is_given_up_and_not_kept() {
     let (_, mut two) = ends(client(&TLS13, &CA), server());
-    // The beginning of a ClientHello of 65,535 bytes, each byte in a record of its own.
+    // Start a `ClientHello` of 65,535 bytes, and send each byte in a separate record.
     let content = [1, 0, 0xff, 0xff].into_iter().chain(std::iter::repeat(0));
     let mut came = 0;
     for byte in content.take(70_000) {
@@ -393,15 +393,15 @@ fn a_message_that_never_becomes_whole_is_given_up_and_not_kept() {
     assert!(came < 200_000, "{came} bytes were kept");
 }
 
-/// A socket that takes so many bytes and no more.
+/// A mock socket that accepts only `takes` bytes.
 #[derive(Default)]
 struct Slow {
     takes: usize,
     took: Vec<u8>,
     fin: bool,
-    /// Whether it is broken then.
+    /// Whether writes beyond the limit fail with a reset instead of blocking.
     breaks: bool,
-    /// Whether it seals what it is offered once more, as for a proxy.
+    /// Whether the socket commits all offered bytes, as the outer TLS layer to an HTTPS proxy does.
     seals: bool,
 }
 

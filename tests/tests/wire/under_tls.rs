@@ -1,5 +1,5 @@
-//! A server's TLS within that of a proxy, on a socket that takes and brings little at a time
-//! (`spec/proxies.md`).
+//! Tests TLS to a server nested inside TLS to a proxy, over a socket that transfers only a few
+//! bytes at a time (`spec/proxies.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
@@ -14,7 +14,7 @@ use rustls::{ClientConfig, ServerConfig};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// A socket that takes so many bytes in every second call, and brings as many.
+/// A mock socket that transfers at most `most` bytes per call, and blocks on every second write.
 struct Narrow {
     most: usize,
     calls: usize,
@@ -48,15 +48,15 @@ impl Socket for Narrow {
     }
 }
 
-/// The proxy and the server behind it.
+/// The remote side of the connection: the proxy and the server behind it.
 struct Far {
     proxy: Tls,
     server: Tls,
     asked: Vec<u8>,
-    /// What the proxy is to pass on to the agent.
+    /// Bytes that the proxy has yet to forward to the agent.
     back: Outbox,
     heard: Vec<u8>,
-    /// Who has heard the last word of TLS: the server, and then the proxy.
+    /// The peers that have received `close_notify`, in order. The server must precede the proxy.
     ends: Vec<&'static str>,
 }
 

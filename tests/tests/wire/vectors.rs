@@ -1,4 +1,4 @@
-//! Connections under keys, byte for byte as another implementation of Noise has them
+//! Checks the Noise transport byte for byte against test vectors from an independent implementation
 //! (`spec/vectors/noise.txt`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
@@ -10,14 +10,14 @@ use pico_shell::wire::{Event, Noise, Session as _, Wire, Wires};
 use std::fs;
 use std::path::Path;
 
-/// One end of a case's connection.
+/// One end of the connection in a test vector.
 struct End {
     noise: Noise,
     opened: bool,
 }
 
 impl End {
-    /// The end that lines with this arrow come from.
+    /// Creates the end that sends the lines marked with `arrow`: `->` dials and `<-` accepts.
     fn new(arrow: &str, case: &Case) -> Self {
         let (role, seed) = if arrow == "->" { ("dialler", 0) } else { ("acceptor", 1) };
         let seed = Seed::from_u64(2 * case.number + seed);
@@ -33,7 +33,7 @@ impl End {
         Self { noise: *noise, opened: false }
     }
 
-    /// What it puts on the wire, `plain` sealed if it is said what; nothing is the end.
+    /// Encrypts `plain`, if given, and returns the bytes to send. An empty `plain` ends the stream.
     fn put(&mut self, plain: Option<&[u8]>) -> Vec<u8> {
         match plain {
             Some([]) => self.noise.finish(),
@@ -49,7 +49,8 @@ impl End {
         wire
     }
 
-    /// What it makes of what comes.
+    /// Decrypts received bytes and returns the plaintext, if any. An empty plaintext marks the end
+    /// of the stream.
     fn take(&mut self, wire: &[u8]) -> Option<Vec<u8>> {
         self.noise.received(BytesMut::from(wire));
         let mut plain = None;
@@ -67,10 +68,10 @@ impl End {
     }
 }
 
-/// One paragraph of the file.
+/// A test vector, which is one paragraph of the vector file.
 struct Case {
     number: u64,
-    /// What each line begins with, up to its last blank but those between pairs, and the rest.
+    /// The paragraph's lines, each split into its keyword and its value.
     lines: Vec<(String, String)>,
 }
 
@@ -118,7 +119,7 @@ fn key(text: &str) -> Key {
     Key::new(bytes(text).try_into().unwrap())
 }
 
-/// The secret of a handshake that the first wire with this seed draws.
+/// Returns the ephemeral handshake secret that the first transport created from `seed` generates.
 fn drawn(seed: &Seed) -> Vec<u8> {
     let mut dice: Dice = seed.fork_at("wire", 1).fork("noise").roll();
     (0..4).flat_map(|_| dice.long().to_le_bytes()).collect()
@@ -144,7 +145,8 @@ fn both_ends_say_byte_for_byte_what_another_implementation_says() {
             let wire = bytes(wire);
             assert_eq!(from.put(plain.as_deref()), wire, "{arrow}");
             assert_eq!(to.take(&wire), plain, "{arrow}");
-            // More of the same, of which only the count is told.
+            // An `also` line repeats the previous plaintext that many times, without listing
+            // ciphertext.
             if let Some((_, count)) = lines.next_if(|(name, _)| name == "also") {
                 for _ in 0..count.parse::<u64>().unwrap() {
                     let wire = from.put(plain.as_deref());
