@@ -1,4 +1,4 @@
-//! The simulator's actors, without Pico between them: clients, services and the balancer.
+//! Tests of the simulated clients, services and load balancer, connected directly without Pico.
 
 mod scene;
 
@@ -20,7 +20,8 @@ fn only(kinds: &[Kind]) -> Load {
     Load { kinds: kinds.iter().copied().collect(), ..load() }
 }
 
-/// Every request ended once, as planned, and no service saw anything wrong.
+/// Asserts that every request finished exactly once and as planned, and that no service received
+/// wrong data.
 fn judge_calm(number: u64, play: &Play) {
     let mut ended: BTreeMap<u64, usize> = BTreeMap::new();
     for record in play.records() {
@@ -46,7 +47,8 @@ fn judge_calm(number: u64, play: &Play) {
     }
 }
 
-/// Every request ended once, and nothing that was said was wrong.
+/// Asserts that every request finished exactly once, and that no wrong data arrived unless it was
+/// planned.
 fn judge_rough(number: u64, play: &Play) {
     let ended: BTreeSet<u64> = play.records().iter().map(|record| record.id).collect();
     assert_eq!(play.records().len() as u64, REQUESTS, "seed {number}");
@@ -170,7 +172,8 @@ fn a_balancer_tries_another_node_when_one_cannot_be_dialled() {
     assert!(again > 5, "{again} connections were made at the second node");
 }
 
-/// How many requests had what outcome by a service with this defect.
+/// Runs 20 seeds against a service with `defect`, and returns the numbers of wrong responses and of
+/// stray responses that the client detected.
 fn found(defect: Defect, load: &Load) -> (usize, usize) {
     let (mut wrong, mut strays) = (0, 0);
     for number in 0..20 {

@@ -1,4 +1,4 @@
-//! Cases as data: drawn, written, read and edited.
+//! Tests of generating, serializing, parsing and editing simulator cases.
 
 use pico_sim::case::{Case, Fault, Member, Shape, Span, Swarm};
 

@@ -1,10 +1,10 @@
-//! `pico-sim` as people and scripts call it.
+//! Tests of the `pico-sim` command line, with both text and JSON output.
 
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-/// Calls the real binary.
+/// Runs the `pico-sim` binary with the given arguments.
 fn sim(arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_test-pico-sim"));
     let output = command.args(arguments).stdin(Stdio::null()).output();
@@ -19,14 +19,14 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).expect("it prints text")
 }
 
-/// Every line of the output, as JSON.
+/// Parses each line of standard output as JSON.
 fn json(output: &Output) -> Vec<Value> {
     let all = text(&output.stdout);
     let parse = |line: &str| serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"));
     all.lines().map(parse).collect()
 }
 
-/// A place for a file, which nothing else uses.
+/// Returns the path of a temporary file. `name` must be unique among these tests.
 fn place(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("sim-command-{name}"))
 }
@@ -35,8 +35,8 @@ fn as_text(path: &Path) -> &str {
     path.to_str().expect("the build's folders have plain names")
 }
 
-/// A case that breaks an invariant however good Pico is: a network on which a head takes longer
-/// than any head may take.
+/// Writes a case that always violates an invariant, because its network is too slow to deliver
+/// request headers within the timeout. Returns the file's path.
 fn hopeless(name: &str) -> PathBuf {
     let path = place(name);
     let case = "seed: 5\nshape: { agents: 2, endpoints: 1, clients: 1 }\n\
@@ -107,7 +107,7 @@ fn shrinking_leaves_a_file_that_breaks_the_same_invariant() {
         sim(&["shrink", as_text(&file), "-o", as_text(&small), "--budget", "90", "--json"]);
     assert_eq!(code(&output), 1, "{output:?}");
     let shrunk = &json(&output)[0];
-    // Without any fault even an error is one too many, and the case breaks in another way.
+    // One fault remains: without faults, any error is a violation and a different invariant fails.
     assert_eq!(shrunk["case"]["faults"].as_array().map(Vec::len), Some(1), "{shrunk}");
     let replayed = sim(&["replay", as_text(&small), "--json"]);
     assert_eq!(code(&replayed), 1);
@@ -148,7 +148,8 @@ fn what_happened_to_a_request_is_told_in_a_screenful() {
     assert_eq!(code(&output), 0, "{output:?}");
     let said = text(&output.stdout);
     assert!(said.contains("what happened to request 2"), "{said}");
-    // From the client by way of the node and the agent to the service, each line with a reason.
+    // The output follows the request from client to node, agent and service, with each line's
+    // cause.
     for part in ["client-", "node-0", "agent-", "service-", "HTTP/1.1\"", "  ["] {
         assert!(said.contains(part), "{part:?} is missing in: {said}");
     }
@@ -220,7 +221,8 @@ fn a_benchmark_of_gossip_says_how_long_things_took_beside_what_is_promised() {
             .map(|amount| amount["number"].as_u64().expect("a number"))
             .collect();
         match (scenario, &amounts[..]) {
-            // 3 nodes had 30 endpoints each, which a name and its weight cost at the least.
+            // Three nodes have 30 endpoints each, and a name and its weight take at least two
+            // bytes.
             ("join", [ready, whole]) => assert!(3 * 30 * 2 < *ready && ready <= whole, "{object}"),
             ("churn", [bytes_s]) => assert!(*bytes_s > 0, "{object}"),
             (_, amounts) => assert_eq!(amounts, [0; 0], "{scenario}: {object}"),
@@ -259,7 +261,7 @@ fn a_benchmark_of_memory_says_what_an_endpoint_takes_beside_what_is_promised() {
     let [object] = &json(&output)[..] else { panic!("{output:?}") };
     let amount = &object["amounts"][0];
     assert_eq!((&object["endpoints"], &amount["target"]), (&40_000.into(), &96.into()));
-    // A name of 20 bytes alone takes as many.
+    // An endpoint's name alone takes 20 bytes.
     assert!(amount["number"].as_u64() > Some(20), "{object}");
 }
 
@@ -302,7 +304,7 @@ fn what_cannot_be_done_is_one_line_and_2() {
     ] {
         let output = sim(arguments);
         assert_eq!(code(&output), 2, "{arguments:?}: {output:?}");
-        // Where a seed takes long, it is told how far they are.
+        // Ignore the progress lines that a slow run prints.
         let said = text(&output.stderr);
         let said = said.lines().filter(|line| !line.ends_with(" per second")).collect::<Vec<_>>();
         let said = said.join("\n");
@@ -312,7 +314,7 @@ fn what_cannot_be_done_is_one_line_and_2() {
     }
 }
 
-/// The command, as its output: of people, and of programs.
+/// Runs a command twice and returns its text output and its `--json` output.
 fn both(arguments: &[&str]) -> (String, Value) {
     let said = text(&sim(arguments).stdout);
     let object = json(&sim(&[arguments, &["--json"]].concat())).remove(0);
@@ -375,7 +377,7 @@ fn where_nobody_asks_for_anything_nothing_is_said_of_answers() {
 #[test]
 fn a_story_tells_who_got_the_request_which_faults_strike_it_and_what_each_line_follows_from() {
     let explain = ["explain", "--scenario", "zone-loss", "--request"];
-    // One of those that come right after the loss, and are tried again.
+    // Find a request that was sent just after the zone failed and was retried.
     let again = (330..400).map(|number: u32| number.to_string()).find(|number| {
         let said = sim(&[&explain[..], &[number]].concat()).stdout;
         let said = String::from_utf8_lossy(&said);
@@ -385,7 +387,7 @@ fn a_story_tells_who_got_the_request_which_faults_strike_it_and_what_each_line_f
     assert!(said.contains("zone-1 loses power") && said.contains("closed the tunnel"), "{said}");
     let lines = object["lines"].as_array().expect("a list");
     let last = lines.iter().rfind(|line| line["who"] == "client-0").expect("it has an answer");
-    // From the client's answer all the way back to its request.
+    // Follow the chain of causes from the client's response back to its request.
     let mut way = vec![last];
     while let Some(because) = way[way.len() - 1]["because"].as_u64() {
         let because = usize::try_from(because).expect("a line's number");

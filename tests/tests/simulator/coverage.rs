@@ -1,4 +1,4 @@
-//! What a swarm comes to.
+//! Checks that randomly generated cases (a swarm) reach every coverage point.
 
 use pico_sim::case::{Case, Swarm};
 use pico_sim::effort;
@@ -10,8 +10,8 @@ use std::sync::Mutex;
 
 #[test]
 fn a_swarm_comes_to_every_coverage_point_and_breaks_nothing() {
-    // An upgraded connection between two nodes of which one is told to stop needs both to last:
-    // seeds come to it now and then, and the scenario that is about it always does.
+    // Random seeds only occasionally drain a node while it forwards an upgraded connection to
+    // another node. The `rolling-nodes` scenario always does, so run it first.
     let rolling = scenario::find(Path::new("rolling-nodes")).expect("there is such a scenario");
     let (run, all) = sometimes::play(rolling, Trace::default());
     assert!(run.broken().is_none() && all.has(Point::DrainForwarded), "{all:?}");
@@ -49,8 +49,8 @@ fn points_have_unique_names() {
 }
 
 const SEEDS: core::ops::Range<u64> = 0..500;
-/// Those of them that came to all points together, twice over, when this was written. They are
-/// played first; where they no longer do, the others follow.
+/// Seeds that together reached every coverage point twice when they were selected. They run first,
+/// and the other seeds follow if any points are still missing.
 const RARE: [u64; 24] = [
     479, 488, 23, 317, 77, 335, 8, 27, 62, 112, 151, 222, 127, 126, 10, 295, 171, 437, 14, 131,
     164, 228, 248, 372,

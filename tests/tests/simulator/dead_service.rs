@@ -1,4 +1,4 @@
-//! What a service that is gone costs, where another one serves the same endpoint.
+//! Measures how many requests fail when one of an endpoint's two services is down.
 
 use pico_sim::actors::{Client, Outcome};
 use pico_sim::case::{Case, Fault, Load, Role, Shape, Span};
@@ -24,6 +24,6 @@ fn of_two_agents_at_two_nodes_each_one_whose_service_is_gone_costs_next_to_nothi
         let refused = |outcome: &Outcome| matches!(outcome, Outcome::Error { code, .. } if code == "service_unreachable");
         failed += records.filter(|record| refused(&record.outcome)).count();
     }
-    // The first ones, until it is known of each of its tunnels.
+    // Only the first requests may fail, until each tunnel to the dead service is being avoided.
     assert!(failed <= 32, "{failed} of 3,200 requests");
 }

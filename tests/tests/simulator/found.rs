@@ -1,4 +1,4 @@
-//! Cases in which something was found: each was broken once, and must hold for ever.
+//! Regression tests: replays the saved cases that once violated an invariant.
 
 use pico_sim::case::Case;
 use pico_sim::effort;

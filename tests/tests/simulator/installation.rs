@@ -1,11 +1,11 @@
-//! A node, agents, services and clients in the simulator, under many seeds.
+//! Simulates complete deployments of nodes, agents, services and clients with many seeds.
 
 use pico_sim::case::{Case, Swarm};
 use pico_sim::effort;
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 
-/// Plays some of the seeds, or all of them.
+/// Asserts that all invariants hold for every eighth seed, or for every seed in a full test run.
 fn all_hold(swarm: &Swarm, seeds: core::ops::Range<u64>) {
     let seeds = seeds.step_by(effort::of(8, 1));
     effort::on_all_cores(seeds, |seed| {
@@ -26,7 +26,7 @@ fn all_invariants_hold_at_one_node_while_everything_goes_wrong() {
     all_hold(&Swarm::rough().of(1), 0..300);
 }
 
-/// More seeds are played, and judged, where it is looked what they come to.
+/// The coverage test in `coverage.rs` checks the invariants for more seeds.
 #[test]
 fn all_invariants_hold_in_clusters_while_everything_goes_wrong() {
     all_hold(&Swarm::rough(), 500..550);

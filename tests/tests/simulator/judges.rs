@@ -1,12 +1,13 @@
-//! Judges object to what they are there to object to: each is shown a run in which more goes
-//! wrong than its case says.
+//! Tests that the invariant checkers detect violations. Each test injects more faults than the case
+//! that the checkers see declares.
 
 use core::net::SocketAddr;
 use pico_sim::case::{Case, Chance, Fault, Link, Load, Member, Role, Shape, Span, Traffic};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 
-/// A run of `real`, of which its judges are told that it is `told`.
+/// Creates a run of the case `told` as modified by `real`. The checkers see only the unmodified
+/// case.
 fn hushed_up(told: &Case, real: impl FnOnce(&mut Case)) -> Run {
     let mut case = told.clone();
     real(&mut case);
@@ -15,7 +16,7 @@ fn hushed_up(told: &Case, real: impl FnOnce(&mut Case)) -> Run {
     run
 }
 
-/// Plays it to its end; what the judge with this number has found.
+/// Finishes a run, asserts that it violates the invariant `number`, and returns the details.
 fn objection(mut run: Run, number: u8) -> String {
     run.live();
     let broken = run.broken().expect("somebody objects");
@@ -23,13 +24,13 @@ fn objection(mut run: Run, number: u8) -> String {
     broken.detail.clone()
 }
 
-/// Three nodes that do nothing but gossip.
+/// Returns a case with three nodes that run only gossip.
 fn gossip() -> Case {
     let shape = Shape { nodes: 3, gossip_only: true, ..Shape::default() };
     Case { shape, heal: Span::secs(30), ..Case::default() }
 }
 
-/// The same, in which nobody minds a suspicion.
+/// Returns the gossip-only case with 1% packet loss, so that the checkers tolerate suspected nodes.
 fn lossy() -> Case {
     let link = Link { loss: Chance::percent(1), ..Link::default() };
     Case { link, ..gossip() }
@@ -142,7 +143,7 @@ fn agents_that_are_not_back_half_a_minute_after_their_node_died_are_missed() {
     assert!(detail.contains("no tunnel yet"), "{detail}");
 }
 
-/// One node, an operator, and hardly anything else.
+/// Returns a case with one node, an operator who queries its admin port, and minimal load.
 fn asked() -> Case {
     let shape = Shape { agents: 1, endpoints: 1, clients: 1, operator: true, ..Shape::default() };
     let load = Load { requests: 1, late: 1, ..Load::default() };

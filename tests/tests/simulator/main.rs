@@ -1,4 +1,4 @@
-//! The simulator: its kernel, its actors and judges, and Pico in it.
+//! Tests of the simulator's kernel, actors and invariant checkers, and of Pico running in it.
 
 mod actors;
 mod cases;

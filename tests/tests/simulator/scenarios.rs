@@ -1,4 +1,4 @@
-//! The scenarios that have names.
+//! Tests of the simulator's named scenarios.
 
 use core::time::Duration;
 use pico_sim::case::{Case, Fault, Member};
@@ -31,7 +31,8 @@ fn every_file_of_a_scenario_is_in_the_table() {
     assert_eq!(names, listed);
 }
 
-/// When a fault begins, and is over as far as its case says.
+/// Returns the start and end times of a fault as its case defines them, if the fault is scheduled
+/// by time.
 fn span(case: &Case, fault: &Fault) -> Option<(Duration, Duration)> {
     let hosts = case.shape.hosts();
     let meant = |who: &str, host: &Member| case.shape.means(who, *host);
@@ -50,7 +51,7 @@ fn load_is_offered_before_while_and_after_whatever_goes_wrong() {
         let (begins, ends) = (case.warm_up.0, case.warm_up.0 + every);
         assert!(ends <= case.heal.0 + Duration::from_secs(1), "{name}: {ends:?}");
         for (from, to) in case.faults.iter().filter_map(|fault| span(&case, fault)) {
-            // What is wrong from the beginning has no time before it.
+            // A fault that is active from the start cannot have load before it.
             let before = from.is_zero() || begins + Duration::from_secs(3) < from;
             let after = to + Duration::from_secs(4) < ends;
             assert!(before && after, "{name}: {begins:?} to {ends:?}, fault {from:?} to {to:?}");

@@ -1,4 +1,4 @@
-//! Shrinking, held against failures of which the smallest case is known.
+//! Tests the case shrinker against failures whose minimal case is known.
 
 use pico_sim::case::{Case, Fault, Kind, Span, Swarm};
 use pico_sim::shrink::shrink;
@@ -19,7 +19,7 @@ fn only_what_a_failure_needs_is_left() {
         flaps: Some(Span::millis(50)),
     };
     case.faults.insert(0, cut);
-    // It needs a cut of more than two seconds, request 5, and upgrades.
+    // The failure requires a partition longer than two seconds, request 5, and upgrade requests.
     let fails = |case: &Case| {
         let long = |fault: &Fault| {
             matches!(fault, Fault::Cut { from, lasts, .. }
@@ -38,7 +38,7 @@ fn only_what_a_failure_needs_is_left() {
     assert!(*lasts <= Span::secs(4), "{lasts}");
     assert_eq!(case.load.only.iter().copied().collect::<Vec<_>>(), [5]);
     assert_eq!(case.load.kinds.iter().copied().collect::<Vec<_>>(), [Kind::Upgrade]);
-    // agent-1 is the second.
+    // Two agents must remain, because the fault refers to `agent-1` and indices start at 0.
     assert_eq!((case.shape.agents, case.shape.clients, case.shape.lanes), (2, 1, 1));
     assert!(fails(&case));
 }

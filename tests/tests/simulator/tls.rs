@@ -1,4 +1,4 @@
-//! TLS in the simulator: as it ships, but for its cryptography.
+//! Simulator tests of TLS, using the production code with mock cryptography.
 
 use crate::kit::{complete, play, records};
 use pico_core::host::Port;
@@ -8,7 +8,7 @@ use pico_sim::kernel::Trace;
 use pico_sim::run::{HANDSHAKES, Run};
 use std::collections::BTreeSet;
 
-/// One node, one agent and one client, which asks a few times.
+/// Returns a TLS case with one node, one agent and one client that sends a few requests.
 fn case(faults: Vec<Fault>) -> Case {
     let shape =
         Shape { agents: 1, endpoints: 1, clients: 1, lanes: 1, tls: true, ..Shape::default() };
@@ -16,7 +16,7 @@ fn case(faults: Vec<Fault>) -> Case {
     Case { shape, load, faults, ..Case::default() }
 }
 
-/// The first bytes of the client's first connection are late.
+/// Returns a fault that stalls the client's first connection during its TLS handshake.
 fn stall(lasts: Option<Span>) -> Fault {
     Fault::Stall { who: "client-0".into(), dial: 0, way: Way::Up, byte: 100, lasts }
 }
@@ -55,7 +55,7 @@ fn who_stalls_in_a_handshake_is_let_go_and_nobody_else() {
 fn more_handshakes_than_may_be_at_a_port_wait_their_turn() {
     let mut case = case(Vec::new());
     case.shape.workers = 1;
-    // Sixty-four connections at once, of which each is silent for a while in its handshake.
+    // Open 64 connections at once, each of which stalls for two seconds during its handshake.
     case.load = Load { requests: 64, every: Span::micros(1), ..case.load };
     case.faults.extend((0..64).map(|dial| {
         let (who, lasts) = ("client-0".into(), Some(Span::secs(2)));

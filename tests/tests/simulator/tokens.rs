@@ -1,4 +1,4 @@
-//! Tokens in the simulator: as they ship, with the time of the world.
+//! Simulator tests of token authentication, using the production code with simulated time.
 
 use crate::kit::{complete, play, records};
 use core::time::Duration;
@@ -8,7 +8,7 @@ use pico_sim::actors::{Outcome, Record};
 use pico_sim::case::{Case, Fault, Kind, Load, Shape, Span};
 use std::collections::BTreeSet;
 
-/// Two nodes that ask for tokens, an agent with a tunnel to each, and a client.
+/// Returns a case with two nodes that require tokens, an agent with a tunnel to each, and a client.
 fn case(lifetime: Span, faults: Vec<Fault>) -> Case {
     let shape = Shape { nodes: 2, agents: 1, endpoints: 1, clients: 1, ..Shape::default() };
     let shape = Shape { token_lifetime: lifetime, ..shape };

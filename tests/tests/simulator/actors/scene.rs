@@ -1,4 +1,4 @@
-//! Clients and services in a world without Pico, with a balancer between them or not.
+//! A simulation of clients and services without Pico, optionally with a load balancer between them.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -14,12 +14,12 @@ use pico_sim::draw::Draw as _;
 use pico_sim::kernel::{Place, SeatId, Trace, World};
 use std::collections::VecDeque;
 
-/// What goes wrong in the world.
+/// The faults to inject into the simulation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Weather {
-    /// Nothing.
+    /// No faults.
     Calm,
-    /// Whatever a swarm draws, and besides this many faults of dialled connections.
+    /// The random faults of a swarm case, plus up to this many faults on individual connections.
     Rough(u64),
 }
 
@@ -57,7 +57,7 @@ impl Weather {
     }
 }
 
-/// What takes part.
+/// The configuration of a simulation: its load, faults and participants.
 pub(crate) struct Scene {
     pub(crate) load: Load,
     pub(crate) weather: Weather,
@@ -66,7 +66,7 @@ pub(crate) struct Scene {
     pub(crate) named: bool,
 }
 
-/// What became of it.
+/// A running or finished simulation, with the IDs of its participants.
 pub(crate) struct Play {
     pub(crate) world: World,
     pub(crate) work: Workload,
@@ -81,7 +81,7 @@ impl Scene {
         Self { load, weather, defect: Defect::None, balanced: false, named: false }
     }
 
-    /// Seats everybody.
+    /// Creates the simulation and all its participants for the seed `number`.
     pub(crate) fn set(&self, number: u64) -> Play {
         let seed = Seed::from_u64(number);
         let work = Workload::new(seed.fork("work"), vec!["one".into()], self.load.clone());
@@ -111,7 +111,7 @@ impl Scene {
         play
     }
 
-    /// Plays it until all requests are over, and a rest.
+    /// Runs the simulation until all requests have finished, and then for five more minutes.
     pub(crate) fn play(&self, number: u64) -> Play {
         let mut play = self.set(number);
         let client = play.client;
@@ -161,7 +161,7 @@ impl Play {
         let to = address(Role::Balancer, 0, 80);
         self.world.listen(to, Port::Proxy, vec![seat]);
         self.balancer = Some(seat);
-        // It has to ask first who is ready.
+        // Give the balancer time to run its first health checks.
         self.world.run(self.world.now() + Duration::from_secs(2), |_| false);
         to
     }
@@ -188,7 +188,7 @@ fn address(role: Role, at: usize, port: u16) -> SocketAddr {
     SocketAddr::new(Member { role, at }.ip(), port)
 }
 
-/// Whether a request ended as planned, where nothing else goes wrong.
+/// Returns whether a request had the outcome that its plan requires in a run without faults.
 pub(crate) fn is_planned(record: &Record, plan: &Plan) -> bool {
     match record.outcome {
         Outcome::Complete { .. } => !plan.is_failed() && !plan.is(Kind::ClientAborts),
@@ -202,7 +202,7 @@ pub(crate) fn is_planned(record: &Record, plan: &Plan) -> bool {
     }
 }
 
-/// What stands where a node's operators ask: it says whether it is ready, as it is told.
+/// A mock admin port for the balancer's health checks. A message switches it between 200 and 503.
 #[derive(Default)]
 pub(crate) struct Door {
     shut: bool,

@@ -1,4 +1,4 @@
-//! How the simulated system of a node finds that a silent peer is gone.
+//! Tests of simulated TCP keepalive, by which a node's kernel detects a dead peer.
 
 use super::kit::{LEFT, Saw, Stage, calm};
 use core::time::Duration;
@@ -17,7 +17,7 @@ fn cut(from: &str, to: &str, at: Span, lasts: Span) -> Trouble {
     Trouble::Cut { from, to, both: false, only: Traffic::All, at, lasts, flaps: None }
 }
 
-/// What the client sends from this byte on lands nowhere.
+/// Returns a fault that drops everything that the client sends from the offset `byte` on.
 fn vanishes(byte: u64) -> Vec<Trouble> {
     vec![Trouble::Stall { who: LEFT.name(), dial: 0, way: Way::Up, byte, lasts: None }]
 }

@@ -1,4 +1,4 @@
-//! Datagrams of the simulated net.
+//! Tests of datagrams in the simulated network.
 
 use super::kit::{LEFT, RIGHT, Saw, Stage, bytes, calm, door};
 use core::time::Duration;
@@ -7,8 +7,8 @@ use pico_sim::case::{Case, Chance, Fault as Trouble, Link, Span, Traffic};
 
 const MS: Duration = Duration::from_millis(1);
 
-/// What arrives of so many datagrams, each of which is its number, sent a tenth of a millisecond
-/// apart over such a link.
+/// Sends `count` numbered datagrams over `link`, 0.1 ms apart, and returns the numbers in order of
+/// arrival.
 fn arrive(count: u32, link: Link) -> (Vec<u32>, Stage) {
     let mut stage = Stage::new(&Case { link, ..calm() });
     for number in 0..count {

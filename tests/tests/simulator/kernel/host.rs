@@ -1,4 +1,4 @@
-//! Hosts of the simulated world: clocks, processors, letters, names, and how they end and return.
+//! Tests of simulated hosts: clocks, CPUs, messages, DNS lookups, crashes and restarts.
 
 use super::kit::{self, LEFT, RIGHT, Saw, Stage, bytes, calm, door, seat, seat_at, worker};
 use core::time::Duration;
@@ -13,7 +13,8 @@ fn with(faults: Vec<Trouble>) -> Case {
     Case { faults, ..calm() }
 }
 
-/// How long after its beginning a timer of an hour fires in a world of this case.
+/// Sets a one-hour timer. Returns the simulation time at which it fires, and how late it is by the
+/// host's own clock.
 fn hour(case: &Case) -> (Duration, Duration) {
     let mut stage = Stage::new(case);
     stage.left().wake_in(Duration::from_hours(1));
@@ -191,7 +192,7 @@ fn nobody_hears_of_a_machine_that_lost_its_power_until_it_is_back() {
     assert_ne!(stage.world.local(right), before, "its clock began anew");
     stage.right = seat(&mut stage.world, RIGHT);
     let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Lost(near, Fault::Reset)));
-    // Sent again after 0.2, 0.6, … 12.6 and 25.4 seconds.
+    // The data is retransmitted after 0.2, 0.6, … 12.6 and 25.4 seconds.
     assert_eq!(at.as_secs(), 25);
     stage.when(|stage| stage.see(stage.left).has(&Saw::Connected(dial)));
     stage.left().say(quiet, b"you too?");
@@ -285,10 +286,10 @@ fn names_are_answered_and_otherwise_while_the_case_says_so() {
     assert!(stale.len() == 3 && !ips.contains(&stale[0].ip()) && ips.contains(&stale[1].ip()));
 }
 
-/// What a resolver says.
+/// The result of a DNS lookup.
 type Answered = Result<Vec<core::net::SocketAddr>, Fault>;
 
-/// Each answer begins with another address.
+/// Sorts the addresses in a lookup result, because each result starts with a different address.
 fn sorted(answer: Option<Answered>) -> Option<Answered> {
     answer.map(|all| {
         all.map(|mut all| {
@@ -298,7 +299,7 @@ fn sorted(answer: Option<Answered>) -> Option<Answered> {
     })
 }
 
-/// What a name stands for when all is well.
+/// Returns the expected result of looking up `host` when no fault is active.
 fn all(ips: &[core::net::IpAddr], host: &str) -> Answered {
     let at = |ip| core::net::SocketAddr::new(ip, 80);
     match host {

@@ -1,4 +1,4 @@
-//! Two hosts that do what a test tells them, and the net between them.
+//! A test fixture with two simulated hosts that the test controls, and the network between them.
 #![allow(dead_code, reason = "each test file uses its part")]
 
 use bytes::{Buf as _, Bytes};
@@ -11,7 +11,7 @@ use pico_sim::case::{Case, Link, Member, Role, Span};
 use pico_sim::kernel::{Place, ProcessId, SeatId, Trace, World};
 use std::collections::{BTreeSet, VecDeque};
 
-/// What a puppet saw.
+/// An event that a [`Puppet`] has observed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Saw {
     Accepted(ConnId),
@@ -26,18 +26,18 @@ pub(crate) enum Saw {
     Unlistened(Port),
 }
 
-/// A host that does what it is told, and remembers what it saw.
+/// A simulated host that the test controls and that records its events.
 #[derive(Default)]
 pub(crate) struct Puppet {
-    /// With the time by its own clock.
+    /// The observed events, with timestamps from the host's own clock.
     pub(crate) saw: Vec<(Instant, Saw)>,
-    /// Everything that it read, on all connections.
+    /// All bytes that the host has read, on any connection.
     pub(crate) heard: Vec<u8>,
-    /// Bytes that its sockets took.
+    /// Number of bytes that the host's sockets have accepted for sending.
     pub(crate) sent: usize,
-    /// Its connections are not read.
+    /// Whether the host has stopped reading from its connections.
     pub(crate) deaf: bool,
-    /// The latest time that it was told.
+    /// The most recent time that the driver passed to the host.
     pub(crate) now: Instant,
     conns: ConnMap<(Outbox, Interest)>,
     ids: Option<ConnIds>,
@@ -93,12 +93,12 @@ impl Puppet {
         ask
     }
 
-    /// Wants to be woken so much later.
+    /// Sets a timer that fires after `span`.
     pub(crate) fn wake_in(&mut self, span: Duration) {
         self.alarms.insert(self.now + span);
     }
 
-    /// Reads its connections, or does not.
+    /// Enables or disables reading on all connections.
     pub(crate) fn listen(&mut self, yes: bool) {
         self.deaf = !yes;
         let conns: Vec<ConnId> = self.conns.ids().collect();
@@ -111,7 +111,7 @@ impl Puppet {
         self.conns.ids().collect()
     }
 
-    /// Whether it saw this.
+    /// Returns whether the host has observed the event `what`.
     pub(crate) fn has(&self, what: &Saw) -> bool {
         self.saw.iter().any(|(_, saw)| saw == what)
     }
@@ -199,7 +199,7 @@ impl Host for Puppet {
     }
 }
 
-/// Two hosts, of which the right one listens.
+/// A simulation with two hosts, in which `left` connects to `right`.
 pub(crate) struct Stage {
     pub(crate) world: World,
     pub(crate) left: SeatId,
@@ -209,16 +209,16 @@ pub(crate) struct Stage {
 
 pub(crate) const LEFT: Member = Member { role: Role::Client, at: 0 };
 pub(crate) const RIGHT: Member = Member { role: Role::Service, at: 0 };
-/// Whose system asks silent peers whether they are there.
+/// A host with the node role, whose simulated kernel sends TCP keepalive probes.
 pub(crate) const NODE: Member = Member { role: Role::Node, at: 0 };
 
-/// A case whose links take a millisecond and do nothing odd.
+/// Returns a case without faults, whose links have a latency of 1 ms and no jitter.
 pub(crate) fn calm() -> Case {
     let link = Link { latency: Span::millis(1), jitter: Span::millis(0), ..Link::default() };
     Case { link, heal: Span::secs(600), ..Case::default() }
 }
 
-/// Where a member listens, and has its UDP socket.
+/// Returns the address of a simulated host's TCP listener and UDP socket.
 pub(crate) fn door(member: Member) -> SocketAddr {
     SocketAddr::new(member.ip(), 80)
 }
@@ -232,7 +232,7 @@ impl Stage {
         Self::between(case, trace, RIGHT)
     }
 
-    /// With a node on the right.
+    /// Creates a simulation in which the listening host is a node.
     pub(crate) fn of_node(case: &Case) -> Self {
         Self::between(case, Trace::default(), NODE)
     }
@@ -256,17 +256,17 @@ impl Stage {
         self.world.host(seat)
     }
 
-    /// Lets time pass.
+    /// Advances the simulation by `span`.
     pub(crate) fn pass(&mut self, span: Duration) {
         self.world.run(self.world.now() + span, |_| false);
     }
 
-    /// Lets time pass until the beginning and so much are over.
+    /// Advances the simulation to the time `at`, measured from its start.
     pub(crate) fn pass_until(&mut self, at: Duration) {
         self.world.run(Instant::ZERO + at, |_| false);
     }
 
-    /// Waits until this holds; says how long after the beginning that was.
+    /// Runs until the condition `what` holds, and returns the time since the simulation started.
     pub(crate) fn when(&mut self, what: impl Fn(&Self) -> bool) -> Duration {
         let until = self.world.now() + Duration::from_hours(2);
         while !what(self) {
@@ -277,7 +277,7 @@ impl Stage {
         self.world.now().since(Instant::ZERO)
     }
 
-    /// A stream from left to right, as both hold it.
+    /// Connects the left host to the right host, and returns the connection's ID on each side.
     pub(crate) fn connect(&mut self) -> (ConnId, ConnId) {
         let before = self.see(self.right).conns();
         let door = self.door;
@@ -295,12 +295,13 @@ impl Stage {
     }
 }
 
-/// Seats a puppet that listens.
+/// Adds a listening [`Puppet`] to the simulated host `member`.
 pub(crate) fn seat(world: &mut World, member: Member) -> SeatId {
     seat_at(world, member, Address::Node, &member.name())
 }
 
-/// Seats a puppet under an address of its process.
+/// Adds a [`Puppet`] with the mailbox `address` to the simulated host `member`. The puppet listens
+/// only if the address is `Address::Node`.
 pub(crate) fn seat_at(world: &mut World, member: Member, address: Address, name: &str) -> SeatId {
     let place = Place { process: world.process(member), address };
     let seat = world.seat(place, name, |_, now| Puppet { now, ..Puppet::default() });
@@ -311,12 +312,12 @@ pub(crate) fn seat_at(world: &mut World, member: Member, address: Address, name:
     seat
 }
 
-/// A worker's address.
+/// Returns the mailbox address of the worker with index `at`.
 pub(crate) const fn worker(at: u16) -> Address {
     Address::Worker(WorkerId(at))
 }
 
-/// So many bytes, no two near each other alike.
+/// Returns `count` bytes of test data in which nearby bytes differ.
 pub(crate) fn bytes(count: usize) -> Vec<u8> {
     let byte = |number: usize| u8::try_from(number).expect("it fits a byte");
     (0..count).map(|at| byte(at % 251) ^ byte(at / 251 % 256)).collect()

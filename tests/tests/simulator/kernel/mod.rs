@@ -1,4 +1,4 @@
-//! The kernel itself: clients and services that talk to each other without Pico.
+//! Tests of the simulator's kernel, with clients and services connected directly without Pico.
 
 mod alive;
 mod datagram;
@@ -22,7 +22,7 @@ fn work(seed: &Seed) -> Workload {
     Workload::new(seed.fork("work"), vec!["one".into()], load)
 }
 
-/// A client and a service, and when all is over.
+/// Simulates one client and one service until all requests have finished.
 fn talk(number: u64, swarm: &Swarm) -> (World, SeatId, SeatId) {
     let work = work(&Seed::from_u64(number));
     let shape = Shape { agents: 1, clients: 1, ..Shape::default() };

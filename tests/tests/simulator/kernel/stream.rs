@@ -1,4 +1,4 @@
-//! Streams of the simulated net, as TCP behaves.
+//! Tests that streams in the simulated network behave like TCP.
 
 use super::kit::{LEFT, RIGHT, Saw, Stage, bytes, calm, door, seat};
 use core::net::SocketAddr;
@@ -124,7 +124,7 @@ fn what_is_sent_during_a_cut_arrives_after_it_heals_with_the_next_retransmission
     stage.left().say(near, b"first");
     stage.pass_until(Duration::from_millis(4_900));
     stage.left().say(near, b"second");
-    // Sent again 0.2, 0.6, 1.4, 3 and 6.2 seconds after the first time.
+    // Retransmissions follow 0.2, 0.6, 1.4, 3 and 6.2 seconds after the first transmission.
     let at = stage.when(|stage| !stage.see(stage.right).heard.is_empty());
     assert!((Duration::from_secs(5)..Duration::from_millis(5_010)).contains(&at), "{at:?}");
     let at = stage.when(|stage| stage.see(stage.right).heard == b"firstsecond");
@@ -255,7 +255,7 @@ fn closing_resets_unless_the_fin_was_sent_before() {
         let (eof, lost) = (right.has(&Saw::Eof(far)), right.has(&Saw::Lost(far, Fault::Reset)));
         assert_eq!((eof, lost), (finish, !finish));
         assert!(!finish || right.heard == b"all");
-        // Whoever writes to it then is told so, when they write on.
+        // A peer that keeps writing to the closed connection gets a reset.
         stage.right().say(far, b"more");
         stage.pass(MS * 10);
         stage.right().say(far, b"and more");
@@ -363,7 +363,7 @@ fn faults_that_wait_at_a_byte_do_not_happen_after_the_case_has_healed() {
 
 #[test]
 fn a_sender_that_nobody_acknowledges_gives_up_after_a_quarter_of_an_hour() {
-    // In one direction the bytes are lost, in the other one the acknowledgements.
+    // A partition in one direction drops the data, and in the other direction the ACKs.
     for (from, to) in [("client-0", "service-0"), ("service-0", "client-0")] {
         let faults = vec![cut(from, to, Span::secs(1), Span::secs(3_600))];
         let mut stage = Stage::new(&Case { heal: Span::secs(7_200), ..with(faults) });

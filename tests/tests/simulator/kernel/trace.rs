@@ -1,4 +1,4 @@
-//! What a run leaves behind: one number, and every step for whoever asks.
+//! Tests of a run's trace: its hash, and the optional record of every step.
 
 use super::kit::{LEFT, Puppet, RIGHT, Saw, Stage, bytes, calm, door, seat, seat_at, worker};
 use core::time::Duration;
@@ -13,7 +13,7 @@ fn rough(seed: u64) -> Case {
     Case { seed, link, ..calm() }
 }
 
-/// Two pairs that talk, by streams and datagrams, and each with a neighbour by letters.
+/// Simulates two pairs of hosts that use streams, datagrams, DNS lookups, timers and messages.
 fn talk(case: &Case, trace: Trace) -> (Stage, [SeatId; 2]) {
     let mut stage = Stage::traced(case, trace);
     let others = [LEFT, RIGHT].map(|member| Member { at: 1, ..member });
@@ -50,7 +50,7 @@ fn the_same_case_gives_the_same_run_and_another_seed_another() {
 
 #[test]
 fn the_hash_of_a_run_is_the_same_on_every_machine_and_in_every_build() {
-    // A change to the kernel's draws changes it, and only then it is to be changed here.
+    // Update the pinned hash only when the kernel's use of random numbers changes.
     assert_eq!(format!("{:016x}", sum(&rough(7))), PINNED);
 }
 
