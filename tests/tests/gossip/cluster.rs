@@ -1,4 +1,4 @@
-//! Gossip alone, in the simulated world.
+//! Simulations of clusters that run only the gossip protocol.
 
 use core::time::Duration;
 use pico_core::Instant;
@@ -82,7 +82,7 @@ fn the_few_that_live_find_the_many_dead_soon() {
     }
     let took = cluster.until(5 * MINUTE, Cluster::agrees);
     println!("{took:?}");
-    // Six that probe four a second each take 25 s for as many.
+    // Six nodes that each probe four members per second need 25 s for 600 dead members.
     assert!(took.is_some_and(|took| took < MINUTE), "{took:?}: {:?}", cluster.differs());
     assert_eq!(cluster.false_deaths(), 0);
 }
@@ -105,7 +105,8 @@ fn loss_is_not_death() {
     assert_eq!(cluster.false_deaths(), 0);
 }
 
-/// Cuts a cluster in two halves for so long, and heals it.
+/// Partitions a cluster into two halves for `lasts`. Returns the cluster and the time that it took
+/// to converge after the partition healed.
 fn cut(nodes: usize, lasts: Duration, seed: u64) -> (Cluster, Option<Duration>) {
     let mut case = case(nodes, seed);
     case.shape.zones = 2;

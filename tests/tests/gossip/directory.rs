@@ -1,5 +1,5 @@
-//! The directory, held against the slowest of models: a list of all ops, and a state that is
-//! what a prefix of the list says.
+//! Checks the replicated endpoint directory against a naive model: a list of all operations (ops),
+//! in which each valid state is the result of applying a prefix of the list.
 
 use pico_core::gossip::directory::{
     Behind, Fetch, FetchError, FetchLimits, Gap, Op, Own, Page, Replica, RingLimits, Step,
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type State = BTreeMap<EndpointId, u8>;
 
-/// One of a few endpoints, with names of several lengths.
+/// Returns the test endpoint with number `n`. The names vary in length.
 fn endpoint(n: u8) -> EndpointId {
     let name = format!("{}{n}", "service-".repeat(usize::from(n % 4)));
     EndpointId::parse(name.as_bytes()).expect("it is well-formed")
@@ -41,7 +41,7 @@ fn length(number: u64) -> usize {
     usize::try_from(number).expect("a length")
 }
 
-/// What the first `head` ops of a log say.
+/// Returns the state that results from applying the first `head` ops of a log.
 fn fold(log: &[Op], head: u64) -> State {
     let mut state = State::new();
     apply(&mut state, &log[..length(head)]);
@@ -59,14 +59,14 @@ fn state(replica: &Replica) -> State {
     replica.iter().map(|(endpoint, weight)| (endpoint.clone(), weight)).collect()
 }
 
-/// A replica of the whole log.
+/// Builds a replica that has applied the whole log.
 fn replica(log: &[Op], limits: RingLimits) -> Replica {
     let mut replica = Replica::new(limits);
     replica.apply(1, log.iter().cloned(), &mut Vec::new()).expect("it starts at the start");
     replica
 }
 
-/// Asserts that `changed` says of each op what it changed, and leads from one state to another.
+/// Asserts that every op in `changed` has an effect, and that together they turn `from` into `to`.
 fn assert_leads(from: &State, changed: &[Op], to: &State) {
     let mut state = from.clone();
     for op in changed {
@@ -77,7 +77,7 @@ fn assert_leads(from: &State, changed: &[Op], to: &State) {
     assert_eq!(&state, to);
 }
 
-/// A fetch that asked for nothing yet, and keeps up to so many entries.
+/// Creates a new snapshot fetch that accepts at most `entries` entries.
 fn fetch(entries: usize) -> Fetch {
     Fetch::new(FetchLimits { entries, restarts: 2, ring: RingLimits::default() })
 }
@@ -177,7 +177,8 @@ proptest! {
         start in 0..120_usize,
         peer_limits in any_ring(),
         own_limits in any_ring(),
-        // How many ops the writer adds before each answer, and the size of the answer.
+        // For each response: the number of ops that the writer appends first, and the response's
+        // size limits in bytes and in ops.
         turns in prop::collection::vec((0..8_usize, 0..80_usize, 1..6_usize), 60),
     ) {
         let start = start.min(log.len());
@@ -226,7 +227,8 @@ proptest! {
         if done {
             prop_assert!(old.head() >= number(start) && old.head() <= peer.head());
         }
-        // It is as good as one that saw every op: it goes on, and hands on what it has.
+        // The fetched replica must behave like one that applied every op: it serves its recent ops
+        // to peers, and accepts further ops.
         let head = old.head();
         let floor = (0..=head).find(|seq| old.after(*seq).is_ok()).expect("none are held");
         let held = old.after(floor).expect("it was found").map(|(_, op)| op.clone());
@@ -309,7 +311,7 @@ proptest! {
     }
 }
 
-/// What a peer may say, sense or not.
+/// A peer's response to a snapshot fetch, which may be invalid.
 #[derive(Clone, Debug)]
 enum Answer {
     Page(Page),
@@ -351,7 +353,8 @@ fn flaps_within_one_commit_cancel_out() {
     let mut own = Own::new(RingLimits::default());
     own.set(&endpoint(1), 1);
     assert_eq!(own.commit(), 1..2);
-    // One comes and goes, one goes and comes, and one has upstreams that make no difference.
+    // Endpoint 2 is added and removed, and endpoint 1 is removed and added, so nothing changes.
+    // Later, going from 4 to 5 upstreams leaves the rounded weight unchanged.
     for _ in 0..3 {
         own.set(&endpoint(2), 1);
         own.set(&endpoint(2), 0);
@@ -384,7 +387,8 @@ fn numbers_at_the_end_of_all_numbers_are_borne() {
     assert_eq!((replica.head(), replica.len()), (u64::MAX, 1));
 }
 
-/// What becomes of a fetch that has the page of endpoint 4 at head 7, if this answer is next.
+/// Returns the error that `answer` causes in a fetch that has received one page, with endpoint 4 at
+/// head 7. Asserts that the failed fetch leaves the replica unchanged.
 fn after_a_page(answer: impl FnOnce(&mut Fetch) -> Result<(), FetchError>) -> FetchError {
     let mut fetch = fetch(2);
     let first = Page { entries: vec![op(4, 1)], head: 7, last: false };
@@ -434,7 +438,7 @@ fn an_answer_out_of_turn_fails_the_fetch() {
     assert_eq!(then(|fetch| fetch.ops(9, [op(8, 1)])), gap);
     let many = FetchError::TooMany { limit: 2 };
     assert_eq!(then(|fetch| fetch.ops(8, [op(1, 1), op(2, 1), op(3, 1)])), many);
-    // And nothing more is taken of a fetch that is done.
+    // A completed fetch also rejects any further response.
     let done = |answer: fn(&mut Fetch) -> Result<(), FetchError>| {
         after_a_page(|fetch| {
             fetch.page(second(7)).expect("it follows");

@@ -1,4 +1,4 @@
-//! What one hostile, or unlucky, packet can do to a node; and what it cannot.
+//! Limits on the damage that a malicious or unlucky gossip packet can do to a node.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
@@ -28,7 +28,8 @@ fn a_stranger_gets_one_datagram_at_most_and_no_ops() {
     let actions = node.hear(&friend, &asked);
     assert_eq!(datagrams(&actions), 1);
     assert!(!sent(&actions, friend.addr).iter().any(|said| matches!(said, Message::Ops { .. })));
-    // A member gets many, where it is; whoever has its name elsewhere gets one.
+    // A member gets many datagrams at its known address. A sender that uses the member's instance
+    // ID from another address gets only one.
     node.hear(&friend, &[Message::Member(friend.clone())]);
     assert!(datagrams(&node.hear(&friend, slice::from_ref(&want))) > 5);
     assert_eq!(datagrams(&node.hear_at(friend.boot, addr(999), &[want])), 1);
@@ -174,7 +175,7 @@ fn the_name_of_another_does_not_bury_it() {
     let mut node = Node::new();
     let (two, three) = (named(2), named(3));
     node.hear(&two, &[Message::Member(two.clone()), Message::Member(three.clone())]);
-    // A boot that has a name already claims that of another.
+    // An instance that already has a node ID claims the ID of another node.
     let claim = Member { generation: 99, id: two.id.clone(), ..three };
     assert_eq!(node.hear(&two, &[Message::Member(claim)]), []);
     assert_eq!((node.state(2), node.state(3)), (Some(State::Alive), Some(State::Alive)));
@@ -190,7 +191,7 @@ fn whoever_is_forgotten_as_dead_learns_of_it_and_comes_back() {
     node.now = node.now + day;
     node.pass(Duration::from_secs(2));
     assert_eq!(node.state(2), None);
-    // Cut off for a day, it is as alive as ever.
+    // After a day-long partition, the member reappears with its old incarnation.
     let hello = [Message::Member(friend.clone()), Message::Ping { seq: 1, target: Boot(0) }];
     let said = sent(&node.hear(&friend, &hello), friend.addr);
     let accused = Standing { boot: Boot(2), incarnation: 0, state: State::Dead, by: ME };
@@ -217,7 +218,8 @@ fn whoever_is_said_to_live_below_a_floor_is_asked_itself() {
 
 #[test]
 fn a_node_whose_clock_went_back_finds_out_though_its_earlier_run_is_dead() {
-    // As the others see it: the new run is refused, and told why.
+    // From a peer's point of view: it rejects the new instance, and replies with the record that
+    // outranks it.
     let mut node = Node::new();
     let old = named(2);
     node.hear(&old, &[Message::Member(old.clone()), dead(&old)]);
@@ -225,7 +227,7 @@ fn a_node_whose_clock_went_back_finds_out_though_its_earlier_run_is_dead() {
     let said = sent(&node.hear(&new, &[Message::Member(new.clone())]), new.addr);
     let held = Member { state: State::Dead, ..old };
     assert!(said.contains(&Message::Member(held)), "{said:?}");
-    // As it sees itself.
+    // From the restarted node's point of view: it raises its generation above the earlier one.
     let mut node = Node::new();
     let earlier = Member { boot: Boot(7), generation: 90, state: State::Dead, ..named(ME.0) };
     node.hear(&named(2), &[Message::Member(earlier)]);
@@ -247,7 +249,8 @@ fn a_generation_that_no_clock_says_is_not_believed() {
     let highest = Member { generation: GENERATION_MAX, ..named(3) };
     node.hear(&friend, &[Message::Member(highest)]);
     assert_eq!(node.state(3), Some(State::Alive));
-    // So far ahead is no clock that is right, and a node that has such a one is believed.
+    // No correct clock is this far ahead. A node with such a clock caps its generation, so that its
+    // peers still accept it.
     let settings = pico_core::gossip::Settings {
         cluster: "pico".into(),
         keys: pico_core::gossip::Ring::default(),
@@ -270,13 +273,14 @@ fn nobody_takes_a_name_for_ever() {
     for node in [&mut node, &mut other] {
         node.hear(&friend, &[Message::Member(friend.clone())]);
     }
-    // Somebody says that the node is another, with all that is believed, again and again.
+    // A peer repeatedly claims the node's ID for another instance, each time with the highest
+    // generation that is accepted.
     for round in 0..3 {
         let ahead = u64::try_from(node.now.since(Node::new().now).as_millis()).unwrap();
         let (boot, generation) = (Boot(u64::MAX - round), GENERATION_MAX + ahead);
         let forged = Member { boot, generation, addr: addr(9), ..named(ME.0) };
         node.hear(&friend, &[Message::Member(forged.clone())]);
-        // For another node it is the highest too.
+        // A second node receives the same forged generation for the node ID `victim`.
         let mut forged = forged;
         forged.id = NodeId::parse(b"victim").unwrap();
         other.hear(&friend, &[Message::Member(forged.clone())]);
@@ -308,7 +312,8 @@ fn those_who_compare_too_often_are_not_answered() {
         answers.iter().filter(|said| said.iter().any(heads)).count()
     };
     assert_eq!([answered(), answered()], [32, 32], "in a second each");
-    // Of one packet only as many count as are answered.
+    // Of the many `Root` messages in one packet, only those that get a reply count toward the rate
+    // limit.
     node.hear(&friend, &vec![Message::Root(7); 100]);
     let said = sent(&node.hear(&friend, &[Message::Root(7)]), friend.addr);
     assert!(said.iter().any(|said| matches!(said, Message::Heads { .. })), "{said:?}");

@@ -1,4 +1,4 @@
-//! How a node finds the others and catches up with them, and how it leaves.
+//! How a node joins a cluster, catches up with the other nodes' logs, and leaves.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Consultations that were asked for.
+/// Returns the ID and the target of each sync request in `actions`.
 fn consults(actions: &[Action]) -> Vec<(AskId, Boot)> {
     let ask = |action: &Action| match action {
         Action::Consult { ask, to, .. } => Some((*ask, *to)),
@@ -37,12 +37,12 @@ fn heads(of: &Member, head: u64) -> Message {
     Message::Heads { scope: Scope::Some, heads: vec![Head { boot, incarnation, head }] }
 }
 
-/// A node that was told of these seeds, of which the first answers and names the others.
+/// Creates a joining node whose first seed has replied with the member records of all `seeds`.
 fn joining(seeds: &[Member]) -> (Node, Vec<Action>) {
     joining_after(Duration::ZERO, seeds)
 }
 
-/// The same, where it took so long to look up the seeds.
+/// Like `joining`, but the DNS lookup of the seeds takes `lookup`.
 fn joining_after(lookup: Duration, seeds: &[Member]) -> (Node, Vec<Action>) {
     let mut node = Node::new();
     node.pass(lookup);
@@ -82,7 +82,7 @@ fn whoever_cannot_be_consulted_is_not_the_only_one_who_is_asked() {
         actions = fail(&mut node, all[0]);
     }
     assert_eq!(consults(&actions), [], "there is nobody else, so it waits");
-    // A second later it begins anew.
+    // A second later, the node starts another round of sync requests.
     let actions = node.pass(SECOND);
     let again: Vec<_> = consults(&actions);
     let join = again.iter().find(|(_, to)| asked.contains(to)).unwrap();
@@ -149,7 +149,7 @@ fn what_an_answer_has_no_room_for_is_wanted_at_once_of_who_gave_it() {
     let first = consults(&actions)[0];
     let told: Vec<Message> = seeds.iter().map(|seed| heads(seed, 20)).collect();
     let mut actions = answer(&mut node, first, &told);
-    // Each time there is room for five ops, of the first log that is wanted.
+    // Each response contains only five ops, from the first requested log.
     let mut rounds = 0;
     while ready(&actions).is_none() {
         let (open, wants) = wanted(&actions);
@@ -180,10 +180,10 @@ fn who_answers_without_bringing_anything_is_not_asked_on_and_on() {
     assert!(rounds < 5);
 }
 
-/// A consultation, and behind which numbers it wants which logs.
+/// A sync request and the logs that it asks for, each with the last sequence number already held.
 type Wanted = ((AskId, Boot), Vec<(Boot, u64)>);
 
-/// The only one.
+/// Asserts that `actions` contains exactly one sync request, and returns it.
 fn wanted(actions: &[Action]) -> Wanted {
     let asked = actions.iter().filter_map(|action| match action {
         Action::Consult { ask, to, bytes, .. } => {
@@ -217,7 +217,7 @@ fn those_who_start_together_are_as_soon_ready_when_seeds_are_slow_to_look_up() {
 fn is_soon_ready_among_joining((mut node, mut actions): (Node, Vec<Action>)) {
     let begun = node.now;
     for _ in 0..1_000 {
-        // Both say that they have just started.
+        // Both peers reply that they are still joining.
         let open = consults(&actions);
         actions = node.pass(Duration::from_millis(10));
         for open in open {
@@ -292,11 +292,12 @@ fn a_namesake_that_answers_is_the_end_of_the_doubt() {
     let here = namesake.addr;
     let actions = node.hear(&namesake, &[Message::Ack { seq: seq.unwrap() }]);
     assert!(actions.contains(&Action::Namesake(here)), "{actions:?}");
-    // It drains perhaps, and lives on for a while: the other's name is not taken from it.
+    // The node may keep running while it drains. It must not take the node ID from the duplicate in
+    // that time.
     let actions = node.pass(10 * SECOND);
     assert!(!actions.iter().any(|action| matches!(action, Action::Namesake(_))));
     assert_eq!(node.gossip.me().generation, 10);
-    // Whatever the other says then, it is not asked again: each answer would be one more reason.
+    // The node does not probe the duplicate again, because each reply would trigger another report.
     let actions = node.hear(&namesake, &[Message::Member(namesake.clone())]);
     assert_eq!(sent(&actions, here), [], "{actions:?}");
     assert!(!actions.iter().any(|action| matches!(action, Action::Consult { .. })), "{actions:?}");
@@ -308,7 +309,8 @@ fn the_last_word_is_said_by_consultations_where_datagrams_do_not_get_through() {
     node.gossip.handle(node.now, Input::Seeds(Vec::new()));
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
-    // Twice in a row only a consultation reaches it.
+    // Let two consecutive probes reach the peer only through sync requests, never through
+    // datagrams.
     for _ in 0..40 {
         let actions = node.pass(Duration::from_millis(50));
         for open in consults(&actions) {

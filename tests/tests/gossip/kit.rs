@@ -1,4 +1,5 @@
-//! Gossip in hand: what it sends goes nowhere, and the test says what it hears.
+//! A test harness for one gossip state machine. The test supplies the incoming packets and inspects
+//! the outgoing ones.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
@@ -39,7 +40,7 @@ pub fn named(boot: u64) -> Member {
     member(boot, &format!("node-{boot}"))
 }
 
-/// A node, its clock, and what it asked for since the last look.
+/// A gossip state machine and its clock.
 pub struct Node {
     pub gossip: Machine,
     pub now: Instant,
@@ -56,7 +57,7 @@ impl Node {
         Self { gossip: Machine::new(now, settings, &Seed::from_u64(1)), now }
     }
 
-    /// A packet of `from`, and what comes of it.
+    /// Delivers a packet from the member `from`, and returns the resulting actions.
     pub fn hear(&mut self, from: &Member, messages: &[Message]) -> Vec<Action> {
         self.hear_at(from.boot, from.addr, messages)
     }
@@ -83,7 +84,7 @@ impl Node {
         all
     }
 
-    /// The same, while these answer every ping.
+    /// Like `pass`, but `friends` acknowledge every ping.
     pub fn pass_among(&mut self, span: Duration, friends: &[Member]) -> Vec<Action> {
         let until = self.now + span;
         let mut all = Vec::new();
@@ -114,7 +115,7 @@ impl Node {
     }
 }
 
-/// A node that knows these others.
+/// Creates a node that has `friends` as live members.
 pub fn among(friends: &[Member]) -> Node {
     let mut node = Node::new();
     for friend in friends {
@@ -132,7 +133,7 @@ pub fn packet(from: Boot, messages: &[Message]) -> BytesMut {
     bytes
 }
 
-/// Everything that was sent to an address, which must be readable to its end.
+/// Returns all messages sent to an address, and asserts that each datagram is well-formed.
 pub fn sent(actions: &[Action], to: SocketAddr) -> Vec<Message> {
     let mut all = Vec::new();
     for action in actions {
@@ -156,7 +157,7 @@ pub fn standing(of: &Member, state: State) -> Message {
     Message::Standing(Standing { boot, incarnation, state, by: boot })
 }
 
-/// This one is dead, as those say who have just found out.
+/// Builds the message with which a node announces that it has declared `of` dead.
 pub fn dead(of: &Member) -> Message {
     Message::Member(Member { state: State::Dead, ..of.clone() })
 }

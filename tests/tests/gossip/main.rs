@@ -1,4 +1,4 @@
-//! How nodes find each other, tell who lives, and know every endpoint.
+//! Tests of gossip: node discovery, failure detection and the replication of endpoints.
 
 mod cluster;
 mod directory;

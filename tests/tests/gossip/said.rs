@@ -1,4 +1,4 @@
-//! What one node must make of what it is told, each seen at one node alone.
+//! How a single node reacts to each kind of gossip message.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
@@ -33,7 +33,7 @@ fn only_a_member_itself_says_that_it_has_left() {
     let said = Standing { boot: other.boot, incarnation: 0, state: State::Left, by: friend.boot };
     node.hear(&friend, &[Message::Standing(said)]);
     assert_eq!(node.state(3), Some(State::Alive));
-    // Whoever passes on what it said itself is believed.
+    // The member's own announcement is accepted, even if another node relays it.
     node.hear(&friend, &[standing(&other, State::Left)]);
     assert_eq!(node.state(3), Some(State::Left));
 }
@@ -48,7 +48,8 @@ fn who_is_held_dead_by_one_whom_it_holds_dead_answers_that_it_lives() {
         Message::Standing(Standing { boot, incarnation, state: State::Dead, by })
     };
     let ping = Message::Ping { seq: 1, target: ME };
-    // At once, and if what it is told is old: it has told it only to those whom it held alive.
+    // The node refutes immediately, and does so again when the claim is outdated, because it
+    // gossips its refutation only to members that it considers alive.
     for _ in 0..2 {
         let actions = node.hear(&friend, &[ping.clone(), dead(0)]);
         let said = sent(&actions, friend.addr);
@@ -66,7 +67,7 @@ fn who_is_held_dead_by_one_whom_it_holds_alive_tells_it_again() {
     let mut node = among(&friends);
     let stale = Standing { boot: ME, incarnation: 0, state: State::Dead, by: Boot(2) };
     node.hear(&friends[0], &[Message::Standing(stale)]);
-    // Everybody has been told, and this one did not hear it.
+    // The refutation has finished spreading, but the accuser missed it and repeats its claim.
     node.pass_among(Duration::from_mins(1), &friends);
     node.hear(&friends[0], &[Message::Standing(stale)]);
     let actions = node.pass(Duration::from_secs(5));
@@ -126,14 +127,15 @@ fn who_suspects_one_that_is_gone_is_told_so_and_says_no_more() {
         for said in [Message::Standing(accusation(&other)), Message::Member(suspect)] {
             assert_eq!(answered(said), [agreed]);
         }
-        // Both hold it so now: that is the end of it.
+        // Both nodes now agree, so the exchange of messages ends.
         assert_eq!(answered(Message::Standing(agreed)), []);
-        // Nobody lives again because it has died later.
+        // A death with a higher incarnation does not revive the member.
         let later = Standing { incarnation: 1, state: State::Dead, ..agreed };
         answered(Message::Standing(later));
         assert_eq!(node.state(3), Some(state));
         let mut answered = |said: Message| standings(&node.hear(&friend, &[said]), &friend);
-        // It has risen since.
+        // A suspicion with a higher incarnation implies that the member has come back since, so the
+        // node does not correct it.
         let risen = Standing { incarnation: 1, ..accusation(&other) };
         assert_eq!(answered(Message::Standing(risen)), []);
     }
@@ -167,7 +169,7 @@ fn a_death_that_others_hold_is_an_accusation_and_may_be_refuted() {
     }
 }
 
-/// What is said to this one of how others are held.
+/// Returns the member state reports (`Standing`) that were sent to the member `to`.
 fn standings(actions: &[Action], to: &Member) -> Vec<Standing> {
     let standing = |one| match one {
         Message::Standing(one) => Some(one),
@@ -176,7 +178,7 @@ fn standings(actions: &[Action], to: &Member) -> Vec<Standing> {
     sent(actions, to.addr).into_iter().filter_map(standing).collect()
 }
 
-/// Somebody could not reach this one.
+/// Builds a report that the member `of` is suspected of having failed.
 fn accusation(of: &Member) -> Standing {
     let Member { boot, incarnation, .. } = *of;
     Standing { boot, incarnation, state: State::Suspect, by: boot }
@@ -225,7 +227,7 @@ fn what_others_did_not_answer_while_a_node_slept_is_not_held_against_them() {
     let friends = [named(2), named(3)];
     let mut node = among(&friends);
     node.pass_among(Duration::from_secs(5), &friends);
-    // A ping is out, and its answer would have come.
+    // Wait until a ping is outstanding, and then suspend the node before the reply can arrive.
     let asked = |actions: &[Action]| {
         let said = friends.iter().flat_map(|friend| sent(actions, friend.addr));
         said.into_iter().any(|said| matches!(said, Message::Ping { .. }))
@@ -237,8 +239,9 @@ fn what_others_did_not_answer_while_a_node_slept_is_not_held_against_them() {
     assert_eq!(node.gossip.health(), 1);
 }
 
-/// A node of which most friends are dead, and that nobody has told so yet: the first three answer
-/// its pings, and say no when they are asked to help. What was asked of each friend.
+/// Runs a node for 10 s after most of its peers have died unnoticed. The first three peers
+/// acknowledge its pings, and answer its indirect probe requests with a nack. Returns the helper
+/// and the target of each such request.
 fn after_a_mass_death(node: &mut Node, friends: &[Member]) -> Vec<(Boot, Boot)> {
     let mut relays = Vec::new();
     for _ in 0..2_000 {
@@ -285,7 +288,7 @@ fn a_node_trusts_its_own_ears_as_long_as_a_helper_says_no() {
     after_a_mass_death(&mut node, &friends);
     assert!(node.gossip.counts().suspicions > 20, "{:?}", node.gossip.counts());
     assert_eq!(node.gossip.health(), 0);
-    // And not when nobody says anything.
+    // When no peer responds at all, the node's Lifeguard health score worsens.
     node.pass(Duration::from_secs(20));
     assert!(node.gossip.health() > 3, "{}", node.gossip.health());
 }
@@ -305,7 +308,8 @@ fn who_is_dead_as_soon_as_others_agree_is_no_sign_that_the_node_slept() {
     node.pass_among(Duration::from_secs(8), &friends);
     assert_eq!(node.state(12), Some(State::Suspect));
     let health = node.gossip.health();
-    // So many agree that it should have been held dead seconds ago.
+    // With this many confirmations, the suspicion timeout shrinks to a time that has already
+    // passed.
     for by in &friends[1..4] {
         accuse(&mut node, by);
     }
@@ -334,7 +338,7 @@ fn news_of_a_member_that_comes_when_it_is_quiet_goes_out_at_once_and_then_in_rou
     let gone = standing(&friends[9], State::Left);
     node.hear(&friends[0], &[gone]);
     assert_eq!(node.state(11), Some(State::Left));
-    // Beside rounds it goes with pings.
+    // Updates are also piggybacked on pings, so count only the datagrams without a ping.
     let mut told = |span| {
         let actions = node.pass_among(Duration::from_millis(span), &friends);
         let round = |friend: &&Member| {
@@ -373,12 +377,13 @@ fn what_was_asked_for_in_vain_is_missing_until_its_writer_says_otherwise() {
     assert!(wants(&node.pass_among(Duration::from_secs(10), &friends)) > 10);
     let later = node.pass_among(Duration::from_secs(10), &friends);
     assert_eq!((wants(&later), lag(&node)), (0, (1, 5)), "it has given up, and says what it lacks");
-    // What another says of the log proves nothing; what its writer says does.
+    // Only the log's writer can retract a head. A lower head from another member proves nothing.
     node.hear(other, &[heads(0)]);
     assert_eq!(lag(&node), (1, 5));
     node.hear(writer, &[heads(0)]);
     assert_eq!(lag(&node), (0, 0));
-    // So does a writer that knows all that is known here, and nothing else.
+    // A root hash that matches the local state also clears the lag, but only if the writer sends
+    // it.
     node.hear(other, &[heads(5)]);
     let all = node.pass_among(Duration::from_secs(10), &friends);
     let said = friends.iter().flat_map(|friend| sent(&all, friend.addr));
@@ -391,7 +396,7 @@ fn what_was_asked_for_in_vain_is_missing_until_its_writer_says_otherwise() {
     assert_eq!(lag(&node), (1, 5));
     node.hear(writer, &[root]);
     assert_eq!(lag(&node), (0, 0));
-    // And what comes after all.
+    // The lag also clears when the missing ops finally arrive.
     node.hear(other, &[heads(5)]);
     node.pass_among(Duration::from_secs(10), &friends);
     assert_eq!(lag(&node), (1, 5));

@@ -1,5 +1,5 @@
-//! Sealed datagrams: the vectors of `spec/vectors/gossip/sealed.txt`, what a packet that was
-//! forged, altered or replayed does to a node, and clusters with keys.
+//! Encrypted gossip datagrams: the test vectors in `spec/vectors/gossip/sealed.txt`, the handling
+//! of forged, altered and replayed packets, and clusters with keys.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
@@ -104,7 +104,7 @@ fn hear(machine: &mut Machine, from: u64, datagram: &[u8]) -> Vec<Action> {
     std::iter::from_fn(|| machine.poll()).collect()
 }
 
-/// What a machine holds, by which it is seen whether something has changed.
+/// Formats a machine's membership state, so that tests can detect changes to it.
 fn held(machine: &Machine) -> String {
     let members: Vec<&Member> = machine.members().collect();
     format!("{:?} {members:?} {:?}", machine.me(), machine.held())
@@ -208,12 +208,13 @@ fn what_an_earlier_boot_was_told_tells_the_next_one_nothing() {
     ];
     let ours = other.seal(Boot(1), &inside(2, &said));
     let anyone = other.seal(Boot(0), &inside(2, &said));
-    // The next boot at the same address, which remembers nothing.
+    // A restarted node with a new instance ID, which has no record of earlier packets.
     let mut next = machine(7, &[1]);
     let before = held(&next);
     assert_eq!(hear(&mut next, 2, &ours), []);
     assert_eq!(held(&next), before);
-    // A ping is answered, for the boot that asked alone; nothing is believed.
+    // The node answers the ping, encrypted for the sending instance only, and ignores the other
+    // messages.
     let actions = hear(&mut next, 2, &anyone);
     let [Action::Datagram { bytes, .. }] = &actions[..] else { panic!("{actions:?}") };
     assert!(sealer(3, "pico", 1).open(bytes).is_err());

@@ -1,4 +1,5 @@
-//! Logs that are too far behind for single ops, as one node fetches them.
+//! How a node fetches a snapshot of a log when it is too far behind to replay individual operations
+//! (ops).
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
@@ -16,10 +17,11 @@ use pico_core::id::{AskId, Boot};
 fn an_answer_about_a_snapshot_that_is_no_longer_wanted_is_not_taken_for_the_next_one() {
     let [owner, other] = [named(2), named(3)];
     let mut node = among(&[owner.clone(), other.clone()]);
-    // The ring of ops does not reach back far enough: a snapshot is asked for.
+    // The peer's ring buffer of ops does not reach back far enough, so the node requests a
+    // snapshot.
     let behind = |head| Message::Behind { boot: owner.boot, head };
     let first = consulted(&node.hear(&other, &[behind(10)]));
-    // What the owner says itself is newer than what was asked for, and it is let go.
+    // An op from the log's owner advances the replica, so the node abandons the pending snapshot.
     let ops = vec![Op { endpoint: "web".parse().unwrap(), weight: 1 }];
     node.hear(&owner, &[Message::Ops { boot: owner.boot, first: 1, ops }]);
     let second = consulted(&node.hear(&other, &[behind(20)]));
@@ -49,9 +51,9 @@ fn a_snapshot_of_a_log_that_is_being_written_to_is_complete() {
     };
     let page = |head, last, entries| Message::Page { boot, head, last, entries };
     let ask = consulted(&answer(ask, &[page(10, false, vec![op(1)])]));
-    // Meanwhile it is written to.
+    // The log grows between the first page and the second.
     let ask = consulted(&answer(ask, &[page(12, true, vec![op(2)])]));
-    // And again: more has come than the snapshot needs.
+    // The log grows again, so the response has more ops than the snapshot needs.
     let ops = |range: core::ops::RangeInclusive<u64>| Message::Ops {
         boot,
         first: *range.start(),
@@ -70,7 +72,7 @@ fn snapshots_for_which_there_is_no_room_yet_are_fetched_when_there_is() {
     let all: Vec<Message> = friends[1..].iter().map(behind).collect();
     let mut asked = consultations(&node.hear(other, &all));
     let mut fetched = 0;
-    // As answers come, with no time between: each snapshot is fetched when there is room.
+    // Each response frees a slot, and the next fetch must start without waiting for a timer.
     while let Some((ask, to, boot)) = asked.pop() {
         assert_eq!(to, other.boot);
         let entries = vec![Op { endpoint: "web".parse().unwrap(), weight: 1 }];
@@ -86,7 +88,7 @@ fn snapshots_for_which_there_is_no_room_yet_are_fetched_when_there_is() {
     }
 }
 
-/// What snapshots are asked for, and of whom.
+/// Returns the snapshot requests in `actions`, each as request ID, peer and log owner.
 fn consultations(actions: &[Action]) -> Vec<(AskId, Boot, Boot)> {
     let asked = actions.iter().filter_map(|action| match action {
         Action::Consult { ask, to, bytes, .. } => {
@@ -102,7 +104,7 @@ fn consultations(actions: &[Action]) -> Vec<(AskId, Boot, Boot)> {
     asked.collect()
 }
 
-/// The only consultation among these.
+/// Asserts that `actions` contains exactly one sync request, and returns its ID.
 fn consulted(actions: &[Action]) -> AskId {
     let asks = actions.iter().filter_map(|action| match action {
         Action::Consult { ask, .. } => Some(*ask),

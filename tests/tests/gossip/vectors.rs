@@ -1,5 +1,5 @@
-//! The vectors of `spec/vectors/gossip`: bytes in, what they mean, and the same bytes out. Each
-//! file says at its top how it is to be read.
+//! Checks that the test vectors in `spec/vectors/gossip` decode to the expected messages and encode
+//! to the same bytes. Each file documents its format at the top.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use bytes::BytesMut;
@@ -28,7 +28,7 @@ fn every_vector_is_read_and_written_as_it_says() {
 fn a_million_endpoints_of_20_bytes_at_ten_nodes_cost_less_than_19_megabytes() {
     let digit = |at: u64| char::from_digit(u32::try_from(at % 36).unwrap(), 36).unwrap();
     let name = |at: u64| -> String {
-        // As random as names get, so that they share no more than so many must.
+        // Use pseudorandom names, so that prefix compression saves as little as possible.
         let word = |at: u64| {
             let mixed = (at ^ (at >> 31)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9)
@@ -45,7 +45,7 @@ fn a_million_endpoints_of_20_bytes_at_ten_nodes_cost_less_than_19_megabytes() {
             Message::Page { boot: Boot(1), head: 100_000, last: false, entries }.put(&mut bytes);
         }
     }
-    // What carries them is a twentieth more, and 20 MB are promised.
+    // `spec/gossip.md` promises 20 MB, including about 5% of transport overhead.
     assert!(bytes.len() <= 19_000_000, "{} bytes", bytes.len());
 }
 
