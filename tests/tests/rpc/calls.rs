@@ -1,4 +1,4 @@
-//! Calls between two ends of one tunnel.
+//! Calls between the two ends of a tunnel.
 
 use crate::kit::{self, Pair, T0, actions, data, fields, get, millis, new, ok, reset, small};
 use pico_core::head::ResponseHead;
@@ -290,7 +290,7 @@ fn a_tunnel_at_rest_has_four_pings_a_minute_and_more_again_after_a_call() {
     let stream = pair.open(A, 1, get(&[]), true);
     pair.exchange();
     pair.say(D, stream, Word::Response { head: ok(&[]), end: true });
-    // The first was set before.
+    // The first ping of this minute was scheduled before the call, with the longer idle interval.
     assert_eq!(pings_in_a_minute(&mut pair), 5);
     let mut pair = Pair::new(&Limits { heartbeat: Duration::from_secs(5), ..Limits::default() });
     assert_eq!([(); 3].map(|()| pings_in_a_minute(&mut pair)), [12; 3], "as it was asked for");
@@ -346,7 +346,8 @@ fn a_machine_that_slept_gives_its_peer_one_more_heartbeat_and_only_one() {
     }
 }
 
-/// Has the acceptor say all of a request and abandon it; the dialer hears the request.
+/// Sends a complete request from the acceptor and then abandons the call. The dialer still receives
+/// the request.
 fn abandoned(pair: &mut Pair) -> StreamId {
     let stream = pair.open(A, 1, get(&[]), false);
     pair.say(A, stream, data(b"body", true));

@@ -1,4 +1,4 @@
-//! A drain of a tunnel, and whatever crosses it.
+//! Draining a tunnel while other frames are in flight.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
@@ -14,14 +14,14 @@ use std::collections::VecDeque;
 
 const ROLES: [Role; 2] = [Role::Dialer, Role::Acceptor];
 
-/// Drains, calls and deliveries in every order: each call is answered, and each side that
-/// drained hears so, once, when the other's calls are over.
+/// Tries every order of drains, calls and deliveries. Each call must get a response. Each draining
+/// side must report `Drained` exactly once, after the peer's calls have finished.
 #[test]
 fn a_drain_loses_no_call_whatever_crosses_it() {
     const STEPS: u32 = 5;
     for plan in 0..8_u32.pow(STEPS) {
         let order: Vec<u32> = (0..STEPS).map(|at| plan / 8_u32.pow(at) % 8).collect();
-        // Sides are alike: half of the plans mirror the others.
+        // The two sides are symmetric, so skip the half of the plans that mirror the rest.
         if order[0].is_multiple_of(2) {
             drain_in(&order);
         }

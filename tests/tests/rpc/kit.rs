@@ -1,4 +1,5 @@
-//! What the tests of the RPC machine share: a pair of machines and short ways to speak.
+//! Shared helpers for the RPC tests: a connected pair of state machines, and constructors for
+//! stream events.
 #![allow(dead_code, reason = "each test file uses its part")]
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -25,7 +26,7 @@ pub(crate) fn new(role: Role, limits: &Limits) -> Tunnel {
     Machine::new(T0, role, &me, Arc::new(limits.clone()))
 }
 
-/// All messages that wait.
+/// Takes all of a machine's outgoing messages.
 pub(crate) fn messages(machine: &mut Tunnel) -> Vec<Bytes> {
     let mut messages = Vec::new();
     while machine.has_message() {
@@ -35,12 +36,12 @@ pub(crate) fn messages(machine: &mut Tunnel) -> Vec<Bytes> {
     messages
 }
 
-/// All actions that wait.
+/// Takes all of a machine's pending actions.
 pub(crate) fn actions(machine: &mut Tunnel) -> Vec<Action<u64>> {
     std::iter::from_fn(|| machine.poll()).collect()
 }
 
-/// Hands one message over.
+/// Delivers one complete message to a machine.
 pub(crate) fn deliver(machine: &mut Tunnel, now: Instant, message: &[u8]) {
     if !message.is_empty() {
         machine.handle(now, Input::Received(BytesMut::from(message)));
@@ -48,7 +49,7 @@ pub(crate) fn deliver(machine: &mut Tunnel, now: Instant, message: &[u8]) {
     machine.handle(now, Input::MessageEnd);
 }
 
-/// Two ends of one tunnel.
+/// The two ends of a tunnel.
 pub(crate) struct Pair {
     pub(crate) dialer: Tunnel,
     pub(crate) acceptor: Tunnel,
@@ -56,7 +57,7 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// Both hellos are exchanged, and there is plenty of room.
+    /// Creates a pair that has exchanged HELLO frames and has unlimited send capacity.
     pub(crate) fn new(limits: &Limits) -> Self {
         let (dialer, acceptor) = (new(Role::Dialer, limits), new(Role::Acceptor, limits));
         let mut pair = Self { dialer, acceptor, now: T0 };
@@ -68,7 +69,7 @@ impl Pair {
         pair
     }
 
-    /// Carries messages to and fro until none is left.
+    /// Delivers messages in both directions until none are left.
     pub(crate) fn exchange(&mut self) {
         loop {
             let (there, back) = (messages(&mut self.dialer), messages(&mut self.acceptor));
@@ -97,7 +98,7 @@ impl Pair {
         self.at(from).handle(now, Input::Say { stream, word });
     }
 
-    /// The words that one side has heard about its calls, credit aside.
+    /// Takes the stream events that one side has received, except flow-control credit.
     pub(crate) fn heard(&mut self, at: Role) -> Vec<Word> {
         let words = actions(self.at(at)).into_iter().filter_map(|action| match action {
             Action::Opened { head, end, .. } => Some(Word::Request { head, end }),
@@ -148,7 +149,7 @@ pub(crate) fn reset(reason: Reason, started: bool) -> Word {
     Word::Reset(Reset { reason, started })
 }
 
-/// Limits small enough that a test reaches them.
+/// Returns limits that are small enough for a test to reach.
 pub(crate) fn small() -> Limits {
     Limits {
         head_bytes: 1024,

@@ -1,4 +1,4 @@
-//! The RPC machine under arbitrary words, arbitrary cuts and arbitrary bytes.
+//! Property tests of the RPC state machine with arbitrary stream events, input splits and bytes.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 const D: Role = Role::Dialer;
 const A: Role = Role::Acceptor;
 
-/// What one end of a call has said or heard, pieces of a body joined.
+/// Something that one end of a call has sent or received. Consecutive body chunks are merged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Item {
     Head(String),
@@ -55,7 +55,7 @@ fn note(list: &mut Vec<Item>, word: &Word) {
     }
 }
 
-/// Whether what was heard may be the beginning of what was said.
+/// Returns whether the received items, `heard`, are a prefix of the sent items, `said`.
 fn begins(said: &[Item], heard: &[Item]) -> bool {
     let Some((last, before)) = heard.split_last() else { return true };
     let same = said.get(..before.len()) == Some(before);
@@ -66,17 +66,17 @@ fn begins(said: &[Item], heard: &[Item]) -> bool {
     }
 }
 
-/// Whether a list of what was said or heard is complete.
+/// Returns whether a list of items contains the end of the stream or a reset.
 fn over(list: &[Item]) -> bool {
     list.iter().any(|item| matches!(item, Item::End | Item::Reset(_)))
 }
 
-/// One end of one call, as its parent knows it.
+/// One end of a call, as seen by the user of the RPC state machine.
 #[derive(Default)]
 struct End {
     said: Vec<Item>,
     heard: Vec<Item>,
-    /// Whether the final head, if one is due, was said.
+    /// Whether this end has sent its request head or its final response head.
     headed: bool,
     credit: usize,
     granted: usize,
@@ -95,7 +95,7 @@ impl End {
     }
 }
 
-/// Two machines and the reference: what each parent said and heard.
+/// Two RPC state machines, and a reference record of what each side has sent and received.
 struct World {
     ends: [Tunnel; 2],
     wires: [VecDeque<Bytes>; 2],
@@ -136,7 +136,7 @@ impl World {
         self.listen();
     }
 
-    /// The next word of some call, any that may come next.
+    /// Sends a valid next event on one of the open calls.
     fn speak(&mut self, at: usize, which: usize, size: usize) {
         let open = |(_, ends): &(&StreamId, &mut [End; 2])| {
             ends[at].may_speak() && (ends[at].headed || !ends[at].heard.is_empty())
@@ -176,7 +176,7 @@ impl World {
         self.ends[at].handle(T0, Input::Say { stream, word });
     }
 
-    /// The consumer of some call takes some of what it has.
+    /// Consumes some of the received body bytes of one call, and returns the credit for them.
     fn take(&mut self, at: usize, which: usize, size: usize) {
         let mut calls: Vec<_> = self.calls.iter_mut().filter(|(_, e)| e[at].unread > 0).collect();
         let count = calls.len();
@@ -188,7 +188,7 @@ impl World {
         self.ends[at].handle(T0, Input::Say { stream, word });
     }
 
-    /// Carries one message from one end to the other, in pieces.
+    /// Delivers one message to the other end, in pieces of `cut` bytes.
     fn carry(&mut self, from: usize, cut: usize) {
         self.wires[from].extend(messages(&mut self.ends[from]));
         let Some(message) = self.wires[from].pop_front() else { return };
@@ -236,15 +236,17 @@ impl World {
             let cut = hearer.was_cut() || speaker.was_cut();
             assert!(cut || begins(&speaker.said, &hearer.heard), "{speaker:?} {hearer:?}");
         }
-        // Each side by the calls that are open for it. The end of one may be on its way in front of the
-        // next, and for nobody both are.
+        // Count credit separately for each side, over the calls that this side considers open. The
+        // end of one call may be in flight ahead of the next call, and then neither side has both
+        // open.
         let for_hearer = self.granted(at, |_, hearer| hearer.headed || !hearer.heard.is_empty());
         let for_speaker = self.granted(at, |speaker, _| !over(&speaker.said));
         let granted = for_hearer.max(for_speaker);
         assert!(granted <= self.limits.tunnel_bytes, "{granted} bytes are granted");
     }
 
-    /// What may be sent to one end, or was and is not taken, of the calls whose speaker and hearer `count`.
+    /// Returns the credit that the end `at` has granted for bytes that it has not consumed yet.
+    /// Includes only the open calls whose sender and receiver satisfy `count`.
     fn granted(&self, at: usize, count: impl Fn(&End, &End) -> bool) -> usize {
         let calls = self.calls.values().map(|ends| (&ends[1 - at], &ends[at]));
         let open = calls.filter(|(speaker, hearer)| {
@@ -256,7 +258,7 @@ impl World {
         open.map(|(speaker, hearer)| speaker.granted - hearer.taken).sum()
     }
 
-    /// Lets everything that was said arrive.
+    /// Delivers everything in flight, and asserts that each side received what the other sent.
     fn finish(&mut self) {
         for _ in 0..1000 {
             let before: usize = self.wires.iter().map(VecDeque::len).sum();
@@ -293,7 +295,7 @@ impl std::fmt::Debug for End {
     }
 }
 
-/// Actions with neighbouring pieces of one body joined.
+/// Merges consecutive data actions of the same stream.
 fn joined(list: Vec<Action<u64>>) -> Vec<Action<u64>> {
     let mut all: Vec<Action<u64>> = Vec::new();
     for action in list {
@@ -312,7 +314,7 @@ fn joined(list: Vec<Action<u64>>) -> Vec<Action<u64>> {
     all
 }
 
-/// Frames as they might come, most of them well-formed.
+/// Generates a sequence of random frames, most of them well-formed.
 fn frames() -> impl Strategy<Value = Vec<u8>> {
     let payload = prop_oneof![
         4 => Just(b"\x01\x01/".to_vec()),
@@ -332,7 +334,7 @@ fn frames() -> impl Strategy<Value = Vec<u8>> {
     vec(frame, 0..40).prop_map(|frames| frames.concat())
 }
 
-/// A machine with its hello done, one call of its own and, by the peer's first frame, another.
+/// Creates an acceptor that has completed the HELLO exchange and opened one call of its own.
 fn prepared() -> Tunnel {
     let mut pair = Pair::new(&Limits::default());
     pair.open(A, 2, get(&[]), false);
@@ -434,13 +436,13 @@ fn a_call_may_follow_one_whose_end_is_on_its_way_when_all_is_granted() {
     for at in [false, true].repeat(world.limits.streams) {
         world.step(open(at));
     }
-    // Responses begin, and whole windows are sent, and taken at once, until none can grow.
+    // Start the responses, then send and immediately consume full windows until no window can grow.
     for which in 0..64 {
         world.finish();
         world.speak(1, which, 2005);
         (0..10).for_each(|_| world.step((11, true, 0, 0)));
     }
-    // The second call is answered, and its request ends.
+    // Answer the second call and end its request.
     world.speak(0, 1, 4);
     world.finish();
     world.speak(1, 1, 13);

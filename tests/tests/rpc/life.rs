@@ -1,5 +1,5 @@
-//! What a tunnel does in a long life: it lives on pongs alone, and what ended calls had is there
-//! for others.
+//! Long-lived tunnels: pongs alone keep a tunnel alive, and finished calls release their resources
+//! for later calls.
 #![allow(
     clippy::wildcard_enum_match_arm,
     reason = "what a test does not look at is not its matter"
@@ -16,12 +16,12 @@ const A: Role = Role::Acceptor;
 fn an_idle_tunnel_lives_as_long_as_its_pings_are_answered() {
     let mut pair = Pair::new(&Limits::default());
     for beat in 1..=20 {
-        // From the seventh on it is at rest.
+        // From the seventh heartbeat on, the tunnel counts as idle and pings every 15 s.
         let now = millis(10_000 * beat + 5_000 * u64::saturating_sub(beat, 6));
         pair.acceptor.tick(now);
         let pings = messages(&mut pair.acceptor);
         assert_eq!(pings.len(), 1, "a ping with each beat");
-        // The peer says nothing of its own.
+        // The peer sends only pongs.
         deliver(&mut pair.dialer, now, &pings[0]);
         for pong in messages(&mut pair.dialer) {
             deliver(&mut pair.acceptor, now, &pong);
@@ -87,7 +87,7 @@ fn each_call_may_grow_as_far_as_the_one_before_it() {
     assert_eq!(most, [small().window_bytes_max; 20]);
 }
 
-/// The largest window that one call gets, from its beginning to its end.
+/// Runs one call to completion, and returns the largest flow-control window that it was granted.
 fn grown(pair: &mut Pair, tag: u64) -> usize {
     let stream = pair.open(D, tag, get(&[]), false);
     let mut most = 0;

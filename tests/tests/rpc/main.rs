@@ -1,4 +1,4 @@
-//! The protocol of tunnels.
+//! Tests of the RPC protocol that tunnels use.
 
 mod calls;
 mod drain;

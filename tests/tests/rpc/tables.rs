@@ -1,4 +1,4 @@
-//! The tables of `spec/rpc.md`, each row and cell held against the machine.
+//! Checks every cell of the tables in `spec/rpc.md` against the RPC state machine.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
@@ -11,10 +11,10 @@ use pico_core::id::StreamId;
 use pico_core::rpc::{Action, Input, Role};
 use pico_core::{Limits, Machine as _};
 
-/// A table's rows, as their cells, the heading first.
+/// The rows of a table as lists of cells, starting with the header row.
 type Table = Vec<Vec<String>>;
 
-/// The table whose heading begins with `first` and has `column`.
+/// Returns the table whose header row starts with `first` and contains `column`.
 fn table(first: &str, column: &str) -> Table {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec/rpc.md");
     let text = std::fs::read_to_string(path).unwrap();
@@ -29,7 +29,7 @@ fn table(first: &str, column: &str) -> Table {
     std::iter::once(heading).chain(rows).collect()
 }
 
-/// A frame as it is named in the heading of a table.
+/// Encodes the frame that the tables call `name`.
 fn frame(name: &str, stream: u8) -> Vec<u8> {
     let hello: &[u8] = &[0x01, 0x02, 0x01, 0x01];
     let on = |kind, flags, payload: &[u8]| {
@@ -80,7 +80,7 @@ fn ready() -> Tunnel {
     machine
 }
 
-/// A machine with a call in the state of this name, and the call's number.
+/// Creates a machine with one call in the named state, and returns it with the call's stream ID.
 fn call_in(state: &str) -> (Tunnel, u8) {
     let mut machine = ready();
     let mut open = |answer: &str| {
@@ -111,7 +111,8 @@ fn call_in(state: &str) -> (Tunnel, u8) {
     (machine, stream)
 }
 
-/// What a frame did, as far as it shows.
+/// Feeds a frame to a machine, and returns the observable outcome: an error code, `reported`,
+/// `replied` or `ignored`.
 fn outcome(machine: &mut Tunnel, bytes: &[u8]) -> String {
     actions(machine);
     messages(machine);
@@ -209,7 +210,7 @@ fn every_frame_does_to_the_connection_what_the_table_says() {
     }
 }
 
-/// A header alone, its numbers in their shortest form.
+/// Encodes a frame header without a payload, using the shortest encoding of the length.
 fn header(kind: u8, flags: u8, stream: u8, length: u64) -> Vec<u8> {
     let length = match length {
         0..0x40 => vec![u8::try_from(length).unwrap()],
@@ -235,7 +236,8 @@ fn every_frame_has_the_stream_flags_and_lengths_of_its_table() {
             "the receiver's block limit" => 65536 + 4096,
             number => number.parse().unwrap(),
         };
-        // Streams above every one in use, so that what is well-formed is at most not allowed.
+        // Use an unopened stream ID, so that a well-formed frame may be a protocol violation but is
+        // never `bad_frame`.
         let refused = |flags, stream, length| {
             let came = outcome(&mut ready(), &header(kind, flags, stream, length));
             came == "bad_frame"

@@ -1,4 +1,4 @@
-//! A tunnel on its bytes.
+//! Byte-level tests of a tunnel, which is RPC over WebSocket.
 
 use bytes::BytesMut;
 use http::{Method, StatusCode};
@@ -11,7 +11,8 @@ use std::time::Duration;
 
 const T0: Instant = Instant::ZERO;
 
-/// Why a tunnel ends, and all that it sends, when these bytes come in pieces of so many.
+/// Feeds `bytes` to a tunnel in pieces of `size`, followed by EOF. Returns the close reason and all
+/// bytes that the tunnel sent.
 fn told(bytes: &[u8], size: usize) -> (Reason, Vec<u8>) {
     let limits = Arc::new(Limits::default());
     let (me, seed) = (Identity::default(), Seed::from_u64(7));
@@ -60,7 +61,7 @@ fn which_of_two_errors_counts_does_not_hang_on_where_the_bytes_are_cut() {
     }
 }
 
-/// Carries what waits in one outbox to the other side.
+/// Transfers the contents of one machine's outbox to the other machine.
 fn carry(from: &mut Machine<u32>, to: &mut Machine<u32>) {
     while from.poll().is_some() {}
     let count = from.outbox().len();
@@ -70,7 +71,7 @@ fn carry(from: &mut Machine<u32>, to: &mut Machine<u32>) {
     while to.poll().is_some() {}
 }
 
-/// A node and its agent, who have said hello.
+/// Creates the node and agent ends of a tunnel that have exchanged HELLO frames.
 fn greeted() -> [Machine<u32>; 2] {
     let limits = Arc::new(Limits::default());
     let me = Identity::default();
@@ -97,7 +98,7 @@ fn two_sides_with_many_heads_to_say_go_on_reading() {
     };
     let streams: Vec<_> = (0..50).map(|_| open(&mut node)).collect();
     carry(&mut node, &mut agent);
-    // Neither socket takes anything now.
+    // From here on, neither socket accepts writes.
     for stream in streams {
         let head = ResponseHead::new(StatusCode::OK, b"", fields.clone());
         let word = Word::Response { head, end: true };
@@ -110,7 +111,7 @@ fn two_sides_with_many_heads_to_say_go_on_reading() {
     for side in [&node, &agent] {
         assert!(side.outbox().len() > 1 << 20, "{}", side.outbox().len());
     }
-    // Whoever is asked by one who does not read its answers reads no more questions.
+    // The agent stops reading requests while its peer does not read the responses.
     assert_eq!(agent.room(), 0);
     assert!(node.room() > 0, "neither would ever be rid of what it has to say");
 }
@@ -137,13 +138,13 @@ fn a_call_that_is_opened_in_the_turn_in_which_the_tunnel_breaks_has_not_started(
         seen.push(said);
     }
     assert_eq!(seen, ["Some(5) started false", "Closed(ConnectionLost)"]);
-    // Afterwards it says nothing.
+    // A closed tunnel produces no further actions.
     let head = RequestHead::new(Method::GET, b"/", Fields::new());
     tunnel.handle(T0, Input::Rpc(rpc::Input::Open { stream, tag: 6, head, end: true }));
     assert!(tunnel.poll().is_none());
 }
 
-/// An agent that has a whole window to send for each of so many calls.
+/// Creates an agent that has a full window of response data to send on each of `calls` calls.
 fn answering(calls: u32) -> Machine<u32> {
     let limits = Limits::default();
     let [mut node, mut agent] = greeted();
@@ -172,7 +173,8 @@ fn answering(calls: u32) -> Machine<u32> {
 #[test]
 fn a_small_answer_waits_behind_no_more_data_than_the_socket_takes_in_a_moment() {
     let mut agent = answering(20);
-    // A socket that takes 1 KiB in a millisecond, and one that takes all at once.
+    // First simulate a socket that accepts 1 KiB per millisecond, and then one that accepts
+    // everything.
     let mut now = T0;
     for _ in 0..200 {
         now = now + Duration::from_millis(1);
@@ -196,7 +198,7 @@ fn a_fast_tunnel_frames_twice_as_much_and_answers_a_ping_all_the_same() {
     let (mut agent, limits) = (answering(100), Arc::new(Limits::default()));
     let most = 2 * limits.outbox_bytes;
     let mut peer = ws::Machine::new(ws::Role::Server, &Seed::from_u64(7), limits, Outbox::new());
-    // Whether a pong is in the next piece that the socket takes.
+    // Writes the next piece to the socket, and returns whether it contained a pong.
     let mut take = |agent: &mut Machine<u32>| {
         let piece = agent.outbox().pieces().flatten().take(PIECE).collect();
         peer.handle(T0, ws::Input::Received(piece));
@@ -219,7 +221,7 @@ fn a_far_peer_has_longer_to_answer_a_close_in_good_order() {
     let waits = |round_trip, reason| {
         let [mut node, mut agent] = greeted();
         carry(&mut node, &mut agent);
-        // The node's first ping is answered now.
+        // The pong for the node's first ping arrives after one round trip.
         let now = T0 + Duration::from_millis(round_trip);
         node.handle(now, Input::Received(agent.outbox().pieces().flatten().collect()));
         node.handle(now, Input::Close(reason));

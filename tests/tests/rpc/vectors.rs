@@ -1,5 +1,5 @@
-//! The exchanges of `spec/vectors/rpc`: bytes in, what they mean, bytes out. `spec/rpc.md`
-//! explains the format.
+//! Runs the test vectors in `spec/vectors/rpc`, which list input bytes, the resulting actions and
+//! output bytes. `spec/rpc.md` explains the format.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
@@ -56,7 +56,7 @@ struct Run {
     role: Role,
     cut: usize,
     now: u64,
-    /// Shown actions that no `want` has asked for.
+    /// Formatted actions that no `want` line has matched yet.
     actions: VecDeque<String>,
     place: String,
 }
@@ -101,7 +101,8 @@ impl Run {
         }
     }
 
-    /// The hello that `spec/rpc.md` calls the usual one, and the first ping, answered at once.
+    /// Runs the standard opening of `spec/rpc.md`: the HELLO exchange and a first ping that is
+    /// answered immediately.
     fn hello(&mut self) {
         self.sent();
         self.receive(&bytes("00 00 00 1b 01 02 01 01 02 01 0a 03 02 43 e8"), false);
@@ -171,7 +172,7 @@ impl Run {
         })
     }
 
-    /// Every byte that waits to be sent, with all the room in the world.
+    /// Returns all bytes that the machine sends when it has unlimited send capacity.
     fn sent(&mut self) -> Vec<u8> {
         self.machine.handle(millis(self.now), Input::Room(usize::MAX));
         messages(&mut self.machine).concat()
@@ -200,7 +201,7 @@ impl Run {
         }
     }
 
-    /// Nothing may have happened that the vector did not ask for.
+    /// Asserts that the machine produced no action or output beyond what the vector expects.
     fn settled(&mut self) {
         assert!(self.actions.is_empty(), "{}: before it came {:?}", self.place, self.actions);
         let sent = self.sent();
@@ -273,7 +274,7 @@ fn reason(code: &str) -> Reason {
     *Reason::ALL.iter().find(|reason| reason.told().code == code).unwrap()
 }
 
-/// Hexadecimal pairs, text in quotes, and `N*HH` for a pair repeated.
+/// Parses a vector's byte notation: hexadecimal pairs, quoted text, and `N*HH` for a repeated byte.
 fn bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (at, part) in text.split('"').enumerate() {

@@ -1,4 +1,4 @@
-//! When the window of a stream grows, and by how much.
+//! When and by how much the flow-control window of a stream grows.
 
 use crate::kit::{self, Pair, T0, actions, data, get, millis, new, ok, small};
 use bytes::Bytes;
@@ -39,12 +39,12 @@ fn windows_grow_for_a_consumer_that_keeps_up_and_never_over_the_cap() {
         }
         pair.exchange();
     }
-    // The acceptor keeps the first windows of its own four calls free.
+    // The acceptor reserves the initial windows for four calls of its own.
     assert!(most > 4 * limits.window_bytes, "grew to {most}");
     assert!(most <= limits.tunnel_bytes - 4 * limits.window_bytes, "grew to {most}");
 }
 
-/// What the acceptor has been granted since it was asked last.
+/// Returns the credit that the acceptor has received since the previous call.
 fn credit(pair: &mut Pair) -> usize {
     let granted = |action| {
         let Action::Said { word: Word::Credit(count), .. } = action else { return 0 };
@@ -53,8 +53,8 @@ fn credit(pair: &mut Pair) -> usize {
     actions(&mut pair.acceptor).into_iter().map(granted).sum()
 }
 
-/// Carries data from the acceptor for so many round trips, each of which takes so many
-/// milliseconds, and returns how much came in the last.
+/// Sends data from the acceptor for `round_trips` round trips of `each` milliseconds. Returns the
+/// number of bytes transferred in the last one.
 fn carry(pair: &mut Pair, stream: StreamId, round_trips: u64, each: u64) -> usize {
     let mut came = 0;
     for _ in 0..round_trips {
@@ -85,7 +85,7 @@ fn a_window_grows_although_the_way_has_become_longer_than_the_last_heartbeat_fou
     assert!(last >= 16 * first, "{last} bytes in a round trip, and at first {first}");
 }
 
-/// Two ends whose round trips have all taken so many milliseconds.
+/// Creates a pair of tunnel ends that have both measured an RTT of `round_trip` milliseconds.
 fn apart(round_trip: u64) -> Pair {
     let [mut dialer, mut acceptor] = [D, A].map(|role| new(role, &Limits::default()));
     let hellos = [&mut acceptor, &mut dialer].map(kit::messages);
@@ -117,13 +117,16 @@ fn windows_start_larger_over_a_long_way_unless_many_have_and_grow_fourfold() {
     assert_eq!(kibibytes(100, 200), [64, 256, 1024, 4096]);
 }
 
-/// In which of so many round trips of 100 ms a sender has less credit than its TCP would carry. That begins
-/// with ten segments and grows by so many percent in each; credit is so many on its way.
+/// Simulates `round_trips` round trips of 100 ms, and returns those in which the sender has less
+/// credit than TCP could carry.
+///
+/// TCP's congestion window starts at ten segments and grows by `growth` percent per round trip.
+/// Credit takes `late` round trips to reach the sender.
 fn starved(has_body: bool, growth: usize, late: usize, round_trips: usize) -> Vec<usize> {
     let mut pair = apart(100);
     let stream = pair.open(D, 1, get(&[]), !has_body);
     pair.exchange();
-    // The service thinks.
+    // The service takes two seconds to start its response.
     pair.now = pair.now + Duration::from_secs(2);
     pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
     let (mut left, mut carried) = (0, 14_480);
@@ -153,7 +156,7 @@ fn a_window_stays_ahead_of_tcp_that_begins_slowly() {
     for has_body in [false, true] {
         assert_eq!(starved(has_body, 100, 1, 8), [0; 0], "{has_body}");
     }
-    // Behind lost packets credit comes late, and TCP grows more slowly.
+    // With packet loss, credit arrives late and the congestion window grows more slowly.
     assert_eq!(starved(false, 30, 3, 16), [0; 0]);
 }
 
@@ -165,7 +168,7 @@ fn a_window_does_not_grow_with_what_waits_for_its_consumer() {
     pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
     let (mut unread, mut on_its_way) = (0, VecDeque::from([0; 10]));
     for step in 0..1_000 {
-        // Now and then the sender pauses, and the consumer catches up.
+        // The sender pauses periodically, which lets the consumer catch up.
         let pauses = step % 400 >= 350;
         on_its_way.push_back(if pauses { 0 } else { credit(&mut pair) });
         let count = on_its_way.pop_front().unwrap();
@@ -174,7 +177,7 @@ fn a_window_does_not_grow_with_what_waits_for_its_consumer() {
         actions(&mut pair.dialer);
         unread += count;
         assert!(unread <= 4 << 20, "{unread}");
-        // At 50 Mbit/s, of which the way holds 625 kB.
+        // The consumer reads at 50 Mbit/s, so the bandwidth-delay product is 625 kB.
         assert!(unread >= 62_500 || !(100..350).contains(&step), "{unread}");
         pair.now = pair.now + Duration::from_millis(10);
         pair.say(D, stream, Word::Credit(62_500));
@@ -205,7 +208,7 @@ fn a_window_grows_although_its_consumer_takes_it_in_pieces() {
     pair.exchange();
     pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
     let mut left = credit(&mut pair);
-    // A whole window has been taken with the first piece of what has come.
+    // The consumer completes a full window with the first piece of the second batch.
     for (count, piece) in [(48 * 1024, 48 * 1024), (64 * 1024, 16 * 1024)] {
         pair.say(A, stream, data(&vec![0; count], false));
         pair.exchange();

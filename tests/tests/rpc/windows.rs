@@ -1,4 +1,5 @@
-//! Windows grow until they are no longer what holds a stream back, however long the way is.
+//! Flow-control windows grow until they no longer limit a stream's throughput, even on high-latency
+//! links.
 
 use core::time::Duration;
 use pico_sim::case::Span;
@@ -16,7 +17,7 @@ fn one_stream_over_a_long_link_carries_nine_tenths_of_what_tcp_alone_does() {
 }
 
 fn carry(by: By) {
-    // Ten times as many bytes take ten times as long to play.
+    // The gigabit cases take ten times as long to simulate, so they run only at full effort.
     let ways = [(MBIT_100, LARGE), (GBIT_1, SMALL), (GBIT_1, LARGE)];
     let ways = &ways[..effort::of(1, ways.len())];
     for talks in [Talks::Client, Talks::Service] {
@@ -29,9 +30,11 @@ fn carry(by: By) {
     }
 }
 
-/// Bytes in a second.
+/// 100 Mbit/s, in bytes per second.
 const MBIT_100: u64 = 12_500_000;
+/// 1 Gbit/s, in bytes per second.
 const GBIT_1: u64 = 125_000_000;
-/// What Linux lets the window of a socket grow to, and more than the way holds.
+/// The size to which Linux lets the TCP window of a socket grow.
 const SMALL: usize = 6 * 1024 * 1024;
+/// A TCP window that exceeds the bandwidth-delay product of the simulated path.
 const LARGE: usize = 32 * 1024 * 1024;
