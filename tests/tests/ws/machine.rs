@@ -1,4 +1,4 @@
-//! How a WebSocket connection is held within its bounds, and how it ends.
+//! The resource limits of a WebSocket connection, and how it closes.
 
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
@@ -34,7 +34,7 @@ fn binary(payload: &[u8]) -> Input {
     Input::Message { kind: Kind::Binary, payload: outbox }
 }
 
-/// Takes what waits, as a socket would.
+/// Writes the whole outbox as a socket would, and returns the bytes and the resulting actions.
 fn flush(machine: &mut Machine) -> (Vec<u8>, Vec<Action>) {
     let bytes: Vec<u8> = machine.outbox().pieces().flatten().copied().collect();
     let actions = tell(machine, Input::Sent(bytes.len()));

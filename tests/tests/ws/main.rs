@@ -1,4 +1,4 @@
-//! WebSocket connections.
+//! Tests of the WebSocket state machine and handshake.
 
 mod machine;
 mod oracle;

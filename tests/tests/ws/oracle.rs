@@ -1,4 +1,5 @@
-//! The WebSocket machine against tungstenite's own `WebSocket`, in both roles and directions.
+//! Tests Pico's WebSocket state machine against tungstenite's `WebSocket`, in both roles and
+//! directions.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -18,7 +19,7 @@ use tungstenite::{Error, Message, WebSocket};
 
 const NOW: Instant = Instant::from_nanos(1);
 
-/// A socket whose other end is in our hands.
+/// An in-memory socket whose other end the test controls.
 #[derive(Default)]
 struct Wire {
     incoming: VecDeque<u8>,
@@ -46,7 +47,7 @@ impl Write for Wire {
     }
 }
 
-/// Complete messages and control frames, as one side heard them.
+/// A complete message or a control frame that one side received.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Heard {
     Text(Vec<u8>),
@@ -62,7 +63,8 @@ fn message(kind: Kind, bytes: Vec<u8>) -> Heard {
     }
 }
 
-/// Our machine and tungstenite at the two ends of a wire that cuts as it likes.
+/// Pico's state machine and tungstenite, joined by a transport that splits bytes at arbitrary
+/// positions.
 struct Pair {
     ours: ws::Machine,
     theirs: WebSocket<Wire>,
@@ -121,7 +123,7 @@ impl Pair {
         }
     }
 
-    /// Moves bytes both ways until nothing moves.
+    /// Transfers bytes in both directions until neither side has more to send.
     fn settle(&mut self) {
         loop {
             let mut moved = false;
@@ -154,7 +156,7 @@ impl Pair {
         }
     }
 
-    /// Lets tungstenite read what has arrived.
+    /// Lets tungstenite read all bytes that have arrived.
     fn listen(&mut self) {
         while !self.they_closed {
             match self.theirs.read() {
@@ -174,17 +176,18 @@ impl Pair {
     }
 }
 
-/// Something that one of the two says.
+/// A message or ping that one of the two sides sends.
 #[derive(Clone, Debug)]
 enum Say {
-    /// We send a message whose payload lies in segments of these sizes.
+    /// Pico sends a message whose payload is stored in buffers of the sizes in `segments`.
     We {
         kind: Kind,
         bytes: Vec<u8>,
         segments: Vec<usize>,
     },
     WePing(Vec<u8>),
-    /// They send a message in fragments of these sizes, with a ping or pong between them.
+    /// tungstenite sends a message in fragments of the sizes in `fragments`, each optionally
+    /// followed by a ping or a pong.
     They {
         kind: Kind,
         bytes: Vec<u8>,
@@ -233,7 +236,7 @@ fn role() -> impl Strategy<Value = Role> {
     prop_oneof![Just(Role::Client), Just(Role::Server)]
 }
 
-/// Cuts `bytes` to `sizes`, and the rest.
+/// Splits `bytes` into parts of the given sizes, plus one part for the remainder.
 fn parts(bytes: &[u8], sizes: &[usize]) -> Vec<Vec<u8>> {
     let mut rest = bytes;
     let mut parts = Vec::new();
@@ -346,7 +349,7 @@ proptest! {
     }
 }
 
-/// A frame that may be wrong in any way, well formed more often than not.
+/// Generates a frame that is usually well-formed, but may violate the protocol.
 fn any_frame() -> impl Strategy<Value = (FrameHeader, Vec<u8>, bool)> {
     let opcode = prop_oneof![
         4 => Just(OpCode::Data(Data::Continue)),

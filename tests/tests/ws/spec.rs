@@ -1,4 +1,4 @@
-//! The WebSocket machine and handshake do what `spec/websocket.md` says, row by row.
+//! Checks the WebSocket state machine and handshake against each table row in `spec/websocket.md`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 const NOW: Instant = Instant::from_nanos(1);
 
-/// The rows of the table whose first column is headed `first`.
+/// Returns the rows of the table whose first column has the heading `first`.
 fn rows<const N: usize>(first: &str) -> Vec<[String; N]> {
     let rows = table::rows(&table::page("websocket.md"), first);
     assert!(!rows.is_empty(), "no table {first}");
@@ -31,7 +31,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
 }
 
-/// What is heard of `bytes` and a FIN in pieces of `size`, and the bytes sent in answer.
+/// Feeds `bytes` to a machine in pieces of `size`, followed by a FIN. Returns the formatted actions
+/// and the bytes sent in reply.
 fn run(role: Role, bytes: &[u8], size: usize) -> (String, Vec<u8>) {
     let limits = Arc::new(Limits::default());
     let mut machine = ws::Machine::new(role, &Seed::from_u64(1), limits, Outbox::new());
@@ -72,7 +73,7 @@ fn name(kind: Kind) -> &'static str {
     }
 }
 
-/// Short frames, told as the table tells them.
+/// Decodes short control frames, and formats them in the notation of the spec's table.
 fn told(role: Role, mut bytes: &[u8]) -> String {
     let mut frames = Vec::new();
     while bytes.has_remaining() {
@@ -139,7 +140,7 @@ fn every_reason_crosses_the_wire_as_itself_or_as_a_normal_end() {
     }
 }
 
-/// Makes the one change that a row of a handshake table names.
+/// Applies the header change that a row of a handshake table describes.
 fn change(good: &Fields, change: &str) -> Fields {
     let change = change.trim_matches('`').replace("twice `", "twice ");
     let mut fields = Fields::new();
