@@ -1,4 +1,4 @@
-//! Our client, and a server that is not ours.
+//! Tests Pico's HTTP/2 client against a server from the `h2` crate.
 
 use crate::kit::{drive, fields, read, run, send};
 use bytes::{Bytes, BytesMut};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::io::DuplexStream;
 
-/// What came of a request.
+/// The response to a request, or its failure.
 #[derive(Default, PartialEq, Debug)]
 struct Answer {
     status: u16,
@@ -20,7 +20,7 @@ struct Answer {
     failed: Option<(Reason, bool)>,
 }
 
-/// Sends back what it is sent, after the fields that a request has, and trailers.
+/// Runs an `h2` server that echoes the headers, body and trailers of each request.
 async fn serve(io: DuplexStream) {
     let mut builder = h2::server::Builder::new();
     builder.max_concurrent_streams(10).initial_window_size(20_000);
@@ -49,7 +49,7 @@ async fn serve(io: DuplexStream) {
     }
 }
 
-/// Asks for each of these as soon as there is room, and says what came of all.
+/// Sends a request for each path as soon as a stream is available, and returns all outcomes.
 fn ask(paths: &[&str], bodies: &[Vec<u8>]) -> Vec<Answer> {
     let mut machine = Machine::new(Instant::ZERO, Arc::new(Limits::default()));
     let mut answers: BTreeMap<u32, Answer> = BTreeMap::new();
@@ -68,7 +68,7 @@ fn ask(paths: &[&str], bodies: &[Vec<u8>]) -> Vec<Answer> {
             say(Input::Trailers(stream, fields(&[("X-Sum", "1")])));
         }
     };
-    // How many more it takes is known once it has answered.
+    // Start with one request, because the server's stream limit is unknown until it replies.
     next(&mut machine, 1);
     run(async {
         let (mine, theirs) = tokio::io::duplex(100_000);

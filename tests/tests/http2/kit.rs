@@ -1,4 +1,4 @@
-//! The machines, driven over streams in memory.
+//! Helpers that drive the HTTP/2 state machines over in-memory streams.
 
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
@@ -9,13 +9,13 @@ use std::future::Future;
 use std::future::poll_fn;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
-/// Runs a test that waits for streams.
+/// Runs an async test on a single-threaded runtime.
 pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     runtime.block_on(test)
 }
 
-/// Lets a machine speak on `io` until it closes, and has `act` carry out what it asks for.
+/// Drives a state machine on `io` until it closes, and passes its actions to `act`.
 pub(crate) async fn drive<M: Protocol>(
     mut io: DuplexStream,
     mut machine: M,
@@ -58,7 +58,7 @@ fn waiting(outbox: &Outbox) -> Vec<u8> {
     outbox.pieces().flatten().copied().collect()
 }
 
-/// Sends a body as its peer has room for it.
+/// Sends a body and optional trailers as fast as the peer's flow control allows.
 pub(crate) async fn send(
     stream: &mut h2::SendStream<Bytes>,
     mut body: Bytes,
@@ -76,7 +76,7 @@ pub(crate) async fn send(
     }
 }
 
-/// Reads a body to its end.
+/// Reads a whole body and its trailers.
 pub(crate) async fn read(
     stream: &mut h2::RecvStream,
 ) -> Result<(Vec<u8>, Option<HeaderMap>), h2::Error> {

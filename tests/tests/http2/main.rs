@@ -1,4 +1,4 @@
-//! HTTP/2, held against another implementation: the `h2` crate is at the other end.
+//! HTTP/2 interoperability tests, with the `h2` crate as the peer.
 
 mod client;
 mod kit;

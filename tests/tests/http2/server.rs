@@ -1,4 +1,4 @@
-//! Our server, and clients that are not ours.
+//! Tests Pico's HTTP/2 server against clients from the `h2` crate.
 
 use crate::kit::{drive, fields, read, run, send};
 use bytes::{Bytes, BytesMut};
@@ -13,7 +13,8 @@ use proptest::prelude::*;
 use std::future::Future;
 use std::sync::Arc;
 
-/// Runs `test` with a client of our server, which sends back what it is sent.
+/// Runs `test` with an `h2` client that is connected to an echo server built on Pico's state
+/// machine.
 fn with_client<T, F: Future<Output = T>>(test: impl FnOnce(SendRequest<Bytes>) -> F) -> T {
     run(async {
         let (mine, theirs) = tokio::io::duplex(100_000);
@@ -133,7 +134,8 @@ fn a_body_that_breaks_off_is_an_error_and_an_early_answer_is_none() {
 fn a_websocket_passes_bytes_both_ways() {
     with_client(|client| async move {
         let mut client = client.ready().await.expect("a connection");
-        // The server's settings say that it may ask.
+        // Complete one request first, so that the client has received the setting that enables
+        // extended CONNECT.
         let (response, _) = client.send_request(post("/"), true).expect("a stream");
         response.await.expect("an answer");
         assert!(client.is_extended_connect_protocol_enabled());
