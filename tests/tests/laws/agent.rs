@@ -1,4 +1,4 @@
-//! Agents keep the laws.
+//! Checks the agent against the state machine laws, such as determinism and bounded buffers.
 
 use pico_sim::laws::{self, agent::Agent};
 use proptest::prelude::*;

@@ -1,4 +1,5 @@
-//! What sends the requests of a bench keeps the laws.
+//! Checks the load generator of `pico bench` against the state machine laws, such as determinism
+//! and bounded buffers.
 
 use pico_sim::laws::{self, bench::Load};
 use proptest::prelude::*;

@@ -1,4 +1,5 @@
-//! The law checker finds what it is there to find, on a machine that breaks one law at a time.
+//! Tests the checker of the state machine laws itself, using a toy machine that violates one law at
+//! a time.
 
 use bytes::{Buf, BytesMut};
 use core::time::Duration;
@@ -9,7 +10,7 @@ use proptest::test_runner::{Config, TestRunner};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Which law the echo breaks.
+/// The bug to inject into the `Echo` machine. Each bug violates one law.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Flaw {
     None,
@@ -21,7 +22,8 @@ enum Flaw {
     Undead,
 }
 
-/// Echoes lines in upper case, says how long they are, and closes after a second of silence.
+/// A toy state machine that echoes lines in uppercase, reports their lengths, and closes after one
+/// second without input.
 #[derive(Debug)]
 struct Echo {
     flaw: Flaw,
@@ -201,7 +203,7 @@ impl<const FLAW: u8> Subject for World<FLAW> {
     }
 }
 
-/// The first law that any of many random scripts finds broken.
+/// Runs random scripts against a machine with the bug `FLAW`, and returns the first violated law.
 fn found<const FLAW: u8>() -> Option<Law> {
     let mut runner = TestRunner::new_with_rng(
         Config { cases: 300, failure_persistence: None, max_shrink_iters: 0, ..Config::default() },

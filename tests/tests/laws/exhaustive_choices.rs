@@ -1,10 +1,11 @@
-//! The odometer shows every combination once, and means the same as bytes.
+//! Tests of the exhaustive search itself: `Odometer` enumerates every combination of choices
+//! exactly once, and each combination can be replayed from bytes.
 
 use pico_sim::choices::Choices;
 use pico_sim::exhaust::{Odometer, States, search};
 use std::collections::BTreeSet;
 
-/// Decisions of which later ones depend on earlier ones.
+/// Makes a series of choices in which later choices depend on earlier ones.
 fn draw(choices: &mut Choices) -> Vec<usize> {
     let mut drawn = Vec::new();
     for bound in [3, 1, 300] {

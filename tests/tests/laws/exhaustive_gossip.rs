@@ -1,5 +1,5 @@
-//! Everything that can be said of a name, in every order; and a node that leaves while any of
-//! its packets are lost.
+//! Exhaustive tests of gossip: every order of membership updates for one node ID, and every pattern
+//! of packet loss while a node leaves.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use bytes::{Bytes, BytesMut};
@@ -39,7 +39,7 @@ fn machine(now: Instant, node: usize) -> Machine {
     Machine::new(now, settings, &Seed::from_u64(u64::try_from(node).unwrap()))
 }
 
-/// A node hears a message from a third one.
+/// Delivers a message from a third-party node to `machine`.
 fn hear(machine: &mut Machine, message: &Message) {
     let mut bytes = BytesMut::new();
     Envelope { cluster: "pico", from: boot(8) }.put(&mut bytes);
@@ -48,7 +48,8 @@ fn hear(machine: &mut Machine, message: &Message) {
     while machine.poll().is_some() {}
 }
 
-/// One of two runs of a node, in one of three incarnations, in any state.
+/// Chooses a member record for one node ID: one of `runs` instances, one of three incarnations, and
+/// any state.
 fn saying(choices: &mut Choices, runs: usize) -> Member {
     let run = choices.below(runs);
     Member {
@@ -63,8 +64,8 @@ fn saying(choices: &mut Choices, runs: usize) -> Member {
     }
 }
 
-/// What a node holds is the highest of what it heard: the record if that lives, and otherwise
-/// the record or the floor below which there is none.
+/// Asserts that the node stores the highest-ranking record that it has received. A live member must
+/// be in the member list. Any other may remain only as a tombstone.
 fn holds(machine: &Machine, highest: &Member) {
     assert_eq!(machine.last_of(&name(3)), Some(highest));
     let record = machine.members().find(|member| member.id == name(3));
@@ -113,7 +114,8 @@ fn of_a_member_that_is_known_its_state_alone_says_as_much_as_all_of_it() {
             let by = if own { boot } else { Boot(8) };
             let message = if choices.chance(1, 2) {
                 if state == State::Dead {
-                    // Of a third that lives, that is one more accusation, and of others nothing.
+                    // A third party's claim of death counts only as a suspicion of a live member,
+                    // and has no effect on any other member.
                     let live = highest.state.is_live();
                     said = if live {
                         Member { state: State::Suspect, ..said }
@@ -141,13 +143,14 @@ fn none() -> Choices<'static> {
     Choices::new(&[])
 }
 
-/// A few nodes and their packets, which take a millisecond each.
+/// A small simulated network of gossip nodes, in which each packet takes one millisecond.
 struct Net {
     nodes: Vec<Machine>,
     now: Instant,
     coming: BTreeMap<(Instant, u64), (usize, Input)>,
     serial: u64,
-    /// Who asked what, by the number under which the other was asked.
+    /// Maps the receiver's ID for each pending sync request to the requesting node and that node's
+    /// own ID for the request.
     asks: BTreeMap<AskId, (usize, AskId)>,
     left: Option<Instant>,
 }
@@ -169,8 +172,8 @@ impl Net {
         self.nodes[node].handle(self.now, input);
     }
 
-    /// Carries out what the nodes ask for. Packets and consultations of the
-    /// first one are lost if `lost` says so.
+    /// Performs the actions of all nodes. Each datagram or sync request to or from node 0 is
+    /// dropped if `lost` returns true.
     fn act(&mut self, lost: &mut impl FnMut() -> bool) {
         for at in 0..self.nodes.len() {
             while let Some(action) = self.nodes[at].poll() {
@@ -210,7 +213,7 @@ impl Net {
         self.send(asker, Input::Answered { ask, answer: Some(bytes) });
     }
 
-    /// Goes on for so long, or until `done`.
+    /// Runs the network for `span`, or until `done` returns true.
     fn run(
         &mut self,
         span: Duration,
@@ -238,7 +241,7 @@ impl Net {
         self.now = until;
     }
 
-    /// How a node holds the first one.
+    /// Returns the state of node 0 in the member list of the node `by`.
     fn held(&self, by: usize) -> Option<State> {
         let mut members = self.nodes[by].members();
         members.find(|member| member.boot == boot(0)).map(|member| member.state)
@@ -270,7 +273,7 @@ fn leaves(count: usize, choices: &mut Choices, ends: &mut [u32; 2]) {
     }
     let begun = net.now;
     net.tell(0, Input::Leave);
-    // All others share one fate.
+    // The packets after the first `PACKETS` are either all lost or all delivered.
     let rest = choices.chance(1, 2);
     let mut told = 0;
     let mut lost = || {
@@ -285,7 +288,7 @@ fn leaves(count: usize, choices: &mut Choices, ends: &mut [u32; 2]) {
     for by in 1..count {
         assert!(!by_ack || net.held(by) == Some(State::Left), "it was heard by {by}");
     }
-    // From now on it is not there.
+    // Node 0 has exited, so drop all of its packets from here on.
     let mut over = vec![false; count];
     net.run(
         Duration::from_secs(90),
@@ -308,5 +311,5 @@ fn leaves(count: usize, choices: &mut Choices, ends: &mut [u32; 2]) {
     }
 }
 
-/// Packets of which each is lost or not.
+/// The number of packets for which the search tries both loss and delivery.
 const PACKETS: usize = 9;

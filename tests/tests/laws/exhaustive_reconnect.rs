@@ -1,4 +1,5 @@
-//! An agent, its server, and a connection between them that fails at every step, in every way.
+//! Exhaustive test of reconnection: injects every kind of fault at every step of the connection
+//! between an agent and its server.
 
 use bytes::BytesMut;
 use pico_core::agent::{self, Agent, HostHeader, Letter, Listener, Service, Settings};
@@ -13,36 +14,36 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What can go wrong when somebody dials, or when bytes are on their way.
+/// A fault that can occur during a dial or while bytes are in flight.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Mishap {
-    /// Nothing.
+    /// No fault occurs.
     Fine,
-    /// Nobody listens; the connection breaks for both.
+    /// The dial is refused, or the connection is reset at both ends.
     Break,
-    /// Nobody answers, now and ever.
+    /// The connection drops all packets from now on.
     Silence,
-    /// The agent hears that it broke, the server hears nothing more.
+    /// The agent sees the connection fail, but the server does not.
     HalfOpen,
-    /// The server dies, and another takes its place.
+    /// The server crashes and restarts.
     Restart,
 }
 
 const KINDS: [Mishap; 5] =
     [Mishap::Fine, Mishap::Break, Mishap::Silence, Mishap::HalfOpen, Mishap::Restart];
 
-/// A connection that the agent dialled.
+/// A connection that the agent has dialed.
 #[derive(Default, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "facts that do not hang together")]
 struct Link {
-    /// The server's end, if it heard of it.
+    /// The server's end of the connection, if the server accepted it.
     far: Option<ConnId>,
-    /// Nothing passes any more.
+    /// Whether the connection drops all packets.
     silent: bool,
-    /// The agent wants to send FIN, or has.
+    /// Whether the agent has asked to send a FIN.
     finishing: bool,
     finished: bool,
-    /// The server's FIN was passed on.
+    /// Whether the server's FIN has been delivered to the agent.
     eof: bool,
 }
 
@@ -51,11 +52,12 @@ struct World {
     agent: Agent,
     server: Server,
     limits: Arc<Limits>,
-    /// The connections that the agent holds.
+    /// The agent's open connections.
     links: BTreeMap<ConnId, Link>,
     online: bool,
-    /// Faults that may still happen, and when the last one did.
+    /// The number of faults that may still be injected.
     faults: usize,
+    /// The time of the most recent fault.
     last: Instant,
     dials: usize,
     rejected: bool,
@@ -87,7 +89,7 @@ impl World {
         }
     }
 
-    /// What goes wrong at this point.
+    /// Chooses the fault to inject at this step, if any remain.
     fn fault(&mut self, choices: &mut Choices) -> Mishap {
         if self.faults == 0 {
             return Mishap::Fine;
@@ -104,15 +106,15 @@ impl World {
         self.agent.handle(self.now, input);
     }
 
-    /// The agent hears that a connection broke.
+    /// Reports a connection reset to the agent.
     fn lose(&mut self, conn: ConnId) {
         if self.links.remove(&conn).is_some() {
             self.tell(Input::Lost { conn, fault: Fault::Reset });
         }
     }
 
-    /// Lets it go wrong, on a connection over which bytes are on their way. Returns whether they
-    /// still arrive.
+    /// Applies a fault to a connection that has bytes in flight. Returns whether the bytes still
+    /// arrive.
     fn strike(&mut self, conn: ConnId, fault: Mishap) -> bool {
         let far = self.links.get(&conn).and_then(|link| link.far);
         match fault {
@@ -148,11 +150,11 @@ impl World {
                 self.tell(Input::Connected { conn, peer });
             }
             Mishap::Break => self.tell(Input::Unreachable { conn, fault: Fault::Refused }),
-            // It is dialled until the agent gives up.
+            // The dial stays pending until the agent times out.
             Mishap::Silence => {
                 self.links.insert(conn, Link { silent: true, ..Link::default() });
             }
-            // The server has it, and the agent does not.
+            // The server accepts the connection, but the agent's dial times out.
             Mishap::HalfOpen => {
                 self.server.accept(self.now, Port::Upstream);
                 self.tell(Input::Unreachable { conn, fault: Fault::TimedOut });
@@ -162,7 +164,7 @@ impl World {
                 self.tell(Input::Unreachable { conn, fault: Fault::Refused });
             }
         }
-        // One listener, of which no tunnel drains: one connection.
+        // An agent with one listener and no draining tunnel needs at most one connection.
         assert!(self.links.len() <= 1, "{} connections at once", self.links.len());
     }
 
@@ -196,7 +198,8 @@ impl World {
         }
     }
 
-    /// Lets all happen that can happen now. Returns whether anything did.
+    /// Performs all pending actions and transfers without advancing time. Returns whether there
+    /// were any.
     fn step(&mut self, choices: &mut Choices) -> bool {
         let mut moved = false;
         while let Some(action) = self.agent.poll() {
@@ -210,7 +213,7 @@ impl World {
         moved
     }
 
-    /// What the agent has to say goes to the server.
+    /// Transfers the agent's pending output to the server.
     fn carry_up(&mut self, choices: &mut Choices, conn: ConnId) -> bool {
         let outbox = self.agent.outbox(conn).into_iter();
         let bytes: Vec<u8> = outbox.flat_map(Outbox::pieces).flatten().copied().collect();
@@ -240,7 +243,7 @@ impl World {
         true
     }
 
-    /// What the server has to say goes to the agent.
+    /// Transfers the server's pending output to the agent.
     fn carry_down(&mut self, choices: &mut Choices, conn: ConnId) -> bool {
         let Some(Link { far: Some(far), silent, eof, .. }) = self.links.get(&conn) else {
             return false;
@@ -270,7 +273,7 @@ impl World {
         false
     }
 
-    /// Goes on until `until`, or until `enough`.
+    /// Runs until the time `until`, or until `enough` returns true.
     fn run(&mut self, choices: &mut Choices, until: Instant, enough: impl Fn(&Self) -> bool) {
         let mut steps = 0;
         while self.now < until && !enough(self) {
@@ -299,7 +302,8 @@ impl World {
     }
 }
 
-/// Returns how long the agent took to come back after the last fault, if all happened.
+/// Runs one scenario. Returns how long the agent took to reconnect after the last fault, or `None`
+/// if fewer than `faults` faults occurred.
 fn play(choices: &mut Choices, faults: usize) -> Option<Duration> {
     let mut world = World::new(faults);
     let horizon = world.now + Duration::from_mins(1);
@@ -338,5 +342,5 @@ fn an_agent_that_is_struck_while_it_comes_back_comes_back() {
     search("one agent, three faults early", 8, 3);
 }
 
-/// From the first dial to a heartbeat of a tunnel that lasts.
+/// The search depth, which reaches from the first dial to a heartbeat on an established tunnel.
 const DECISIONS: usize = 20;

@@ -1,5 +1,4 @@
-//! One request, two upstreams, and everything that can go wrong with them, one step after the
-//! other.
+//! Exhaustive test of retries: one request, two upstreams, and every short sequence of failures.
 
 use bytes::BytesMut;
 use http::{Method, StatusCode};
@@ -15,12 +14,12 @@ use pico_sim::model::http as model;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What the client asks for, and what is left of it to send.
+/// A client's request, split into an initial part and the rest of its body.
 struct Asked {
     method: Method,
     head: &'static str,
     rest: &'static str,
-    /// Whether all of its body can be held for a second try.
+    /// Whether the whole body fits in the replay buffer for a retry.
     held: bool,
 }
 
@@ -58,7 +57,7 @@ const ASKED: [Asked; 6] = [
     },
 ];
 
-/// One agent, as far as its tunnel goes.
+/// A simulated agent, reduced to its end of the tunnel.
 struct Upstream {
     conn: ConnId,
     tunnel: Machine<u64>,
@@ -66,40 +65,42 @@ struct Upstream {
     lives: bool,
 }
 
-/// One call that an agent saw.
+/// A call that an agent has received.
 struct Seen {
     stream: StreamId,
     open: bool,
-    /// Whether the agent said that it did nothing of it.
+    /// Whether the agent reset the call and reported that it had not started.
     unstarted: bool,
     body: Vec<u8>,
     ended: bool,
 }
 
-/// What can happen next.
+/// An event that can happen next. "The upstream" is the one that currently has the call.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Step {
-    /// The client sends what is left.
+    /// The client sends the rest of the body.
     Rest,
-    /// The upstream that has the call answers it in full.
+    /// The upstream sends a complete response.
     Answer,
-    /// It takes the body.
+    /// The upstream consumes the request body and returns credit for it.
     Take,
     Interim,
-    /// The head of a response, and a part of its body.
+    /// The upstream sends the response head and part of the body.
     Begin,
     Reset {
         started: bool,
     },
-    /// Its connection breaks, ends, or falls silent until it is given up.
+    /// The upstream's connection is reset.
     Die,
+    /// The upstream closes its connection.
     Finish,
+    /// The upstream stops responding until its heartbeat times out.
     Silence,
-    /// It wants no more calls; what it has it serves.
+    /// The upstream drains: it accepts no new calls, but finishes the current one.
     Drain,
-    /// The other one dies.
+    /// The other upstream's connection is reset.
     OtherDies,
-    /// The client leaves.
+    /// The client disconnects.
     Leave,
 }
 
@@ -135,7 +136,8 @@ impl World {
         }
     }
 
-    /// Lets time pass, without anybody sleeping through it. One that is silent says nothing.
+    /// Advances time by `span`, and ticks the server and the upstreams at each deadline. The
+    /// upstream `silent` sends nothing.
     fn pass(&mut self, span: Duration, silent: Option<usize>) {
         let until = self.now + span;
         while self.now < until {
@@ -156,7 +158,7 @@ impl World {
         }
     }
 
-    /// Who has the call.
+    /// Returns the index of the upstream that currently has the call.
     fn holder(&self) -> Option<usize> {
         self.ups.iter().position(|up| up.lives && up.calls.iter().any(|call| call.open))
     }
@@ -239,7 +241,7 @@ impl Upstream {
         Self { conn, tunnel, calls: Vec::new(), lives: true }
     }
 
-    /// Sends what it has to send, hears what was sent to it.
+    /// Exchanges pending bytes with the server in both directions.
     fn exchange(&mut self, now: Instant, server: &mut Server) {
         if !self.lives {
             server.take(now, self.conn);
@@ -293,12 +295,12 @@ impl Upstream {
     }
 }
 
-/// What the client has heard of its answer.
+/// Parses the bytes that the client has received so far.
 fn answer(world: &World, method: &Method, fin: bool) -> model::Reading {
     model::responses(&world.heard, method.as_str(), false, fin, &Limits::default())
 }
 
-/// What can happen while upstream `at` has the call.
+/// Returns the events that are possible while the upstream `at` has the call.
 fn moves(world: &World, at: usize, rest: &str) -> Vec<Step> {
     let mut moves = vec![
         Step::Answer,
@@ -357,7 +359,7 @@ fn play(choices: &mut Choices, steps: usize) {
             assert_eq!(world.holder(), Some(other), "{step:?} is not tried again");
         } else if fails {
             let same = world.holder();
-            // One that refused may not be asked again, and nobody else is there.
+            // No retry is allowed, or the only upstream left is the one that just failed.
             assert_eq!(same, None, "{step:?} is tried again");
         }
         if matches!(step, Step::Answer | Step::Begin | Step::Leave) {
@@ -368,7 +370,8 @@ fn play(choices: &mut Choices, steps: usize) {
     finish(&mut world, asked, rest);
 }
 
-/// Whoever holds the call answers it; then the client must have one answer, or its end.
+/// Completes the call at whichever upstream has it. Asserts that the client then has exactly one
+/// complete response or a closed connection.
 fn finish(world: &mut World, asked: &Asked, rest: &str) {
     world.server.receive(world.now, world.client, rest.as_bytes());
     world.settle();
@@ -398,7 +401,8 @@ fn finish(world: &mut World, asked: &Asked, rest: &str) {
     }
 }
 
-/// What must hold at any time.
+/// Asserts the invariants of retries: at most two attempts, at most one execution of a
+/// non-idempotent request, and an intact body.
 fn judge(world: &World, asked: &Asked) {
     let all = || world.ups.iter().flat_map(|up| &up.calls);
     let ran = all().filter(|call| !call.unstarted).count();

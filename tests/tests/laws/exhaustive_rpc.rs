@@ -1,4 +1,4 @@
-//! Two ends of a tunnel, in every order in which few things can happen.
+//! Exhaustive tests of the two ends of a tunnel, over every ordering of a small set of events.
 
 use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
@@ -11,7 +11,7 @@ use pico_sim::model::rpc::pair::Pair;
 
 type Ends = Pair<Machine<u64>>;
 
-/// Every frame travels for itself, and a window is two bytes.
+/// Returns limits under which each frame is a separate message and a window is two bytes.
 fn limits() -> Limits {
     Limits {
         message_bytes: 1,
@@ -37,21 +37,22 @@ fn response() -> ResponseHead {
     ResponseHead::new(StatusCode::OK, b"", Fields::new())
 }
 
-/// Something that can happen next.
+/// An event that can happen next.
 #[derive(Clone, Copy, Debug)]
 enum Move {
-    /// The next frame arrives at a side.
+    /// The next frame arrives at the given side.
     Arrive(usize),
     Open(usize),
     Drain(usize),
-    /// The user of a side answers the oldest call that waits for it.
+    /// The given side responds to its oldest unanswered call.
     Answer(usize, u64),
-    /// One byte of a call is said, or its end.
+    /// The caller sends one body byte on a call.
     Data(u64),
+    /// The caller ends the body of a call.
     End(u64),
-    /// All that came of a call is taken.
+    /// The callee consumes all bytes that it has received on a call.
     Take(u64),
-    /// A side resets a call.
+    /// The given side resets a call.
     Reset(usize, u64),
 }
 
@@ -61,7 +62,7 @@ fn unanswered(pair: &Ends, side: usize) -> Option<u64> {
         .find(|id| pair.model.calls[id].next(side) == Next::Head)
 }
 
-/// Does it, and puts on the way what a side sends.
+/// Applies an event, and puts the resulting frames in flight.
 fn make(pair: &mut Ends, next: Move) {
     match next {
         Move::Arrive(side) => drop(pair.read(side, usize::MAX)),
@@ -81,8 +82,8 @@ fn make(pair: &mut Ends, next: Move) {
     }
 }
 
-/// Both sides may call and drain, as often as `opens` and `drains` say, and answer; then all
-/// comes to rest.
+/// Explores one ordering in which each side opens calls and drains as often as `opens` and `drains`
+/// allow, and responds to calls. Asserts that all calls and drains complete.
 fn drain(
     choices: &mut Choices,
     states: &mut States,
@@ -117,7 +118,7 @@ fn drain(
         }
         make(&mut pair, next);
     }
-    // The dialler's calls have a body that nobody has ended.
+    // The dialer's calls still have unfinished request bodies, so end them.
     for id in pair.model.open_calls(0) {
         if pair.model.calls[&id].caller == 0 {
             pair.data(0, id, 0, true);
@@ -152,8 +153,8 @@ fn a_side_drains_behind_two_calls_of_its_own() {
     drains("one drains, it calls twice", [2, 1], [1, 0]);
 }
 
-/// Two calls from side 0 with bodies of these lengths, whatever can happen to them in any order, with
-/// so many `resets`, and then what is left to do: each call that was not reset comes to its end.
+/// Explores one ordering of two calls from side 0, with body lengths `lens` and up to `resets`
+/// resets. Then completes the remaining work, and asserts that both calls end.
 fn credit(choices: &mut Choices, states: &mut States, lens: [usize; 2], resets: usize) {
     let mut pair = pair();
     let calls = [pair.open(0, &request(), false), pair.open(0, &request(), false)];

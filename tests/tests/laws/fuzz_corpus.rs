@@ -1,4 +1,4 @@
-//! What the fuzzers found worth keeping holds for good.
+//! Replays the saved fuzzing corpora as regression tests.
 
 use pico_sim::fuzz::TARGETS;
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ fn fuzz() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz")
 }
 
-/// The names in a folder, without their endings.
+/// Returns the names of the entries in a subdirectory of `fuzz`, without their extensions.
 fn names(folder: &str) -> BTreeSet<String> {
     fs::read_dir(fuzz().join(folder))
         .unwrap_or_else(|error| panic!("fuzz/{folder}: {error}"))

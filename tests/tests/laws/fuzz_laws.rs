@@ -1,4 +1,5 @@
-//! The laws of machines, and the promises of the other fuzz targets, under random choices.
+//! Runs the fuzz targets, including the checks of the state machine laws, as property tests with
+//! random input.
 
 use pico_sim::fuzz;
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! Gossip keeps the laws.
+//! Checks gossip against the state machine laws, such as determinism and bounded buffers.
 
 use pico_sim::laws::{self, gossip::Gossip, sealed::Sealed};
 use proptest::prelude::*;

@@ -1,4 +1,5 @@
-//! What holds for every machine, under whatever order of things, and against plain models.
+//! Tests of the invariants (laws) that every state machine must satisfy, exhaustive searches over
+//! event orderings, and comparisons with simple reference models.
 
 mod agent;
 mod bench;

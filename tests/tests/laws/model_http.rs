@@ -1,4 +1,5 @@
-//! The HTTP/1 machines read what the plain reader of whole texts reads.
+//! The incremental HTTP/1 state machines agree with a simple reference parser that reads its whole
+//! input at once.
 
 use pico_core::Limits;
 use pico_sim::fuzz;

@@ -1,4 +1,4 @@
-//! Two real ends of a tunnel do what the model of one does.
+//! The two ends of a real tunnel behave like the reference model of a tunnel.
 
 use pico_sim::fuzz;
 use proptest::prelude::*;

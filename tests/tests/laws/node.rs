@@ -1,4 +1,5 @@
-//! The control plane of a node keeps the laws.
+//! Checks a node's control plane against the state machine laws, such as determinism and bounded
+//! buffers.
 
 use pico_sim::laws::{self, node::Node};
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! A connection that waits holds nothing of the buffer that its driver reads into.
+//! A connection that is waiting for more input must not keep the driver's read buffer allocated.
 
 use bytes::BytesMut;
 use http::Method;
@@ -9,7 +9,8 @@ use std::sync::Arc;
 const NOW: Instant = Instant::ZERO;
 const BUFFER: usize = 64 * 1024;
 
-/// Has a new machine read each beginning of `text`.
+/// Feeds each prefix of `text` to a new machine, and asserts that the machine releases the read
+/// buffer.
 fn lets_go<M: Machine>(
     new: impl Fn(Arc<Limits>) -> M,
     read: fn(BytesMut) -> M::Input,

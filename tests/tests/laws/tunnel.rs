@@ -1,4 +1,4 @@
-//! Tunnels keep the laws.
+//! Checks the tunnel against the state machine laws, such as determinism and bounded buffers.
 
 use pico_sim::laws::{self, tunnel::Tunnel};
 use proptest::prelude::*;

@@ -1,4 +1,5 @@
-//! The words that all machines share, held against the obvious slow version of each.
+//! Checks the data structures that all state machines share against naive reference
+//! implementations.
 
 use bytes::{Buf, BytesMut};
 use pico_core::head::{Fields, elements, valid_name, valid_value};
@@ -34,13 +35,13 @@ proptest! {
             } else {
                 outbox.put(&bytes);
             }
-            // So many bytes, or exactly the piece that is offered first.
+            // Consume either the given number of bytes or exactly the first chunk.
             let take = takes.next().unwrap_or(Some(0)).unwrap_or(outbox.chunk().len());
             let take = take.min(model.len());
             outbox.advance(take);
             model.drain(..take);
             prop_assert_eq!(outbox.len(), model.len());
-            // Whoever reads on from an empty chunk never gets any further.
+            // An empty chunk in a non-empty outbox would make a reader loop forever.
             prop_assert_eq!(outbox.chunk().is_empty(), outbox.is_empty());
             let joined: Vec<u8> = outbox.pieces().flatten().copied().collect();
             prop_assert_eq!(&joined, &model);
@@ -96,7 +97,8 @@ proptest! {
             agenda.want(key, Some(Instant::from_nanos(at)));
             latest.insert(key, Instant::from_nanos(at));
         }
-        // Drive it as a parent does: ask each child that is woken for its real deadline.
+        // Drive the timer queue as a parent machine does: ask each woken child for its actual
+        // deadline.
         let mut fired = BTreeMap::new();
         for now in (0..=1000).map(Instant::from_nanos) {
             prop_assert!(agenda.deadline().is_none_or(|at| at >= now));
@@ -119,7 +121,7 @@ proptest! {
     fn a_list_splits_at_commas_outside_of_quotes(
         parts in prop::collection::vec("[a-z]{1,5}|\"[a-z,\\\\ ]{0,5}\"", 1..6),
     ) {
-        // A backslash may escape the closing quote: leave those to the totality of the next line.
+        // Skip inputs with a backslash, which could escape the closing quote.
         prop_assume!(parts.iter().all(|p| !p.contains('\\')));
         let list = parts.join(" ,, ");
         let split: Vec<&[u8]> = elements(list.as_bytes()).collect();
@@ -151,7 +153,8 @@ proptest! {
             let got: Vec<_> = routes.get(&endpoint).iter().map(|u| u.place).collect();
             let want: Vec<_> = held.iter().map(|w| places[usize::from(*w)]).collect();
             prop_assert_eq!(got, want);
-            // What another holds of the old routes is as it was.
+            // The routes are copy-on-write, so the earlier clone differs by at most this one
+            // change.
             prop_assert!(before.len().abs_diff(routes.len()) <= 1);
         }
         prop_assert_eq!(routes.len(), model.values().filter(|held| !held.is_empty()).count());
@@ -236,12 +239,12 @@ fn upstreams(count: u32) -> Vec<Upstream> {
         .collect()
 }
 
-/// A node without peers.
+/// The peer health lookup of a node without peers.
 const fn nobody(_: Boot) -> Option<PeerHealth> {
     None
 }
 
-/// A node whose one peer is well.
+/// The peer health lookup of a node with one healthy peer.
 fn alive(boot: Boot) -> Option<PeerHealth> {
     (boot == Boot(1)).then_some(PeerHealth::Alive)
 }
@@ -330,7 +333,7 @@ fn a_second_try_goes_to_a_node_that_was_not_reached_only_if_there_is_no_other() 
         let tried = Some(Tried { place, failure });
         choose(two, &loads, known, tried, &mut dice).map(|upstream| upstream.place)
     };
-    // A link that failed has made it one that is avoided.
+    // After its link has failed, the node counts as suspect.
     assert_eq!(chosen(&two[..1], Unreached, Some(Suspect), None), Some(place));
     assert_eq!(chosen(&two, Unreached, Some(Suspect), None), Some(place), "the other is unknown");
     assert_eq!(chosen(&two, Unreached, Some(Suspect), Some(Leaving)), Some(two[1].place));
@@ -378,7 +381,7 @@ fn an_outbox_that_was_empty_in_between_is_written_again() {
     told.tell::<()>(conn, Some(&outbox), 1, &mut actions);
     told.tell(conn, Some(&outbox), 1, &mut actions);
     assert_eq!(actions.len(), 1, "told once");
-    // The socket takes everything, and before anybody looks there is more.
+    // The socket accepts everything, and more data is queued before the next call to `tell`.
     outbox.advance(5);
     outbox.put(b"second");
     told.tell(conn, Some(&outbox), 1, &mut actions);

@@ -1,4 +1,4 @@
-//! Workers keep the laws.
+//! Checks the worker against the state machine laws, such as determinism and bounded buffers.
 
 use pico_sim::laws::{self, worker::Worker};
 use proptest::prelude::*;
