@@ -1,4 +1,4 @@
-//! The client side of HTTP/1 connections, rule by rule.
+//! The client side of HTTP/1 connections, with one test per rule.
 
 use crate::kit::{Rig, data, fields, lawful, request};
 use pico_core::http1::client::{Action, Input, Machine};
@@ -6,7 +6,7 @@ use pico_core::{Limits, Machine as _, Reason};
 
 const EMPTY: &str = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
 
-/// A connection on which a request without a body has gone out.
+/// Creates a connection that has sent a request without a body.
 fn asked(method: &str) -> Rig<Machine> {
     let mut rig = Rig::client();
     ask(&mut rig, method);
@@ -19,7 +19,7 @@ fn ask(rig: &mut Rig<Machine>, method: &str) {
     assert!(rig.actions().is_empty());
 }
 
-/// A connection that was used before, and on which another request has gone out.
+/// Creates a connection that has completed one exchange and sent a second request.
 fn reused() -> Rig<Machine> {
     let mut rig = asked("GET");
     rig.feed(EMPTY);
@@ -38,7 +38,7 @@ fn failed(actions: &[Action]) -> Option<(Reason, bool)> {
     })
 }
 
-/// The actions, with response heads as their status codes.
+/// Returns the status codes of the responses in `actions`.
 fn statuses(actions: &[Action]) -> Vec<u16> {
     let status = |action: &Action| {
         if let Action::Response { head, .. } = action { Some(head.status.as_u16()) } else { None }
@@ -209,24 +209,24 @@ fn what_comes_on_an_idle_connection_closes_it() {
 
 #[test]
 fn a_failure_says_whether_the_request_may_have_been_seen() {
-    // Nothing went out.
+    // No byte of the request was sent.
     let mut rig = Rig::client();
     rig.ask("GET", &[], true);
     rig.input(Input::Eof);
     assert_eq!(failed(&rig.actions()), Some((Reason::ConnectionLost, false)));
-    // Something went out on a new connection.
+    // The request was sent on a new connection.
     for input in [Input::Eof, Input::Lost] {
         let mut rig = asked("GET");
         rig.input(input);
         assert_eq!(failed(&rig.actions()), Some((Reason::ConnectionLost, true)));
     }
-    // The server closed while we began to use the connection again.
+    // The server closed an idle connection just as the client reused it.
     for input in [Input::Eof, Input::Lost] {
         let mut rig = reused();
         rig.input(input);
         assert_eq!(failed(&rig.actions()), Some((Reason::ConnectionLost, false)));
     }
-    // It had begun to answer.
+    // The server had started to respond.
     let mut rig = reused();
     rig.feed("HTTP/1.1 2");
     rig.input(Input::Eof);

@@ -1,10 +1,10 @@
-//! What is cut off never looks complete, for HTTP/1.
+//! A truncated HTTP/1 message never looks complete.
 
 use crate::kit::Rig;
 use pico_core::Reason;
 use pico_core::http1::{client, server};
 
-/// Whether a client that reads `text` and then sees the connection end believes in a response.
+/// Returns whether a client that receives `text` and then `end` reports a complete response.
 fn looks_complete(text: &[u8], end: client::Input) -> bool {
     let mut rig = Rig::client();
     rig.ask("GET", &[("Host", "a")], true);

@@ -1,32 +1,38 @@
-//! What Pico takes and forwards, another parser reads in the same way: h11, which is written in
-//! Python, by others, and from the RFCs.
+//! Differential test against h11, an independent HTTP/1.1 parser written in Python from the RFCs.
+//! h11 must interpret everything that Pico accepts and forwards in the same way as Pico.
 //!
-//! Exchanges are drawn (`differential/kit/text.rs`), most of them right, many with something wrong
-//! by which requests are smuggled, and played from a client through a worker, a tunnel and an
-//! agent to a service and back (`pico_sim::chain`), each as a whole and cut into pieces, for the
-//! same outcome. h11 then reads what the client said, what the service heard, what the service
-//! said and what the client heard. What was forwarded must be read by h11, be whole only if what
-//! came in was, and mean what h11 had read of that, but for what an intermediary changes
-//! (`pico_sim::model::http::carried`). What Pico refused must not have reached the service.
+//! The test generates random exchanges (`differential/kit/text.rs`). Most are valid, and many
+//! contain a defect that is used for request smuggling. Each exchange runs from a client through a
+//! worker, a tunnel and an agent to a service and back (`pico_sim::chain`). It runs once unsplit
+//! and once split into pieces, and both runs must have the same outcome. h11 then parses the bytes
+//! that the client and the service each sent and received:
 //!
-//! Pico may refuse what h11 takes. It takes what h11 refuses in these cases and no others, and
-//! there a reader of our own stands in (`pico_sim::model::http`):
+//! - h11 must be able to parse every forwarded message.
+//! - A forwarded message may be complete only if the original was complete.
+//! - A forwarded message must mean the same as the original, apart from the changes that an
+//!   intermediary makes (`pico_sim::model::http::carried`).
+//! - A request that Pico rejected must not have reached the service.
 //!
-//! - *An empty line before a request or an answer*, which is to be ignored (RFC 9112, section 2.2).
-//! - *Several blanks in a status line*, which may be taken for one (RFC 9112, section 4).
-//! - *A blank before the `;` of a chunk extension*, which is to be parsed and dropped (RFC 9112,
+//! Pico may reject input that h11 accepts. It accepts input that h11 rejects only in the following
+//! cases, for which the test uses its own reference parser (`pico_sim::model::http`):
+//!
+//! - *An empty line before a request or a response*, which is ignored (RFC 9112, section 2.2).
+//! - *Several spaces in a status line*, which may be treated as one (RFC 9112, section 4).
+//! - *Whitespace before the `;` of a chunk extension*, which is parsed and dropped (RFC 9112,
 //!   section 7.1.1: `BWS`).
-//! - *A blank before the colon, in an answer*, which is to be taken away (RFC 9112, section 5.1).
-//! - *A target that is not ASCII*, which goes on escaped (RFC 3987, section 3.1).
-//! - *A framing that means nothing, in an answer without a body* (to HEAD, 204, 304): no field
-//!   says anything of its body (RFC 9112, section 6.3), and Pico forwards no wrong length.
+//! - *Whitespace before the colon of a response header*, which is removed (RFC 9112, section 5.1).
+//! - *A non-ASCII request target*, which is forwarded percent-encoded (RFC 3987, section 3.1).
+//! - *A repeated `Transfer-Encoding: chunked` header in a response*.
+//! - *Invalid framing headers in a response without a body* (to HEAD, 204, 304). Headers do not
+//!   determine the length of such a response (RFC 9112, section 6.3), and Pico does not forward an
+//!   invalid length.
 //!
-//! Besides, h11 keeps no connection of HTTP/1.0, which `Connection: keep-alive` may ask for
-//! (RFC 9112, section 9.3).
+//! In addition, h11 never keeps an HTTP/1.0 connection alive, although `Connection: keep-alive` may
+//! request that (RFC 9112, section 9.3).
 //!
-//! `PICO_EXCHANGES=100000 cargo test --workspace --test http1 differential -- --nocapture` plays so
-//! many instead of a few, and says what became of them; `PICO_EXCHANGES=17..18` plays the one with
-//! that number.
+//! `PICO_EXCHANGES=100000 cargo test --workspace --test http1 differential -- --nocapture` runs
+//! 100,000 exchanges instead of the default number, and prints a summary of their outcomes.
+//! `PICO_EXCHANGES=17..18` runs only exchange 17.
 
 mod kit;
 
@@ -78,5 +84,5 @@ fn numbers() -> Range<u64> {
     }
 }
 
-/// Exchanges that are played before a merge.
+/// The number of exchanges with `PICO_EFFORT=full`. Other runs use a quarter of it.
 const EXCHANGES: u64 = 10_000;

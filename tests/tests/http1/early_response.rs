@@ -1,10 +1,11 @@
-//! Services that answer before they have read the request's body.
+//! Services that respond before they have read the request body.
 
 use crate::kit::{Rig, data, request};
 use pico_core::http1::client::{Action, Input, Machine};
 use pico_core::{Limits, Reason};
 
-/// A request with these fields was answered in full, and none of its body is out.
+/// Creates a connection that has received a complete response before sending any of its request
+/// body.
 fn accepted(fields: &[(&str, &str)]) -> Rig<Machine> {
     let mut rig = Rig::client();
     rig.ask("PUT", fields, false);
@@ -19,7 +20,8 @@ fn end() -> Action {
     Action::Data { bytes: data("k"), end: true }
 }
 
-/// Sends a byte each second, and says after how many the response has ended.
+/// Sends one body byte per second. Returns the number of seconds until the response ends, or `None`
+/// if it does not end.
 fn trickle(rig: &mut Rig<Machine>) -> Option<u64> {
     (1..100).find(|_| {
         rig.body(b"x", false);

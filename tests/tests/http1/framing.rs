@@ -1,10 +1,11 @@
-//! What is refused because two parsers could read it in two ways.
+//! Requests that Pico rejects because two parsers could interpret them differently (request
+//! smuggling).
 
 use crate::kit::{Rig, lawful};
 use pico_core::http1::server::{Action, Input};
 use pico_core::{Limits, Reason};
 
-/// The reason for which this is refused, if it is.
+/// Returns the reason why the server rejects `text`, or `None` if it accepts it.
 fn refusal(text: &[u8]) -> Option<Reason> {
     lawful(text, |pieces| {
         let mut rig = Rig::server();

@@ -1,4 +1,4 @@
-//! What the tests of the HTTP/1 machines share.
+//! Shared helpers for the tests of the HTTP/1 state machines.
 #![allow(dead_code, reason = "each test file uses a part of it")]
 
 use bytes::BytesMut;
@@ -10,7 +10,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A machine with a clock.
+/// A state machine and its clock.
 pub(crate) struct Rig<M> {
     pub(crate) machine: M,
     pub(crate) now: Instant,
@@ -68,7 +68,7 @@ impl<M: Protocol> Rig<M> {
         std::iter::from_fn(|| self.machine.poll()).collect()
     }
 
-    /// Takes all that waits to be written, as text.
+    /// Writes the whole outbox, and returns it as text.
     pub(crate) fn out(&mut self) -> String {
         let bytes: Vec<u8> = self.machine.outbox().pieces().flatten().copied().collect();
         if !bytes.is_empty() {
@@ -106,8 +106,8 @@ pub(crate) fn data(text: impl AsRef<[u8]>) -> BytesMut {
     BytesMut::from(text.as_ref())
 }
 
-/// What comes of `text` given whole; and checks that the same comes of it byte by byte and, unless
-/// it is long, cut in two at any place.
+/// Returns the result of `run` on the whole of `text`. Asserts that the result is the same byte by
+/// byte, and for every split into two pieces within the first 1,000 bytes.
 pub(crate) fn lawful<T: PartialEq + Debug>(text: &[u8], run: impl Fn(&[&[u8]]) -> T) -> T {
     let whole = run(&[text]);
     let single: Vec<&[u8]> = text.chunks(1).collect();

@@ -1,4 +1,4 @@
-//! The laws of machines, for HTTP/1.
+//! Property tests of the HTTP/1 state machines, such as independence of how the input is split.
 
 use crate::kit::{self, Rig, data, fields, response};
 use bytes::BytesMut;
@@ -9,7 +9,7 @@ use pico_core::{Instant, Machine as _};
 use proptest::prelude::*;
 use std::time::Duration;
 
-/// What came of a run: actions with neighbouring pieces joined, and what was written.
+/// The record of a run: the actions, with consecutive body chunks merged, and the bytes written.
 #[derive(PartialEq, Debug, Default)]
 struct Trace {
     actions: Vec<String>,
@@ -40,7 +40,7 @@ impl Trace {
     }
 }
 
-/// Lets the socket take what waits, `piece` bytes at a time.
+/// Writes up to `piece` bytes of the outbox. Returns whether there was anything to write.
 fn write<M: Protocol>(rig: &mut Rig<M>, trace: &mut Trace, piece: usize) -> bool {
     let bytes: Vec<u8> = rig.machine.outbox().pieces().flatten().copied().take(piece).collect();
     if bytes.is_empty() {
@@ -51,7 +51,7 @@ fn write<M: Protocol>(rig: &mut Rig<M>, trace: &mut Trace, piece: usize) -> bool
     true
 }
 
-/// Answers what a server machine asks, as a service that echoes the sizes of bodies.
+/// Handles a server machine's actions, and answers each request with a fixed response.
 fn serve(rig: &mut Rig<server::Machine>, trace: &mut Trace, piece: usize) {
     loop {
         while let Some(action) = rig.machine.poll() {
@@ -194,7 +194,7 @@ fn responses() -> impl Strategy<Value = Vec<u8>> {
     (line, body(), "x{0,3}").prop_map(|(line, body, rest)| format!("{line}{body}{rest}").into())
 }
 
-/// Changes a text in one place, or not at all.
+/// Applies at most one mutation to `text`: replaces, removes or inserts a byte, or truncates it.
 fn bend(text: &mut Vec<u8>, at: usize, how: u8, byte: u8) {
     let at = at % text.len();
     match how {
@@ -298,7 +298,7 @@ proptest! {
             strip_hop_by_hop(&mut head.fields, false);
             head
         };
-        // HTTP/1.0 may do without a host; HTTP/1.1, which a client speaks, may not.
+        // `Host` is optional in HTTP/1.0, but the client machine sends HTTP/1.1 and must add it.
         let hosted = first.head.fields.get("host").is_some();
         prop_assert!(strip(&first) == strip(&second) || !hosted);
         prop_assert_eq!(second.head.fields.all("host").count(), 1);
@@ -387,7 +387,7 @@ fn client_input(kind: u8, count: usize, text: &[u8]) -> client::Input {
     }
 }
 
-/// The first request in `text` and its body.
+/// Parses the first request in `text`, and returns it with its body.
 fn parse(text: &[u8]) -> (Option<server::Request>, Vec<u8>) {
     let mut rig = Rig::server();
     rig.feed(text);

@@ -1,4 +1,5 @@
-//! Of a head that comes whole the parser finds the end, and of one in pieces a search. They agree.
+//! The end of a head is found by the parser if the head arrives whole, and by a separate search if
+//! it arrives in pieces. Both must agree.
 
 use crate::kit::{Rig, lawful};
 use pico_core::Limits;
@@ -6,7 +7,7 @@ use pico_core::http1::{client, server};
 
 const ENDS: [&str; 6] = ["\r\n", "\n", "\r", "\r\r\n", "\r\n ", ""];
 
-/// These three lines and an empty one, ended in all ways.
+/// Returns heads made of the three lines and an empty line, with every combination of line endings.
 fn heads([first, second, third]: [&str; 3]) -> Vec<String> {
     let starts = ["", "\n", "\r\n", "\r\n\r\n"].map(String::from).to_vec();
     [first, second, third, ""].iter().fold(starts, |heads, line| {

@@ -1,4 +1,4 @@
-//! HTTP/1 connections, and what is asked of an intermediary between two of them.
+//! Tests of HTTP/1 connections, and of the RFC requirements for an intermediary.
 
 mod client;
 mod cut;

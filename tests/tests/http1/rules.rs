@@ -1,4 +1,4 @@
-//! What an intermediary forwards.
+//! Which headers and trailers an intermediary forwards.
 
 use crate::kit::fields;
 use http::StatusCode;

@@ -1,4 +1,4 @@
-//! The server side of HTTP/1 connections, rule by rule.
+//! The server side of HTTP/1 connections, with one test per rule.
 
 use crate::kit::{Rig, data, fields, response};
 use pico_core::http1::client;
@@ -18,7 +18,7 @@ fn closed(actions: &[Action]) -> Option<Reason> {
     actions.iter().find_map(|a| if let Action::Closed(r) = a { Some(*r) } else { None })
 }
 
-/// A connection that has just read `text`, whose actions are taken.
+/// Creates a connection that has received `text`, and discards the resulting actions.
 fn after(text: &str) -> Rig<Machine> {
     let mut rig = Rig::server();
     rig.feed(text);
@@ -217,7 +217,8 @@ fn an_answer_before_the_request_is_complete_closes_with_linger() {
     rig.body(b"no", true);
     assert!(rig.out().contains("Connection: close\r\n"));
     assert_eq!(rig.actions(), [Action::Finish, Action::Taken(2)]);
-    // It goes on reading, for as long as the client sends: some read the answer only then.
+    // The server keeps reading while the client sends, because some clients read the response only
+    // after their upload.
     for _ in 0..3 {
         rig.wait(Limits::default().discard_timeout / 4);
         rig.feed("hel");

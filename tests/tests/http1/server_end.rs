@@ -1,5 +1,5 @@
-//! How HTTP/1 connections end on the server side: aborts, FINs and losses, upgrades, which
-//! make them another protocol's, and drains.
+//! How HTTP/1 connections end on the server side: aborts, half-closes, resets, protocol upgrades
+//! and drains.
 
 use crate::kit::{Rig, data, lawful};
 use pico_core::Reason;
@@ -11,7 +11,7 @@ const POST: &str = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\n";
 const UPGRADE: &str =
     "GET / HTTP/1.1\r\nHost: a\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\r\n";
 
-/// A connection that has just read `text`, whose actions are taken.
+/// Creates a connection that has received `text`, and discards the resulting actions.
 fn after(text: &str) -> Rig<Machine> {
     let mut rig = Rig::server();
     rig.feed(text);
@@ -51,7 +51,8 @@ fn nothing_is_told_behind_the_end_of_a_connection() {
     let mut rig = after("HEAD / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nxZZ");
     rig.respond(200, &[], false);
     rig.body(b"hello", false);
-    // With credit, the flaw behind the first chunk is found while the response waits.
+    // Credit makes the server parse on, so it finds the error after the first chunk while the
+    // response is still queued.
     rig.input(Input::Credit(10));
     assert_eq!(rig.actions().last(), Some(&Action::Closed(Reason::BadFraming)));
 }
@@ -82,8 +83,8 @@ fn a_fin_in_a_request_cancels_it() {
     assert_eq!(rig.actions(), expected);
 }
 
-/// What becomes of a connection on which this comes and then FIN, and whose requests are answered
-/// at their heads' end: what was written, and the last actions.
+/// Feeds `pieces` and a FIN to a server, and calls `answer` after each request head. Returns the
+/// text written and the actions that ended the connection.
 fn until_fin(pieces: &[&[u8]], answer: &dyn Fn(&mut Rig<Machine>)) -> (String, Vec<Action>) {
     let mut rig = Rig::server();
     let (mut out, mut last) = (String::new(), Vec::new());
@@ -121,7 +122,7 @@ fn until_fin(pieces: &[&[u8]], answer: &dyn Fn(&mut Rig<Machine>)) -> (String, V
     (out, last)
 }
 
-/// The first request on a connection is answered, others wait.
+/// Responds to the first request on a connection. Later requests stay unanswered.
 fn answer_the_first(rig: &mut Rig<Machine>) {
     rig.respond(200, &[("X-First", "1")], true);
 }
@@ -145,7 +146,8 @@ fn a_fin_in_a_later_request_leaves_the_answers_before_it_whole() {
         let end: Vec<_> = canceled.into_iter().chain(parting(Reason::ConnectionLost)).collect();
         assert_eq!(told, (whole.into(), end), "{rest:?}");
     }
-    // An interim response that waits is for nobody.
+    // A queued interim response is useless to a client that has gone, so dropping it is not a
+    // truncation.
     let mut rig = after(POST);
     rig.input(Input::Credit(10));
     rig.respond(103, &[], false);
@@ -155,7 +157,7 @@ fn a_fin_in_a_later_request_leaves_the_answers_before_it_whole() {
     assert!(!rig.machine.was_cut());
 }
 
-/// RFC 9112, section 9.5: so a client does that sees the response to a body which it still sends.
+/// A client may stop sending its body when it sees an early response (RFC 9112, section 9.5).
 #[test]
 fn who_stops_sending_at_a_response_gets_the_whole_of_it() {
     let text = POST.to_owned() + "hel";
@@ -202,7 +204,8 @@ fn who_has_finished_may_take_a_complete_response_slowly() {
     assert_eq!(rig.actions().last(), Some(&Action::Closed(Reason::Closed)));
 }
 
-/// Otherwise the driver resets the connection, and what the client has not got yet is lost.
+/// Without a FIN from the server, the driver would reset the connection, and the client would lose
+/// any data that it has not received yet.
 #[test]
 fn a_fin_behind_the_last_request_is_answered_by_one_as_soon_as_all_is_sent() {
     for (rest, reason) in
@@ -466,13 +469,13 @@ fn a_fin_that_anybody_may_have_made_up_cuts_an_upgraded_connection() {
     rig.input(Input::Truncated);
     let ends = [Action::Canceled(Reason::Canceled), Action::Closed(Reason::ConnectionLost)];
     assert_eq!(rig.actions(), ends);
-    // It may have come before the service has agreed.
+    // The unauthenticated FIN may also arrive before the service accepts the upgrade.
     let mut rig = after(UPGRADE);
     rig.input(Input::Truncated);
     assert_eq!(rig.actions(), []);
     rig.respond(101, &[("Upgrade", "websocket")], false);
     assert_eq!(rig.actions(), ends);
-    // Whose other half is over has said all, as far as anybody can tell.
+    // If the server's direction has already ended, the unauthenticated FIN counts as a normal end.
     let mut rig = after(UPGRADE);
     rig.input(Input::Credit(10));
     rig.respond(101, &[("Upgrade", "websocket")], false);

@@ -1,4 +1,4 @@
-//! How long the server side waits for clients whose upload was refused.
+//! How long the server side waits for a client whose upload it has rejected.
 
 use crate::kit::Rig;
 use pico_core::http1::server::{Action, Input, Machine};
@@ -9,7 +9,7 @@ fn put(length: usize) -> String {
     format!("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n")
 }
 
-/// Lets time pass until this is asked for, and says how much.
+/// Advances time until the machine emits `action`, and returns the elapsed time.
 fn until(rig: &mut Rig<Machine>, action: &Action) -> Duration {
     let since = rig.now;
     while !rig.actions().contains(action) {

@@ -1,5 +1,5 @@
-//! Holds the tables of what each side sees when an exchange ends before its time to what happens:
-//! every event at every point, on the whole way, with one node and with two.
+//! Verifies the tables in `spec/http.md` that list what the client and the service observe when an
+//! exchange is interrupted. Tests every event at every stage, with one node and with two.
 
 use super::server::At;
 use super::way::{Way, code, request, status};
@@ -8,7 +8,7 @@ use pico_core::server::Settings;
 use pico_sim::table;
 use std::time::Duration;
 
-/// What happens.
+/// An event that interrupts an exchange.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Event {
     ClientResets,
@@ -19,14 +19,15 @@ enum Event {
     AgentDrains,
     NodeDrains,
     NodeIsKilled,
-    /// The other node, at which the agent is.
+    /// The node that holds the agent's tunnel drains. The `Node` variants refer to the client's
+    /// node.
     HomeDrains,
     HomeIsKilled,
     LinkIsLost,
 }
 
 impl Event {
-    /// Whether all goes on behind it, as if nothing had happened.
+    /// Returns whether the event is graceful, so that the exchange continues normally.
     fn is_meant(self) -> bool {
         match self {
             Self::AgentDrains | Self::NodeDrains | Self::HomeDrains => true,
@@ -42,7 +43,7 @@ impl Event {
     }
 }
 
-/// The columns of the table of one node, in their order.
+/// The columns of the single-node table, in order.
 const AT_ONE: [(&str, Event); 7] = [
     ("client resets", Event::ClientResets),
     ("client sends FIN", Event::ClientFinishes),
@@ -53,7 +54,7 @@ const AT_ONE: [(&str, Event); 7] = [
     ("agent drains", Event::AgentDrains),
 ];
 
-/// Those of the table of two.
+/// The columns of the two-node table, in order.
 const OVER_A_LINK: [(&str, Event); 11] = [
     ("client resets", Event::ClientResets),
     ("client sends FIN", Event::ClientFinishes),
@@ -68,7 +69,8 @@ const OVER_A_LINK: [(&str, Event); 11] = [
     ("link is lost", Event::LinkIsLost),
 ];
 
-/// The rows, with how many of its parts a client and a service have said there.
+/// The table rows: each stage of an exchange, with the number of message parts that the client and
+/// the service have sent by then.
 const POINTS: [(&str, usize, usize); 8] = [
     ("before the head", 0, 0),
     ("in the head", 1, 0),
@@ -80,15 +82,15 @@ const POINTS: [(&str, usize, usize); 8] = [
     ("upgraded", 2, 2),
 ];
 
-/// An exchange in which each side has said a part of what it has to say.
+/// An exchange that the client and the service have partly completed.
 struct Scene {
     way: Way,
     client: At,
     service: Option<ConnId>,
     upgraded: bool,
-    /// What each side has yet to say.
+    /// The message parts that the client and the service have yet to send.
     left: [Vec<String>; 2],
-    /// What each has heard.
+    /// The bytes that the client and the service have received.
     heard: [String; 2],
 }
 
@@ -121,7 +123,7 @@ impl Scene {
         let (heard, left) = ([String::new(), String::new()], [says, answers]);
         let mut scene = Self { way, client, service: None, upgraded, left, heard };
         if upgraded {
-            // Neither speaks the new protocol before there is one.
+            // Complete the upgrade before either side sends bytes of the new protocol.
             scene.say(1);
             scene.answer(1);
             scene.say(said - 1);
@@ -178,12 +180,12 @@ impl Scene {
         if event.is_meant() {
             self.go_on();
         }
-        // Whoever has finished and hears nothing for a while has gone.
+        // Wait for the half-close timeout, after which a client that sent a FIN counts as gone.
         self.way.pass(Duration::from_millis(1_500));
         self.listen();
     }
 
-    /// Says all that is left, as if nothing had happened.
+    /// Sends the remaining parts of both messages.
     fn go_on(&mut self) {
         self.say(self.left[0].len());
         self.answer(self.left[1].len());
@@ -194,7 +196,7 @@ impl Scene {
         }
     }
 
-    /// What the client sees, in the words of the table.
+    /// Returns what the client observes, in the terms of the table.
     fn client_sees(&self, event: Event) -> String {
         let heard = &self.heard[0];
         let node = &self.way.cluster.nodes[0];
@@ -214,7 +216,7 @@ impl Scene {
         }
     }
 
-    /// Calls that whoever is left has under way.
+    /// Returns the number of calls in flight at the agent and the surviving nodes.
     fn calls(&self, event: Event) -> u64 {
         let nodes = &self.way.cluster.nodes;
         let node = (event == Event::NodeIsKilled).then_some(0);
@@ -224,7 +226,7 @@ impl Scene {
         left.map(|(_, node)| node.calls()).sum::<u64>() + agents
     }
 
-    /// What the service sees.
+    /// Returns what the service observes, in the terms of the table.
     fn service_sees(&self, event: Event) -> String {
         let Some(service) = self.service else { return "nothing".into() };
         let said_all = self.left[1].is_empty();
@@ -242,7 +244,7 @@ impl Scene {
     }
 }
 
-/// Holds the table whose first column has this heading to what happens on such a way.
+/// Checks the table whose first column is `heading` against the topology that `way` builds.
 fn hold(heading: &str, events: &[(&str, Event)], way: impl Fn(&Settings) -> Way) {
     let page = table::page("http.md");
     let start = format!("| {heading} |");

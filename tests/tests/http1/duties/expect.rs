@@ -1,4 +1,4 @@
-//! `Expect: 100-continue` in each of its outcomes (RFC 9110, section 10.1.1).
+//! All outcomes of `Expect: 100-continue` (RFC 9110, section 10.1.1).
 
 use super::server::At;
 use super::way::{OK, TOLD, Way, code, is_whole, lawful, request, status, tell};
@@ -10,7 +10,8 @@ use std::time::Duration;
 
 const EXPECT: &str = "Content-Length: 5\r\nExpect: 100-Continue\r\n";
 
-/// A client that waits for permission to send its body, and its service, which has the head.
+/// Sets up a client that waits for `100 Continue`, and a service that has received its request
+/// head.
 fn waiting() -> (Way, At, ConnId) {
     let mut way = Way::new();
     let client = way.client();

@@ -1,15 +1,17 @@
-//! Fields that are added, taken away and left alone, each way.
+//! The headers that Pico adds, removes and preserves in each direction.
 
 use super::way::{OK, Way, is_whole, lawful, request, tell};
 use pico_core::server::Settings;
 
-/// The head that the service gets of a GET with these fields, however it is cut.
+/// Returns the head that the service receives for a GET with the headers `fields`, and asserts that
+/// it is the same for every split of the input.
 fn asked(fields: &str, settings: &Settings) -> String {
     let text = request("GET / HTTP/1.1", fields);
     lawful(text.as_bytes(), |pieces| tell(pieces, OK, is_whole, settings).service)
 }
 
-/// What the client gets of this answer, however it is cut.
+/// Returns what the client receives for the response `answer`, and asserts that it is the same for
+/// every split of the input.
 fn answered(answer: &str) -> String {
     lawful(answer.as_bytes(), |pieces| {
         let mut way = Way::new();
@@ -23,7 +25,7 @@ fn answered(answer: &str) -> String {
     })
 }
 
-/// The lines of a head that are fields, those aside that begin with one of these.
+/// Returns the header lines of `head`, except those that start with a prefix in `aside`.
 fn fields<'t>(head: &'t str, aside: &[&str]) -> Vec<&'t str> {
     let lines = head.split("\r\n").skip(1).take_while(|line| !line.is_empty());
     lines.filter(|line| !aside.iter().any(|start| line.starts_with(start))).collect()
@@ -106,7 +108,7 @@ fn names_keep_their_case_and_order_and_values_their_bytes() {
     let client = answered(&answer);
     assert!(client.starts_with("HTTP/1.1 299 \tOdd  Phrase\r\n"), "{client}");
     assert_eq!(fields(&client, &["Via:", "Content-Length:"]), expected);
-    // Bytes that are no ASCII pass as they are.
+    // Non-ASCII bytes pass through unchanged.
     let mut way = Way::new();
     let client = way.client();
     let said = [&b"GET / HTTP/1.1\r\nHost: a.x\r\nX: \xe4\xff\x80\r\n\r\n"[..]].concat();
@@ -205,7 +207,7 @@ fn a_trusted_proxy_is_believed_and_anybody_else_is_not() {
     let said = "X-Forwarded-For: 198.51.100.1\r\nx-forwarded-for: 198.51.100.2\r\n\
                 X-Forwarded-Proto: https\r\nX-Forwarded-Host: shop.example\r\nForwarded: for=x\r\n\
                 X-Forwarded-Port: 443\r\nX-Real-IP: 1\r\nX_Forwarded_For: 6\r\n";
-    // The client of these tests is 192.0.2.7.
+    // The client's address in these tests is 192.0.2.7.
     for (network, way, scheme, host) in [
         ("192.0.2.0/24", "198.51.100.1, 198.51.100.2, 192.0.2.7", "https", "shop.example"),
         ("::/0", "192.0.2.7", "http", "a.x"),

@@ -1,4 +1,4 @@
-//! What is taken of clients, and what of it reaches the service.
+//! Which requests Pico accepts from clients, and how it forwards them to the service.
 
 use super::way::{OK, TOLD, Told, Way, code, is_whole, lawful, request, status, tell};
 use pico_core::note::Note;
@@ -8,13 +8,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What becomes of this, however it is cut.
+/// Sends `text` from a client and returns the outcome, which must be the same for every split of
+/// the input.
 fn told(text: &str) -> Told {
     let settings = Settings { http2: false, ..Settings::default() };
     lawful(text.as_bytes(), |pieces| tell(pieces, OK, is_whole, &settings))
 }
 
-/// A request as a service got it, without what the node says of itself and of the client.
+/// Removes the headers that the node adds from a forwarded request.
 fn bare(text: &str) -> String {
     let ours = ["Via:", "X-Forwarded-", "X-Request-Id:"];
     let kept =
@@ -62,7 +63,8 @@ fn what_is_refused_closes_the_connection_and_reaches_no_service() {
         assert_eq!(code(&told.client), reason.told().code, "{text}");
         assert!(told.client.contains("\r\nConnection: close\r\n") && told.over, "{text}");
     }
-    // A head that was right is on its way before its body is seen to be wrong: its end never comes.
+    // A valid head is forwarded before the error in the body is found. The service must never
+    // receive the end of that body.
     for body in ["5\nhello", "5\r\nhello\n", "x\r\n", "0\r\n\n", "0\r\nX : y\r\n\r\n", "-1\r\n"] {
         let text = chunked(body);
         let (client, over) = lawful(text.as_bytes(), |pieces| {
@@ -170,7 +172,7 @@ fn a_body_reaches_the_service_as_long_as_it_is_and_with_the_trailers_that_may_fo
     let whole = |text: &str| text.ends_with("0\r\nX-Sum: 1\r\n\r\n");
     let told = lawful(sent.as_bytes(), |pieces| {
         let mut told = tell(pieces, OK, whole, &Settings::default());
-        // How it is cut into chunks is each hop's own affair.
+        // Each hop may choose its own chunk boundaries, so compare the decoded body.
         let (head, body) = told.service.split_once("\r\n\r\n").unwrap();
         let mut lines: Vec<_> = body.split("\r\n").collect();
         let trailers = lines.split_off(lines.iter().position(|line| *line == "0").unwrap());
@@ -198,7 +200,8 @@ fn a_body_that_the_service_does_not_read_does_not_keep_its_answer_back() {
         let answer = format!("HTTP/1.1 {answer}\r\nContent-Length: 2\r\n\r\nno");
         way.answer(service, answer.as_bytes());
         if answer.contains("200") {
-            // It might have read on.
+            // After a successful response, the agent waits in case the service keeps reading the
+            // body.
             way.pass(Limits::default().linger_timeout);
         }
         let heard = way.heard(client);
@@ -288,13 +291,13 @@ fn a_client_may_pause_in_its_body_for_longer_than_the_service_may_take_to_answer
         way.answer(service, OK);
         assert_eq!(way.heard(client), TOLD, "{fields}");
 
-        // From the last byte on it is the service's.
+        // The response timeout starts with the last byte of the request.
         let (mut way, client, _) = begin();
         way.say(client, piece(true).as_bytes());
         way.pass(response_timeout);
         assert_eq!(code(&way.heard(client)), "upstream_timeout", "{fields}");
 
-        // And a client that stays away is told that it is late.
+        // A client that never finishes its body gets a body timeout.
         let (mut way, client, service) = begin();
         way.pass(body_timeout / 2);
         assert_eq!(code(&way.heard(client)), "body_timeout", "{fields}");

@@ -1,10 +1,10 @@
-//! What is taken of services, and what of it reaches the client.
+//! Which responses Pico accepts from services, and how it forwards them to the client.
 
 use super::server::At;
 use super::way::{OK, TOLD, Way, code, lawful, request, status};
 use pico_core::id::ConnId;
 
-/// A client that has asked this, and its service, which has heard it.
+/// Sends a request, and returns the harness with the client's and the service's connections.
 fn asked(line: &str, fields: &str) -> (Way, At, ConnId) {
     let mut way = Way::new();
     let client = way.client();
@@ -14,15 +14,16 @@ fn asked(line: &str, fields: &str) -> (Way, At, ConnId) {
     (way, client, service)
 }
 
-/// What came of an answer.
+/// The outcome of forwarding a response.
 #[derive(PartialEq, Debug)]
 struct Came {
     heard: String,
-    /// Whether the client's connection is at its end, and the service's.
+    /// Whether the client's connection and the service's connection have closed.
     over: [bool; 2],
 }
 
-/// What comes of this answer to a request, however it is cut.
+/// Answers a request with `answer` and returns the outcome, which must be the same for every split
+/// of the response.
 fn came(line: &str, answer: &[u8]) -> Came {
     lawful(answer, |pieces| {
         let (mut way, client, service) = asked(line, "");
@@ -44,10 +45,11 @@ fn every_interim_response_passes_in_its_order() {
                    HTTP/1.1 199 Own\r\n\r\n";
     let answer = [interim.as_bytes(), OK].concat();
     assert_eq!(came(GET, &answer).heard, [interim, TOLD].concat());
-    // None is for a client that would take it for the answer.
+    // An HTTP/1.0 client gets no interim responses, because it would mistake one for the final
+    // response.
     let old = came("GET / HTTP/1.0", &answer).heard;
     assert!(old.starts_with("HTTP/1.1 200 OK\r\n"), "{old}");
-    // None has a body, whatever it says.
+    // An interim response has no body, whatever its headers claim.
     let odd = b"HTTP/1.1 103 H\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n";
     let heard = came(GET, &[odd, OK].concat()).heard;
     assert_eq!(heard, ["HTTP/1.1 103 H\r\n\r\n", TOLD].concat());
@@ -85,14 +87,14 @@ fn a_body_that_ends_with_the_connection_is_framed_for_the_client() {
         way.finish(service);
         let heard = way.heard(client);
         let (head, body) = heard.split_once("\r\n\r\n").unwrap();
-        // How it is cut into chunks is each hop's own affair.
+        // Each hop may choose its own chunk boundaries, so compare the decoded body.
         let chunks: Vec<_> = body.split("\r\n").collect();
         let body: String = chunks.chunks_exact(2).map(|pair| pair[1]).collect();
         (head.to_owned(), body, [way.is_over(client), way.agent.closed.contains(&service)])
     });
     assert_eq!(head, "HTTP/1.1 200 OK\r\nX: y\r\nVia: 1.1 pico\r\nTransfer-Encoding: chunked");
     assert_eq!((body.as_str(), over), ("hello", [false, true]));
-    // Without the FIN it is not at its end, and a reset is none.
+    // Only a FIN completes the body. A reset truncates it.
     let (mut way, client, service) = asked(GET, "");
     way.answer(service, &[&answer[..], b"hello"].concat());
     assert!(!way.heard(client).ends_with("0\r\n\r\n"));
@@ -206,13 +208,15 @@ fn an_idle_connection_to_a_service_is_used_again_until_the_service_closes_it() {
     way.say(client, request(GET, "").as_bytes());
     assert_eq!(way.dialled(), None);
     assert!(way.asked(service).starts_with(GET), "on the same connection");
-    // It closed it before it saw the request: which goes out once more, on a new one.
+    // The service closed the connection before it read the request, so the agent retries on a new
+    // one.
     way.finish(service);
     let other = way.service();
     assert!(way.asked(other).starts_with(GET));
     way.answer(other, OK);
     assert_eq!(way.heard(client), TOLD);
-    // What may run once does not go where it could meet an end, and does not go out again.
+    // A non-idempotent request avoids idle connections that the service might close, and is not
+    // retried.
     way.say(client, request("POST / HTTP/1.1", "Content-Length: 0\r\n").as_bytes());
     let other = way.service();
     assert!(way.asked(other).starts_with("POST"));

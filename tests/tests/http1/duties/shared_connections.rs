@@ -1,5 +1,5 @@
-//! Connections to services that must not be shared: bodies that were refused, with an upgrade or
-//! without, and clients that have signed in.
+//! Connections to services that must not be reused for other clients: after a rejected request
+//! body, with or without an upgrade, and after connection-bound authentication such as NTLM.
 
 use super::way::{OK, Way, code, request, status};
 use pico_core::server::Settings;

@@ -1,5 +1,5 @@
-//! Nodes and an agent in hand, and the tunnel between them: what a client says comes out at a
-//! service, and the other way round.
+//! A test harness that joins real node and agent state machines with a tunnel. The test plays the
+//! clients and the service.
 
 use super::{agent, server};
 use pico_core::host::{Fault, Host as _, Input, Port};
@@ -10,17 +10,18 @@ use server::At;
 use std::fmt::Debug;
 use std::time::Duration;
 
-/// The client's node, the agent of the endpoint `a`, and what is between them.
+/// The whole path of a request: one or two nodes, an agent for the endpoint `a`, and their tunnel.
 pub(crate) struct Way {
-    /// The client's node, and behind it, if it is another, that of the agent.
+    /// The nodes. Clients connect to the first, and the agent connects to the last.
     pub(crate) cluster: server::Cluster,
     pub(crate) agent: agent::Rig,
-    /// The tunnel's two ends.
+    /// The node's end of the tunnel.
     up: At,
+    /// The agent's end of the tunnel.
     down: ConnId,
-    /// Which ends have been told that the other has finished, or is gone.
+    /// Whether the node and the agent have been notified that the other closed the tunnel.
     told: [bool; 2],
-    /// What was said on the tunnel and not taken yet, to the node and to the agent.
+    /// The tunnel bytes in flight to the node and to the agent.
     waits: [Vec<u8>; 2],
 }
 
@@ -29,12 +30,12 @@ impl Way {
         Self::with(Settings::default())
     }
 
-    /// A client and an agent at one node.
+    /// Creates a path on which the client and the agent use the same node.
     pub(crate) fn with(settings: Settings) -> Self {
         Self::over(server::Cluster::of(vec![server::Rig::with(1, settings)]))
     }
 
-    /// A client at one node and an agent at another.
+    /// Creates a path on which the client and the agent use different nodes.
     pub(crate) fn over_a_link(settings: &Settings) -> Self {
         let mut way = Self::over(server::Cluster::with(&[1, 1], settings));
         way.cluster.route(0, "a", 1);
@@ -55,17 +56,17 @@ impl Way {
         way
     }
 
-    /// The client's node.
+    /// Returns the node that clients connect to.
     pub(crate) fn node(&mut self) -> &mut server::Rig {
         &mut self.cluster.nodes[0]
     }
 
-    /// The agent's.
+    /// Returns the node that the agent is connected to.
     pub(crate) fn home(&mut self) -> &mut server::Rig {
         self.cluster.nodes.last_mut().unwrap()
     }
 
-    /// Carries bytes both ways until nothing moves.
+    /// Transfers bytes in both directions until nothing is left to send.
     pub(crate) fn pump(&mut self) {
         loop {
             let mut moved = false;
@@ -103,9 +104,9 @@ impl Way {
         }
     }
 
-    /// Lets time pass for both.
+    /// Advances time by `span` on the nodes and the agent.
     pub(crate) fn pass(&mut self, span: Duration) {
-        // A tunnel on which nothing moves for long is lost.
+        // Advance in small steps, so that heartbeats keep the tunnel alive.
         let step = Duration::from_secs(1).min(span);
         let mut left = span;
         while !left.is_zero() {
@@ -116,12 +117,13 @@ impl Way {
         }
     }
 
-    /// A client connects.
+    /// Connects a new client.
     pub(crate) fn client(&mut self) -> At {
         self.node().accept(0, Port::Proxy)
     }
 
-    /// A client says so much of this as is taken: whoever is not read any more waits.
+    /// Sends bytes from a client. Does nothing if the node has closed the connection or stopped
+    /// reading it.
     pub(crate) fn say(&mut self, client: At, bytes: &[u8]) {
         let node = self.node();
         if !node.closed.contains(&client) && node.has_room(client) {
@@ -130,19 +132,19 @@ impl Way {
         self.pump();
     }
 
-    /// What a client has heard since the last time.
+    /// Returns the text that a client received since the previous call.
     pub(crate) fn heard(&mut self, client: At) -> String {
         self.pump();
         self.node().text(client)
     }
 
-    /// Whether a client's connection is at its end: by FIN, or cut.
+    /// Returns whether the node has closed a client's connection, with a FIN or a reset.
     pub(crate) fn is_over(&self, client: At) -> bool {
         let node = &self.cluster.nodes[0];
         node.closed.contains(&client) || node.finished.contains(&client)
     }
 
-    /// The connection that the agent dials to the service, which takes it; `None` if it dials none.
+    /// Accepts the agent's pending connection to the service, or returns `None` if there is none.
     pub(crate) fn dialled(&mut self) -> Option<ConnId> {
         self.pump();
         let local = self.agent.dials.iter().any(|(_, to)| to.port() == agent::SERVICE);
@@ -152,18 +154,19 @@ impl Way {
         Some(conn)
     }
 
-    /// The same, if it must.
+    /// Like `dialled`, but panics if the agent is not dialing the service.
     pub(crate) fn service(&mut self) -> ConnId {
         self.dialled().expect("the service is dialled")
     }
 
-    /// What the service has heard on a connection since the last time.
+    /// Returns the text that the service received on a connection since the previous call.
     pub(crate) fn asked(&mut self, conn: ConnId) -> String {
         self.pump();
         self.agent.text(conn)
     }
 
-    /// The service says so much of this as is taken.
+    /// Sends bytes from the service. Does nothing if the agent has closed the connection or stopped
+    /// reading it.
     pub(crate) fn answer(&mut self, conn: ConnId, bytes: &[u8]) {
         if !self.agent.closed.contains(&conn) && self.agent.agent.room(conn) > 0 {
             self.agent.receive(conn, bytes);
@@ -171,7 +174,7 @@ impl Way {
         self.pump();
     }
 
-    /// The service sends its FIN.
+    /// Sends a FIN from the service.
     pub(crate) fn finish(&mut self, conn: ConnId) {
         if !self.agent.closed.contains(&conn) {
             self.agent.input(Input::Eof { conn });
@@ -179,26 +182,26 @@ impl Way {
         self.pump();
     }
 
-    /// The tunnel breaks, as when the agent's process is killed.
+    /// Breaks the tunnel, as if the agent's process had been killed.
     pub(crate) fn cut(&mut self) {
         let at = self.up;
         self.home().lose(at);
         self.lose_tunnel();
     }
 
-    /// The agent's node is gone.
+    /// Kills the agent's node.
     pub(crate) fn kill_home(&mut self) {
         let home = self.cluster.nodes.len() - 1;
         self.cluster.kill(home);
         self.lose_tunnel();
     }
 
-    /// The client's node is gone.
+    /// Kills the client's node.
     pub(crate) fn kill_node(&mut self) {
         self.cluster.kill(0);
     }
 
-    /// All links break.
+    /// Breaks all links between the nodes.
     pub(crate) fn cut_links(&mut self) {
         (0..self.cluster.links.len()).for_each(|link| self.cluster.cut(link));
     }
@@ -211,13 +214,14 @@ impl Way {
     }
 }
 
-/// The head of a request for the endpoint of the [`Way`], with these fields, each with its CRLF.
+/// Builds a request head for the endpoint of the [`Way`]. Each header in `fields` must end with
+/// CRLF.
 pub(crate) fn request(line: &str, fields: &str) -> String {
     format!("{line}\r\nHost: a.x\r\n{fields}\r\n")
 }
 
-/// What comes of `text` given whole; and checks that the same comes of it cut in two at any place,
-/// and of it byte by byte.
+/// Returns the result of `run` on the whole of `text`. Asserts that the result is the same byte by
+/// byte, and for every split into two pieces.
 pub(crate) fn lawful<T: PartialEq + Debug>(text: &[u8], run: impl Fn(&[&[u8]]) -> T) -> T {
     let whole = run(&[text]);
     let single: Vec<&[u8]> = text.chunks(1).collect();
@@ -229,19 +233,19 @@ pub(crate) fn lawful<T: PartialEq + Debug>(text: &[u8], run: impl Fn(&[&[u8]]) -
     whole
 }
 
-/// What became of what a client said, if the service answers each whole request with [`OK`].
+/// The outcome of the requests on one client connection.
 #[derive(PartialEq, Debug)]
 pub(crate) struct Told {
-    /// What the service heard, on all its connections.
+    /// The text that the service received on all of its connections.
     pub(crate) service: String,
-    /// What the client heard.
+    /// The text that the client received.
     pub(crate) client: String,
-    /// Whether its connection is at its end.
+    /// Whether the client's connection has closed.
     pub(crate) over: bool,
 }
 
-/// Lets a client say this. The service answers each time with `answer` when `whole` says so of all
-/// that it has heard and not answered.
+/// Sends `pieces` from a new client. The service responds with `answer` whenever `whole` returns
+/// true for the text that it has received since its last response.
 pub(crate) fn tell(
     pieces: &[&[u8]],
     answer: &[u8],
@@ -272,7 +276,8 @@ pub(crate) fn tell(
     told
 }
 
-/// Whether a text ends a request without a body, or one with the body `hello` in either framing.
+/// Returns whether `text` is a complete request, either without a body or with the body `hello` in
+/// either framing.
 pub(crate) fn is_whole(text: &str) -> bool {
     match text.split_once("\r\n\r\n") {
         Some((head, body)) if head.contains("chunked") => body.ends_with("0\r\n\r\n"),
@@ -282,19 +287,19 @@ pub(crate) fn is_whole(text: &str) -> bool {
     }
 }
 
-/// A plain answer.
+/// A minimal successful response from a service.
 pub(crate) const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
-/// The same, as a client gets it.
+/// The response `OK` as the client receives it.
 pub(crate) const TOLD: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nVia: 1.1 pico\r\n\r\nok";
 
-/// The status of the last answer in what a client heard, 0 if there is none.
+/// Returns the status of the last response in `text`, or 0 if there is none.
 pub(crate) fn status(text: &str) -> u16 {
     let last = text.rsplit("HTTP/1.1 ").next().filter(|rest| rest.len() < text.len());
     last.and_then(|rest| rest.get(..3)?.parse().ok()).unwrap_or(0)
 }
 
-/// The code in the error that a client heard, empty if there is none.
+/// Returns the code of the error response in `text`, or an empty string if there is none.
 pub(crate) fn code(text: &str) -> &str {
     let after = text.split_once("\"code\":\"").map(|(_, after)| after);
     after.and_then(|after| after.split('"').next()).unwrap_or_default()

@@ -1,4 +1,5 @@
-//! Whether what Pico made of an exchange means the same to h11 as what was said to Pico.
+//! Checks that, according to h11, the messages that Pico forwarded mean the same as the messages
+//! that it received.
 
 use super::peer::{Ask, Peer, Read};
 use super::text::Exchange;
@@ -6,15 +7,15 @@ use pico_core::Limits;
 use pico_sim::chain::{Ending, Played};
 use pico_sim::model::http::{self, Message, carried};
 
-/// What became of each request, and which differences between Pico and h11 were met.
+/// The outcome of each request, and the known differences between Pico and h11 that occurred.
 pub(crate) type Outcomes = Vec<String>;
 
-/// Where Pico reads what h11 does not: see the documentation of the test.
+/// A known case in which Pico accepts input that h11 rejects. `differential.rs` lists the reasons.
 struct Difference {
     name: &'static str,
-    /// How h11's error begins.
+    /// The prefix of h11's error message.
     error: &'static str,
-    /// Whether the text has what h11 stumbles over.
+    /// Returns whether the input contains the construct that h11 rejects.
     is_in: fn(&[u8]) -> bool,
 }
 
@@ -79,11 +80,17 @@ fn says(text: &[u8], what: &[u8]) -> bool {
     text.to_ascii_lowercase().windows(what.len()).any(|at| at == what)
 }
 
-/// Whether an exchange came to the same when it came in other pieces. What follows depends on them
-/// where something is broken off (how much of it goes out), where a request is repeated (whether
-/// its connection had been used before), where one is answered early (whether it was complete, or
-/// which of two reasons to refuse it was met first), where time-outs run, and where a service says
-/// more than an answer (whether its connection has been used again by then).
+/// Returns whether two runs of an exchange, with the input split differently, have equivalent
+/// outcomes.
+///
+/// The split may legitimately affect what follows these events:
+///
+/// - A message is truncated: how much of it is forwarded can differ.
+/// - A request is retried: its connection may or may not have been a reused one.
+/// - A request is answered early: it may or may not be complete by then, and either of two reasons
+///   for rejecting it may be found first.
+/// - A timeout expires.
+/// - A service sends extra bytes after a response: its connection may already have been reused.
 pub(crate) fn agree(one: &Outcomes, other: &Outcomes) -> bool {
     let ((one, one_ends), (other, other_ends)) = (settled(one), settled(other));
     let in_body = ["bad_framing", "head_too_large", "body_timeout"];
@@ -93,7 +100,8 @@ pub(crate) fn agree(one: &Outcomes, other: &Outcomes) -> bool {
     length && one.iter().zip(&other).all(same)
 }
 
-/// What does not depend on the pieces, and whether that is all.
+/// Returns the leading outcomes that do not depend on how the input is split, and whether they are
+/// all of the outcomes.
 fn settled(outcomes: &Outcomes) -> (Vec<&str>, bool) {
     let mut settled = Vec::new();
     for outcome in outcomes.iter().map(String::as_str) {
@@ -111,7 +119,7 @@ fn settled(outcomes: &Outcomes) -> (Vec<&str>, bool) {
     (settled, true)
 }
 
-/// Judges one exchange that was played.
+/// Checks one completed exchange, and returns its outcomes or a description of the mismatch.
 pub(crate) fn judge(
     exchange: &Exchange,
     played: &Played,
@@ -162,18 +170,20 @@ pub(crate) fn judge(
     walk.compare(&got, played)
 }
 
-/// What our own reader has for the body of a 101, which is of the new protocol.
+/// Takes the bytes that the reference parser stored as the body of a 101 response, which belong to
+/// the upgraded protocol.
 fn raw_of(message: &mut Message) -> Option<Vec<u8>> {
     let switches = message.first[0] == b"101";
     message.whole |= switches;
     switches.then(|| std::mem::take(&mut message.body))
 }
 
-/// What the service heard behind each request, if its end was found.
+/// For each request, the bytes that the service received after it, or `None` if it was incomplete.
 type Behind = Vec<Option<Vec<u8>>>;
 
-/// The requests that the service heard, in their order. All of what it heard is requests, but for
-/// the last one of a connection, which may be cut, and what follows an upgrade.
+/// Returns the requests that the service received, in order. Everything that it received must parse
+/// as requests, except that the last request on a connection may be truncated, and that raw bytes
+/// may follow an upgrade.
 fn in_order(played: &Played, reads: Vec<Read>) -> Result<(Vec<Message>, Behind), String> {
     let (mut served, mut behind) = (Vec::new(), Vec::new());
     let mut heard = Vec::new();
@@ -199,8 +209,8 @@ fn in_order(played: &Played, reads: Vec<Read>) -> Result<(Vec<Message>, Behind),
     }
 }
 
-/// What the client got. How a response ends hangs on its request, and who could not read that
-/// takes it for a GET.
+/// Parses the responses that the client received. The framing of a response depends on the request
+/// method, and Pico answers a request that it could not parse as if it were a GET.
 fn read_client(asked: &Read, played: &Played, peer: &mut Peer) -> Result<Read, String> {
     let heard = &played.client;
     let fin = heard.ending == Some(Ending::Fin);
@@ -209,7 +219,7 @@ fn read_client(asked: &Read, played: &Played, peer: &mut Peer) -> Result<Read, S
     methods.push(("GET".into(), false));
     let read = peer.read(&[Ask::responses(&heard.bytes, fin, methods.clone())]).remove(0);
     let Some(error) = read.error.clone() else { return Ok(read) };
-    // In a message, or where the final response is due.
+    // The connection ended inside a message, or before the final response.
     let cut = |error: &str| {
         error.starts_with("peer closed connection without sending complete")
             || error.starts_with("can't handle event type ConnectionClosed")
@@ -228,16 +238,17 @@ fn read_client(asked: &Read, played: &Played, peer: &mut Peer) -> Result<Read, S
     Err(format!("what the client heard is not read by h11: {error}"))
 }
 
-/// What was asked, what arrived at the service, what it said to each, and what came of it.
+/// The state of a comparison between the client's requests, the requests that reached the service,
+/// the service's responses, and the responses that reached the client.
 struct Walk<'a> {
     asked: &'a Read,
     served: &'a [Message],
     behind: &'a Behind,
     said: &'a [Read],
     outcomes: Outcomes,
-    /// How many of those that arrived have been accounted for.
+    /// The number of requests at the service that have been matched so far.
     next: usize,
-    /// Why no other request may follow.
+    /// The reason why no further request may follow on this connection, if there is one.
     over: Option<&'static str>,
 }
 
@@ -267,7 +278,8 @@ impl Walk<'_> {
             number += 1;
             interim.clear();
         }
-        // What arrived and was not answered is one request at most, perhaps tried twice.
+        // At most one request may have reached the service without a response, possibly twice
+        // because of a retry.
         for served in self.served.get(self.next..).unwrap_or_default() {
             if let Some(why) = self.over {
                 return Err(format!("another request was forwarded, though {why}: {served:?}"));
@@ -280,8 +292,8 @@ impl Walk<'_> {
         Ok(self.outcomes)
     }
 
-    /// The request with this number was the last that was answered: by a 101, behind which each
-    /// side gets the other's bytes as they are, or the beginning of them if it was cut.
+    /// Checks the bytes after the 101 response to request `number`. Each side must receive the
+    /// other's bytes unchanged, or a prefix of them if the connection was lost.
     fn raw(
         &mut self,
         number: usize,
@@ -311,7 +323,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// The request with this number was answered by `message`, and before it by `interim`.
+    /// Checks the final response `message` and the `interim` responses to request `number`.
     fn answer(
         &mut self,
         number: usize,
@@ -331,7 +343,7 @@ impl Walk<'_> {
             return Ok(());
         };
         if REFUSALS.contains(&&*code) {
-            // What was wrong may have shown in the body, when the head was on its way.
+            // The defect may have been in the body, after the head had already been forwarded.
             if let Some(cut) = waiting.filter(|cut| !cut.whole) {
                 self.arrived(number, cut)?;
                 self.next += 1;
@@ -350,8 +362,9 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// The request with this number is the next that arrived at the service, and, if nothing came
-    /// of that and it may be repeated, the one behind it too. Returns which was answered.
+    /// Matches request `number` with the next request at the service, and with its retry if there
+    /// was one. Only idempotent requests may be retried. Returns the index of the attempt that was
+    /// answered.
     fn take(&mut self, number: usize) -> Result<usize, String> {
         let next = self.next;
         self.next += 1;
@@ -377,8 +390,8 @@ impl Walk<'_> {
         carried::request(asked, served).map_err(|why| format!("request {number}: {why}"))
     }
 
-    /// The client got `message`, and before it `interim`, for what the service said to the request
-    /// that was its number `at`.
+    /// Checks that the client's `interim` responses and final `message` match the service's
+    /// response to its request at index `at`.
     fn answered(&self, at: usize, interim: &[&Message], message: &Message) -> Result<(), String> {
         let request = &self.served[at];
         let Some(read) = self.said.get(at) else {
@@ -405,7 +418,7 @@ impl Walk<'_> {
     }
 }
 
-/// Whether the client spoke this version, as `Via` tells the service.
+/// Returns whether the client used the HTTP version `version`, according to the `Via` header.
 fn has_version(request: &Message, version: &str) -> bool {
     let via = request.fields.iter().rev().find(|(name, _)| name == b"Via");
     via.is_some_and(|(_, value)| value.starts_with(version.as_bytes()))
@@ -415,7 +428,8 @@ fn is_final(message: &Message) -> bool {
     message.first[0] == b"101" || !message.first[0].starts_with(b"1")
 }
 
-/// Whether another request may follow. h11 keeps no connection of HTTP/1.0.
+/// Returns whether the connection stays open after `message`. This adds HTTP/1.0 keep-alive, which
+/// h11 does not support.
 fn lasts(message: &Message) -> bool {
     let options =
         message.fields.iter().filter(|(name, _)| name.eq_ignore_ascii_case(b"connection"));
@@ -432,8 +446,9 @@ fn method(message: &Message) -> String {
     String::from_utf8_lossy(&message.first[0]).into_owned()
 }
 
-/// The code of an answer that is Pico's own; what it forwards has passed through it, and says so.
-/// What is said to a HEAD shows no code, but it can be told by what became of the request.
+/// Returns the error code of a response that Pico generated itself, or `None` for a forwarded
+/// response, which has a `Via` header. A response to HEAD has no body with a code, so its code is
+/// inferred from what happened to the request.
 fn own_code(message: &Message, served: bool) -> Option<String> {
     if has(message, "via") || message.first[0] == b"101" {
         return None;
@@ -453,7 +468,7 @@ const REPEATED: &str = "repeated";
 const CUT: &str = "cut, or nothing at all";
 const RAW: &str = "raw bytes, all of them";
 const RAW_CUT: &str = "raw bytes, cut";
-/// What ends a connection, because nobody can tell what follows.
+/// Error codes that close the connection, because the start of the next request is unknown.
 const REFUSALS: [&str; 7] = [
     "bad_request",
     "bad_framing",
@@ -463,7 +478,7 @@ const REFUSALS: [&str; 7] = [
     "head_timeout",
     "body_timeout",
 ];
-/// What cannot be forwarded, though it can be read.
+/// Error codes for well-formed requests that cannot be routed.
 const MISDIRECTED: [&str; 3] = ["missing_endpoint", "invalid_endpoint", "no_upstream"];
-/// What was forwarded in vain.
+/// Error codes for requests that were forwarded but got no usable response.
 const FAILURES: [&str; 3] = ["bad_response", "upstream_timeout", "upstream_lost"];

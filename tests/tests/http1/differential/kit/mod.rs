@@ -1,4 +1,4 @@
-//! Exchanges through Pico, held against h11.
+//! Runs generated exchanges through Pico and compares the results with h11.
 
 mod judge;
 mod peer;
@@ -16,16 +16,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-/// What came of many exchanges.
+/// The summary of a batch of exchanges.
 #[derive(Default)]
 pub(crate) struct Tally {
-    /// How often each outcome was met.
+    /// The number of occurrences of each outcome.
     pub(crate) outcomes: BTreeMap<String, u64>,
-    /// What is wrong with those that do not hold.
+    /// A description of each exchange that failed the comparison.
     pub(crate) failures: Vec<String>,
 }
 
-/// Plays and judges the exchanges with these numbers, each as a whole and cut.
+/// Runs and checks the exchanges in `numbers`, each once unsplit and once split into pieces.
 pub(crate) fn run(numbers: Range<u64>, peer: &mut Peer) -> Tally {
     let mut tally = Tally::default();
     let all: Vec<u64> = numbers.collect();
@@ -100,7 +100,8 @@ fn shown(exchange: &Exchange) -> String {
     [said].into_iter().chain(answers).collect::<Vec<_>>().join("\n")
 }
 
-/// Time-outs that are shorter than the client's patience, so that each is met.
+/// Returns limits whose timeouts expire before the simulated client gives up, so that each timeout
+/// can occur.
 fn limits() -> Limits {
     let short = Duration::from_secs(2);
     Limits {
@@ -112,10 +113,11 @@ fn limits() -> Limits {
     }
 }
 
-/// After which no more are looked for.
+/// The number of failures after which a run stops.
 const FAILURES_MAX: usize = 8;
-/// Exchanges in one world.
+/// The number of exchanges that share one simulated world.
 const PART: usize = 64;
 const LIFE: Duration = Duration::from_mins(1);
-/// Longer than connections to services are kept.
+/// How long the simulation may continue after an exchange. This exceeds the idle timeout of
+/// connections to the service.
 const REST: Duration = Duration::from_secs(4);

@@ -1,4 +1,4 @@
-//! h11, an HTTP/1.1 reader of other people's, in a Python process.
+//! Runs h11, a third-party HTTP/1.1 parser, in a Python process.
 
 use pico_sim::e2e::python_with;
 use pico_sim::model::http::{Field, Message};
@@ -6,32 +6,33 @@ use serde::{Deserialize, Serialize};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-/// A process that reads what it is given.
+/// The Python process that parses input with h11.
 pub(crate) struct Peer {
     child: Child,
     to: Option<ChildStdin>,
     from: BufReader<ChildStdout>,
 }
 
-/// A text to read.
+/// An input for h11 to parse.
 #[derive(Serialize)]
 pub(crate) struct Ask {
     text: String,
-    /// Whether a FIN is behind it.
+    /// Whether a FIN follows the input.
     fin: bool,
-    /// If it is responses: the methods of the requests, and whether they offer an upgrade.
+    /// If the input consists of responses: the method of each request, and whether it offered an
+    /// upgrade.
     asked: Option<Vec<(String, bool)>>,
 }
 
-/// What h11 made of a text.
+/// The result of parsing one input with h11.
 #[derive(Debug)]
 pub(crate) struct Read {
     pub(crate) messages: Vec<Message>,
-    /// For each of them, what stands behind it, if its end was found.
+    /// For each message, the bytes that follow it, or `None` if its end was not found.
     pub(crate) rests: Vec<Option<Vec<u8>>>,
-    /// Whether something is behind the last of them, if they are responses.
+    /// Whether extra bytes follow the last response.
     pub(crate) more: bool,
-    /// Why it read no further, if that was for want of sense and not of bytes.
+    /// The protocol error that stopped h11, if any.
     pub(crate) error: Option<String>,
 }
 
@@ -66,8 +67,8 @@ impl Ask {
 }
 
 impl Peer {
-    /// Nothing if there is no Python. If there is one, h11 can be installed by the script that
-    /// says so if it cannot.
+    /// Starts the process, and installs h11 if necessary. Returns `None` if Python is not
+    /// installed, and panics if h11 cannot be installed.
     pub(crate) fn start() -> Option<Self> {
         let python = python_with("h11")?;
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/http1/differential/kit/reader.py");

@@ -1,8 +1,8 @@
-"""Reads HTTP/1.1 with h11, for a test that holds Pico against it.
+"""Parses HTTP/1.1 with h11 for the differential test of Pico's parser.
 
-Each line that comes is a JSON list of texts to read, each line that goes what h11 made of them.
-Bytes are strings of the characters U+0000 to U+00FF. Every message is read by a connection of its
-own, so that what may follow it is for the test to judge.
+Each input line is a JSON list of texts to parse, and each output line is the list of results.
+Bytes are encoded as strings of the characters U+0000 to U+00FF. Each message is parsed on a new h11
+connection, so that the test decides what may follow a message.
 """
 
 import json
@@ -32,7 +32,7 @@ def message(first, event):
 
 
 def take_body(conn, found):
-    """Reads up to the end of a message; false if that is not there."""
+    """Reads the body and trailers into `found`. Returns False if the message is incomplete."""
     body = []
     try:
         while True:

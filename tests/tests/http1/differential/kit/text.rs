@@ -1,4 +1,4 @@
-//! Requests and answers, right and subtly wrong.
+//! Generates requests and responses, both valid and subtly malformed.
 
 use super::words::{
     ANSWER_FIELDS, CHUNKS, GRANTS, HOSTS, INTERIM, LASTS, METHODS, ODD_CHUNKS, ODD_FIELDS,
@@ -10,24 +10,24 @@ use pico_sim::chain::{Answer, Say, Speech};
 use pico_sim::choices::Choices;
 use std::time::Duration;
 
-/// What is said on one connection.
+/// The traffic of one client connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Exchange {
-    /// All that the client says.
+    /// All bytes that the client sends.
     pub(crate) said: Vec<u8>,
-    /// Whether a FIN is behind it.
+    /// Whether the client then sends a FIN.
     pub(crate) fin: bool,
-    /// What the service answers to one request after the other, and whether a FIN follows.
+    /// The service's responses in order, each with whether a FIN follows it.
     pub(crate) answers: Vec<(Vec<u8>, bool)>,
 }
 
-/// How a text is cut into pieces, between which time passes.
+/// How the bytes of a message are split into pieces, which are sent with a delay between them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Cut {
     Whole,
-    /// After each byte.
+    /// One piece per byte.
     Bytes,
-    /// After so many.
+    /// Pieces of the given size.
     Each(usize),
 }
 
@@ -56,7 +56,8 @@ impl Exchange {
         Self { said, fin, answers: answers.collect() }
     }
 
-    /// One request that offers an upgrade, and what each says in the new protocol.
+    /// Generates an upgrade request, its response, and the bytes that each side sends in the new
+    /// protocol.
     fn upgrade(choices: &mut Choices) -> Self {
         let mut said = Vec::new();
         let line = either(choices, &ODD_OFFERED_BY, &[b"GET / HTTP/1.1\r\n"]);
@@ -79,7 +80,7 @@ impl Exchange {
         Self { said, fin, answers: vec![(answer, choices.chance(1, 4)), (OK.to_vec(), false)] }
     }
 
-    /// What the client says when, and what the service does.
+    /// Returns the timed scripts for the client and the service.
     pub(crate) fn speech(&self, cut: Cut) -> (Speech, Vec<Answer>) {
         let mut speech = pieces(&self.said, cut);
         if self.fin {
@@ -107,7 +108,7 @@ fn pieces(text: &[u8], cut: Cut) -> Speech {
     text.chunks(size).map(say).collect()
 }
 
-/// Whether something is wrong here: seldom, but often enough that most kinds of wrong are alone.
+/// Decides whether to insert a defect here. Defects are rare enough that most occur alone.
 fn odd(choices: &mut Choices) -> bool {
     choices.chance(1, 48)
 }
@@ -116,7 +117,7 @@ fn one<'t>(choices: &mut Choices, list: &[&'t [u8]]) -> &'t [u8] {
     choices.pick::<&[u8]>(list)
 }
 
-/// Something odd, or something usual.
+/// Picks an item from `usual`, or occasionally from `strange`.
 fn either<T: Copy>(choices: &mut Choices, strange: &[T], usual: &[T]) -> T {
     if odd(choices) { *choices.pick(strange) } else { *choices.pick(usual) }
 }
@@ -182,8 +183,8 @@ fn answer(choices: &mut Choices) -> (Vec<u8>, bool) {
     (text, fin)
 }
 
-/// The same answer as services say it that nobody mends: with bare LF behind the lines of its head,
-/// blanks before colons, or its second line continued.
+/// Rewrites a response in the style of a legacy device: with bare LF line endings in the head,
+/// spaces before colons, or folded header lines.
 fn of_an_old_device(choices: &mut Choices, text: &[u8]) -> Vec<u8> {
     let Some(end) = text.windows(4).position(|four| four == b"\r\n\r\n") else {
         return text.to_vec();
@@ -205,7 +206,7 @@ fn line_end(choices: &mut Choices) -> &'static [u8] {
     if odd(choices) && odd_again(choices) { one(choices, &ODD_LINE_ENDS) } else { b"\r\n" }
 }
 
-/// There are many lines.
+/// Further reduces the chance of a malformed line ending, because a message has many lines.
 fn odd_again(choices: &mut Choices) -> bool {
     choices.chance(1, 4)
 }
@@ -217,7 +218,7 @@ fn fields(choices: &mut Choices, text: &mut Vec<u8>, usual: &[&[u8]]) {
     }
 }
 
-/// The fields that frame a body, the empty line, and the body.
+/// Appends the framing headers, the empty line and the body.
 fn body(choices: &mut Choices, text: &mut Vec<u8>, bodied: bool, old: bool) {
     if odd(choices) {
         put(text, &[one(choices, &ODD_FRAMINGS), b"\r\n\r\nhello"]);
@@ -270,7 +271,7 @@ fn chunks(choices: &mut Choices, text: &mut Vec<u8>) {
     put(text, &[line_end(choices)]);
 }
 
-/// Changes a byte, takes one away, cuts the rest off, or puts one in.
+/// Corrupts a message by replacing, removing or inserting a byte, or by truncating it.
 fn spoil(choices: &mut Choices, text: &mut Vec<u8>) {
     let at = choices.below(text.len());
     let byte = *choices.pick(b"\r\n \t:,;\"/*[]a0\0\x01\x0b\x7f\x80");
@@ -282,5 +283,5 @@ fn spoil(choices: &mut Choices, text: &mut Vec<u8>) {
     }
 }
 
-/// For which a client waits at most; longer than every time-out that is met.
+/// How long the client waits before it disconnects. This exceeds every timeout in the test.
 const PATIENCE: Duration = Duration::from_secs(6);

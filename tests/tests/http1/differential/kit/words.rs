@@ -1,4 +1,5 @@
-//! What requests and answers are made of: the usual, and what is odd about a few.
+//! The building blocks of generated requests and responses. The `ODD_` lists hold unusual or
+//! malformed variants.
 
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub(super) const METHODS: [&[u8]; 12] = [
@@ -216,7 +217,7 @@ pub(super) const ODD_FRAMINGS: [&[u8]; 25] = [
     b"Transfer-Encoding: \"chunked\"",
     b"Transfer-Encoding:",
 ];
-/// What stands before a chunk's size, behind it, and behind the chunk.
+/// The bytes before a chunk's size, after its size, and after its data.
 pub(super) type Chunk = (&'static [u8], &'static [u8], &'static [u8]);
 pub(super) const CHUNKS: [Chunk; 8] = [
     (b"", b"\r\n", b"\r\n"),
