@@ -219,7 +219,7 @@
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: keep-alive-is-forwarded
   file: core/src/http1/rules.rs
-  find: 10 => is(name, b"connection") || reads_as(name, b"keep-alive"),
+  find: 10 => is(name, b"connection") || normalizes_to(name, b"keep-alive"),
   replace: 10 => is(name, b"connection"),
   killed-by: { tests: [http1::rules] }
 - name: a-field-that-connection-names-is-forwarded
@@ -268,8 +268,8 @@
   killed-by: { tests: [http1::client] }
 - name: a-switch-to-anything-is-taken
   file: core/src/http1/client/reading.rs
-  find: "framing::grants(&head.fields, &self.exchange.offered)"
-  replace: "framing::grants(&head.fields, &self.exchange.offered) | true"
+  find: "framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered)"
+  replace: "framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered) | true"
   killed-by: { tests: [http1::client::a_switch_to_what_was_not_offered_is_no_response] }
 - name: a-host-may-be-anything
   file: core/src/http1/framing.rs
@@ -593,13 +593,13 @@
 - name: the-time-for-a-handshake-goes-on-behind-it
   file: core/src/agent/uplink.rs
   find: |-
-    if self.came_online(at, conn) {
+    if self.mark_online(at, conn) {
                         self.set_due(conn, None);
-  replace: if self.came_online(at, conn) {
+  replace: if self.mark_online(at, conn) {
   killed-by: { tests: [agent::register] }
 - name: a-node-that-drains-is-not-left
   file: core/src/agent/uplink.rs
-  find: self.peer_drains(at, conn, node);
+  find: self.on_peer_drain(at, conn, node);
   replace: ""
   killed-by: { tests: [agent::register] }
 - name: a-continue-is-left-out-of-a-link-that-is-full
@@ -998,8 +998,8 @@
   killed-by: { tests: [agent::redundancy] }
 - name: a-tunnel-without-a-node-is-dialled-for-ever
   file: core/src/agent/redundancy.rs
-  find: self.trying(listener) > self.nodes_for(listener)
-  replace: self.trying(listener) > self.nodes_for(listener) + 100
+  find: self.active_count(listener) > self.nodes_for(listener)
+  replace: self.active_count(listener) > self.nodes_for(listener) + 100
   killed-by: { tests: [agent::redundancy] }
 - name: agents-do-not-hear-of-a-new-node
   file: core/src/server/worker/links.rs

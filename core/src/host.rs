@@ -314,7 +314,7 @@ pub(crate) fn retract_finish<L>(
 ///
 /// Processing starts once the connections' state fills the CPU cache, unless so many actions are
 /// queued that the linear scan in [`close`] would be slow.
-pub(crate) const fn goes_on_early(fed: usize, actions: usize) -> bool {
+pub(crate) const fn should_process_early(fed: usize, actions: usize) -> bool {
     fed >= CACHED && actions < 32 * CACHED
 }
 

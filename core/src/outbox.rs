@@ -195,7 +195,7 @@ impl Outbox {
     }
 
     /// Removes and returns up to `most` bytes from the first contiguous run of queued bytes.
-    pub(crate) fn take_some(&mut self, most: usize) -> Option<BytesMut> {
+    pub(crate) fn take_up_to(&mut self, most: usize) -> Option<BytesMut> {
         let front = self.segments.front_mut().unwrap_or(&mut self.tail);
         if front.len() <= most {
             return self.take();

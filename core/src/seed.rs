@@ -53,7 +53,7 @@ impl Seed {
     }
 
     /// Returns this seed's RNG, advanced as if [`Dice::word`] had been called `words` times.
-    pub(crate) fn roll_behind(&self, words: u64) -> Dice {
+    pub(crate) fn rng_after(&self, words: u64) -> Dice {
         let mut dice = self.clone().roll();
         dice.0.set_word_pos(words.into());
         dice

@@ -64,11 +64,11 @@ impl<T> StreamMap<T> {
 
     /// Iterates over all streams in ascending ID order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (StreamId, &T)> {
-        self.behind(StreamId::default())
+        self.iter_after(StreamId::default())
     }
 
     /// Iterates over the streams with an ID greater than `id`, in ascending order.
-    pub(crate) fn behind(&self, id: StreamId) -> impl Iterator<Item = (StreamId, &T)> {
+    pub(crate) fn iter_after(&self, id: StreamId) -> impl Iterator<Item = (StreamId, &T)> {
         let lower = self.entries.partition_point(|(other, _)| *other <= id);
         self.entries.iter().skip(lower).filter_map(|(id, value)| Some((*id, value.as_ref()?)))
     }
@@ -103,7 +103,7 @@ impl<T> Default for StreamMap<T> {
 impl<T> StreamMap<Box<T>> {
     /// Prefetches the entry two positions after the stream `id` into the CPU cache. It is likely to
     /// be needed soon, because responses mostly arrive in stream order.
-    pub(crate) fn prefetch_behind(&self, id: StreamId) {
+    pub(crate) fn prefetch_after(&self, id: StreamId) {
         if let Some((_, Some(later))) = self.index_of(id).and_then(|at| self.entries.get(at + 2)) {
             prefetch::value(&**later);
         }
@@ -131,7 +131,7 @@ mod tests {
                 } else {
                     assert_eq!(map.get(id), model.get(&id));
                     let higher = model.range(StreamId(id.0 + 1)..).map(|(id, value)| (*id, value));
-                    assert!(map.behind(id).eq(higher));
+                    assert!(map.iter_after(id).eq(higher));
                     assert_eq!(map.remove(id), model.remove(&id));
                 }
                 assert!(map.len() == model.len() && map.entries.len() <= 4 * map.len());

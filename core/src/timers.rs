@@ -121,12 +121,12 @@ impl<K: Copy + Ord> Agenda<K> {
     /// Cancels the tick for `key`. Its stale heap entries do not cause wakeups.
     pub fn forget(&mut self, key: K) {
         if self.earliest.remove(&key).is_some() {
-            self.drop_lapsed();
+            self.pop_stale();
         }
     }
 
     /// Pops stale entries off the top of the heap.
-    fn drop_lapsed(&mut self) {
+    fn pop_stale(&mut self) {
         while let Some(Reverse((at, key))) = self.heap.peek()
             && self.earliest.get(key) != Some(at)
         {
@@ -150,7 +150,7 @@ impl<K: Copy + Ord> Agenda<K> {
         }
         self.heap.pop();
         self.earliest.remove(&key);
-        self.drop_lapsed();
+        self.pop_stale();
         Some(key)
     }
 

@@ -4,7 +4,7 @@
 pub(crate) mod machine;
 
 use crate::platform::Platform;
-use crate::process::Alone;
+use crate::process::MachineThread;
 use crate::tls::Profile;
 use crate::wire::{DialProfile, Wires};
 use bytes::BytesMut;
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// Handle to an HTTP client that runs on its own thread. Dropping the handle stops the client.
 pub(crate) struct Handle {
-    client: Alone<Command>,
+    client: MachineThread<Command>,
     events: Receiver<(u64, Event)>,
     count: u64,
 }
@@ -59,7 +59,7 @@ impl Handle {
         let wire = if tls.is_some() { Wire::Profile(0) } else { Wire::Plain };
         let wires = Wires::plain().dialling(tls.into_iter().map(DialProfile::Tls).collect());
         let client = Client { io: Io::default(), events: sender, limits: Arc::default(), wire };
-        let client = Alone::start::<P, _>(name, Vec::new(), wires, |_| client)?;
+        let client = MachineThread::start::<P, _>(name, Vec::new(), wires, |_| client)?;
         Ok(Self { client, events, count: 0 })
     }
 
@@ -67,24 +67,24 @@ impl Handle {
     /// protocol upgrade, and a gRPC request uses HTTP/2.
     pub(crate) fn send(&mut self, to: SocketAddr, head: RequestHead, body: Option<&[u8]>) -> u64 {
         self.count += 1;
-        self.client.tell(Command::Send(self.count, to, head, body.map(BytesMut::from)));
+        self.client.send(Command::Send(self.count, to, head, body.map(BytesMut::from)));
         self.count
     }
 
     /// Sends raw bytes on an upgraded connection, followed by a FIN if `end` is set.
     pub(crate) fn raw(&self, exchange: u64, bytes: &[u8], end: bool) {
-        self.client.tell(Command::Raw(exchange, BytesMut::from(bytes), end));
+        self.client.send(Command::Raw(exchange, BytesMut::from(bytes), end));
     }
 
     /// Waits for the next event and returns it with its exchange ID, or `None` on timeout.
-    pub(crate) fn hear(&self, timeout: Duration) -> Option<(u64, Event)> {
+    pub(crate) fn recv_timeout(&self, timeout: Duration) -> Option<(u64, Event)> {
         self.events.recv_timeout(timeout).ok()
     }
 }
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.client.tell(Command::Stop);
+        self.client.send(Command::Stop);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Parses and reloads the endpoints file, which holds access rules and custom domains
 //! (`spec/access.md`).
 
-use crate::config::{Flaws, Items, decode, list, networks, read_each};
+use crate::config::{FileErrors, Items, decode, list, networks, parse_each};
 use crate::log;
 use crate::mail::Post;
 use crate::reload::{Change, Reloaded, read};
@@ -28,7 +28,7 @@ impl EndpointsFile {
         let all = file.clone();
         let files = move || {
             let text = text_of(&all).unwrap_or_default();
-            let rules: Vec<Spanned<RawRule>> = list(&text, FORM, &mut Flaws::default());
+            let rules: Vec<Spanned<RawRule>> = list(&text, FORM, &mut FileErrors::default());
             let users = rules.iter().filter_map(|rule| rule.value.users_file.as_ref());
             let users = users.map(|users| resolve_relative(&all, &users.value));
             [all.clone()].into_iter().chain(users).collect()
@@ -47,15 +47,15 @@ impl EndpointsFile {
 
     /// Reloads the file if it changed and sends the new rules to all workers. Returns whether the
     /// file is invalid.
-    pub(crate) fn look(&self, post: &Post<Letter>, workers: u16) -> bool {
-        match self.0.look() {
-            Some(Change::Taken) => {
+    pub(crate) fn reload_if_changed(&self, post: &Post<Letter>, workers: u16) -> bool {
+        match self.0.reload_if_changed() {
+            Some(Change::Applied) => {
                 for worker in (0..workers).map(WorkerId) {
                     post.send(Address::Worker(worker), Letter::Endpoints(self.rules()));
                 }
                 log::endpoints_reloaded();
             }
-            Some(Change::Unusable(why)) => log::endpoints_unusable(&why),
+            Some(Change::Invalid(why)) => log::endpoints_unusable(&why),
             None => {}
         }
         self.0.is_unusable()
@@ -104,7 +104,7 @@ fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Opti
 /// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
 fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<EndpointRules, Vec<String>> {
     let (mut rules, mut hosts) = (Vec::<EndpointRule>::new(), Hosts::default());
-    let mut flaws = Flaws::default();
+    let mut flaws = FileErrors::default();
     for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
         let only_hosts = value.only_has_hosts();
@@ -125,7 +125,7 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<EndpointRules
         }
         rules.push(rule);
     }
-    flaws.end(file)?;
+    flaws.into_result(file)?;
     Ok(EndpointRules::new(rules, hosts))
 }
 
@@ -145,7 +145,7 @@ impl RawRule {
         file: &Path,
         requires_tokens: bool,
         hosts: &mut Hosts,
-        flaws: &mut Flaws,
+        flaws: &mut FileErrors,
     ) -> Option<EndpointRule> {
         let text = &self.endpoint.value;
         let endpoint = EndpointPattern::parse(text).map_err(|_| {
@@ -173,7 +173,7 @@ impl RawRule {
         let wanted = self.access.as_ref().map(|access| access.value);
         match (wanted, &self.users_file) {
             (Some(AccessMode::Basic), Some(users)) => {
-                let found = users_in(&resolve_relative(file, &users.value));
+                let found = read_users_file(&resolve_relative(file, &users.value));
                 found.map(Access::Basic).map_err(|why| format!("users-file: {why}"))
             }
             (Some(AccessMode::Basic), None) => {
@@ -217,7 +217,7 @@ pub(crate) fn path(text: &str) -> Result<PathPattern, String> {
 }
 
 /// Reads a users file for HTTP Basic authentication.
-pub(crate) fn users_in(file: &Path) -> Result<Users, String> {
+pub(crate) fn read_users_file(file: &Path) -> Result<Users, String> {
     text_of(file).and_then(|text| read_users(file, &text))
 }
 
@@ -225,7 +225,7 @@ pub(crate) fn users_in(file: &Path) -> Result<Users, String> {
 fn each<T>(
     key: &str,
     given: Option<Spanned<Items>>,
-    flaws: &mut Flaws,
+    flaws: &mut FileErrors,
     read: impl FnMut(&str) -> Result<T, String>,
 ) -> Vec<T> {
     let Some(given) = given else { return Vec::new() };
@@ -233,23 +233,23 @@ fn each<T>(
         let why = format!("{key}: expected at least one value; remove the key to use the default");
         flaws.add(given.referenced.line(), why);
     }
-    read_each(key, given, flaws, read)
+    parse_each(key, given, flaws, read)
 }
 
 /// Parses one `name:password` pair per line, or returns all errors. Error messages never include a
 /// name or password.
 fn read_users(file: &Path, text: &str) -> Result<Users, String> {
-    let (mut users, mut flaws) = (Users::default(), Flaws::default());
+    let (mut users, mut flaws) = (Users::default(), FileErrors::default());
     let lines = (1..).zip(text.lines());
     for (number, line) in
         lines.filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#'))
     {
-        if flaws.are_many() {
+        if flaws.is_full() {
             break;
         }
         flaws.take(number, add_user(&mut users, line).map_err(str::to_owned));
     }
-    flaws.end(file).map_err(|wrong| wrong.join("; "))?;
+    flaws.into_result(file).map_err(|wrong| wrong.join("; "))?;
     if users.is_empty() {
         Err(format!("{} contains no users: add a line of the form NAME:PASSWORD", file.display()))
     } else {

@@ -59,12 +59,15 @@ impl<L> Post<L> {
 
     /// Returns a worker's handle to the connection balancer, if there is a balancer.
     pub(crate) fn balancer(&self, of: Address) -> Option<BalancerHandle> {
-        Some(BalancerHandle::new(self.balancer.clone()?, place(of).checked_sub(FIRST_WORKER)?))
+        Some(BalancerHandle::new(
+            self.balancer.clone()?,
+            mailbox_index(of).checked_sub(FIRST_WORKER)?,
+        ))
     }
 
     /// Delivers one message to the mailbox at `to`.
     pub fn send(&self, to: Address, letter: L) {
-        self.deliver(place(to), &mut vec![letter]);
+        self.deliver(mailbox_index(to), &mut vec![letter]);
     }
 
     /// Delivers a copy of the message to every worker.
@@ -97,7 +100,7 @@ impl<L> Post<L> {
 
     /// Returns the mailbox of a state machine.
     pub(crate) fn mailbox(&self, of: Address) -> Option<&Mailbox<L>> {
-        self.mailboxes.get(place(of))
+        self.mailboxes.get(mailbox_index(of))
     }
 
     /// Returns the number of mailboxes.
@@ -161,7 +164,7 @@ impl<L> Mailbox<L> {
 }
 
 /// Returns the index of a state machine's mailbox.
-pub(crate) fn place(of: Address) -> usize {
+pub(crate) fn mailbox_index(of: Address) -> usize {
     match of {
         Address::Node => 0,
         Address::Verifier => 1,

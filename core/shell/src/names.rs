@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 /// Resolves `host` for a CLI command, blocking the current thread. An IP address needs no lookup.
-pub(crate) fn find<P: Platform>(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+pub(crate) fn resolve_blocking<P: Platform>(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.parse() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
@@ -26,7 +26,7 @@ pub(crate) fn find<P: Platform>(host: &str, port: u16) -> io::Result<Vec<SocketA
 }
 
 /// Formats `host:port` as in a `Host` header, with an IPv6 address in brackets.
-pub(crate) fn written(host: &str, port: u16) -> String {
+pub(crate) fn format_host_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 

@@ -97,12 +97,12 @@ fn join_thread<T>(thread: JoinHandle<io::Result<T>>) -> io::Result<T> {
 }
 
 /// A standalone state machine that runs on its own thread and whose events are discarded.
-pub(crate) struct Alone<L> {
+pub(crate) struct MachineThread<L> {
     post: Post<L>,
     threads: Threads<()>,
 }
 
-impl<L: Send + 'static> Alone<L> {
+impl<L: Send + 'static> MachineThread<L> {
     /// Starts a thread that drives the state machine built by `make`, with the given listeners and
     /// transports.
     pub(crate) fn start<P: Platform, H: Host<Letter = L> + 'static>(
@@ -117,7 +117,7 @@ impl<L: Send + 'static> Alone<L> {
         Ok(Self { post, threads })
     }
 
-    pub(crate) fn tell(&self, letter: L) {
+    pub(crate) fn send(&self, letter: L) {
         self.post.send(ME, letter);
     }
 
@@ -131,7 +131,7 @@ const ME: Address = Address::Worker(WorkerId(0));
 
 /// Runs all tasks to completion. The first shutdown signal calls the `drain` callback, and the
 /// second one exits the process immediately. If `drain` is `None`, signals are not handled.
-pub(crate) async fn together<P: Platform>(
+pub(crate) async fn run_until_shutdown<P: Platform>(
     tasks: Vec<Task<'_>>,
     mut drain: Option<(P::Signals, impl FnMut())>,
 ) -> io::Result<()> {
@@ -144,7 +144,7 @@ pub(crate) async fn together<P: Platform>(
         if let (Some(waker), Some((signals, drain))) = (signal.take(cx.waker()), &mut drain) {
             while signals.poll(&mut Context::from_waker(waker)).is_ready() {
                 if draining {
-                    log::hurried();
+                    log::forced_exit();
                     log::finish();
                     std::process::exit(1);
                 }
@@ -206,7 +206,7 @@ pub(crate) fn host_name() -> Option<String> {
 
 /// Returns the size of the ephemeral port range, which limits the outgoing connections to one
 /// address. Available only on Linux.
-pub(crate) fn own_ports() -> Option<u64> {
+pub(crate) fn ephemeral_port_count() -> Option<u64> {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok()?;
     let (first, last) = range.trim().split_once(char::is_whitespace)?;
     let (first, last): (u64, u64) = (first.parse().ok()?, last.trim().parse().ok()?);

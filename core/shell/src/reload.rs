@@ -37,9 +37,9 @@ struct State {
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     /// The files changed, and the value now matches them.
-    Taken,
+    Applied,
     /// The files changed but failed to load with this error. The previous value remains in effect.
-    Unusable(String),
+    Invalid(String),
 }
 
 impl<T: Clone> Reloaded<T> {
@@ -63,7 +63,7 @@ impl<T: Clone> Reloaded<T> {
     }
 
     /// Like [`open`](Self::open), but starts with a `value` that the caller has already loaded.
-    pub(crate) fn known(
+    pub(crate) fn with_value(
         value: T,
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
@@ -96,7 +96,7 @@ impl<T: Clone> Reloaded<T> {
     }
 
     /// Reloads the value if the files have changed. Each change is reported only once.
-    pub(crate) fn look(&self) -> Option<Change> {
+    pub(crate) fn reload_if_changed(&self) -> Option<Change> {
         let mut state = self.state();
         let hash = hash(&(self.files)());
         if hash == state.loaded {
@@ -106,13 +106,13 @@ impl<T: Clone> Reloaded<T> {
                 .unusable
                 .take()
                 .is_some_and(|(_, reported)| reported)
-                .then_some(Change::Taken);
+                .then_some(Change::Applied);
         }
         match (self.make)() {
             Ok(value) => {
                 self.set(value);
                 *state = State { loaded: hash, unusable: None };
-                Some(Change::Taken)
+                Some(Change::Applied)
             }
             // Related files are usually updated one after another, so report a failure only when a
             // second poll finds the same contents.
@@ -120,7 +120,7 @@ impl<T: Clone> Reloaded<T> {
                 let reported =
                     state.unusable.filter(|(seen, _)| *seen == hash).map(|(_, reported)| reported);
                 state.unusable = Some((hash, reported.is_some()));
-                (reported == Some(false)).then(|| Change::Unusable(errors.join("; ")))
+                (reported == Some(false)).then(|| Change::Invalid(errors.join("; ")))
             }
         }
     }
@@ -167,7 +167,7 @@ fn hash(files: &[PathBuf]) -> u64 {
 }
 
 /// The interval at which files are polled for changes.
-pub(crate) const EVERY: Duration = Duration::from_secs(10);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of bytes read from a file.
 const FILE_MAX: u64 = 16 << 20;
 
@@ -191,22 +191,32 @@ mod tests {
         assert_eq!(Reloaded::open(vec![file.clone()], number.clone()).err().unwrap().len(), 1);
         write("1");
         let reloaded = Reloaded::open(vec![file.clone()], number).unwrap();
-        assert_eq!((reloaded.look(), reloaded.get()), (None, 1));
+        assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (None, 1));
         write("2");
-        assert_eq!((reloaded.look(), reloaded.get()), (Some(Change::Taken), 2));
+        assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (Some(Change::Applied), 2));
         write("half");
-        let why = Change::Unusable("half is not a number".into());
-        assert_eq!([reloaded.look(), reloaded.look(), reloaded.look()], [None, Some(why), None]);
+        let why = Change::Invalid("half is not a number".into());
+        assert_eq!(
+            [
+                reloaded.reload_if_changed(),
+                reloaded.reload_if_changed(),
+                reloaded.reload_if_changed()
+            ],
+            [None, Some(why), None]
+        );
         assert_eq!((reloaded.get(), reloaded.is_unusable()), (2, true));
         write("2");
-        assert_eq!([reloaded.look(), reloaded.look()], [Some(Change::Taken), None]);
+        assert_eq!(
+            [reloaded.reload_if_changed(), reloaded.reload_if_changed()],
+            [Some(Change::Applied), None]
+        );
         write("3");
-        assert_eq!((reloaded.look(), reloaded.get()), (Some(Change::Taken), 3));
+        assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (Some(Change::Applied), 3));
         assert!(!reloaded.is_unusable());
         fs::remove_file(&file).unwrap();
-        assert_eq!((reloaded.look(), reloaded.get()), (None, 3));
+        assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (None, 3));
         write("3");
-        assert_eq!(reloaded.look(), None, "a briefly missing file is not reported");
+        assert_eq!(reloaded.reload_if_changed(), None, "a briefly missing file is not reported");
         fs::remove_file(&file).unwrap();
     }
 
@@ -223,14 +233,14 @@ mod tests {
             move || read(&file).map_err(|why| vec![why])
         };
         let reloaded = Reloaded::open(vec![file], make).unwrap();
-        assert_eq!((reloaded.look(), reloaded.get()), (None, b"key".to_vec()));
+        assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (None, b"key".to_vec()));
     }
 
     #[test]
     fn a_fixed_value_changes_only_by_hand() {
         let fixed = Reloaded::fixed(1);
-        assert_eq!((fixed.look(), fixed.get()), (None, 1));
+        assert_eq!((fixed.reload_if_changed(), fixed.get()), (None, 1));
         fixed.set(2);
-        assert_eq!((fixed.look(), fixed.get()), (None, 2));
+        assert_eq!((fixed.reload_if_changed(), fixed.get()), (None, 2));
     }
 }

@@ -13,7 +13,7 @@ use crate::connection::{Connection, Socket};
 use crate::connection_balancer::BalancerHandle;
 use crate::datagrams::Datagrams;
 use crate::driver::Notes;
-use crate::mail::{Post, place};
+use crate::mail::{Post, mailbox_index};
 use crate::names::Resolver;
 use crate::platform::Platform;
 use crate::read_buffer::ReadBuffer;
@@ -368,7 +368,7 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
                 }
             }
             Action::Letter { to, letter } => {
-                if let Some(letters) = self.outgoing.get_mut(place(to)) {
+                if let Some(letters) = self.outgoing.get_mut(mailbox_index(to)) {
                     letters.push(letter);
                     self.has_outgoing = true;
                 }

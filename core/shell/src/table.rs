@@ -17,13 +17,13 @@ impl Table {
     }
 
     /// Sets the columns to omit, in order, when the terminal is too narrow.
-    pub(crate) fn sparing(self, spare: &'static [&'static str]) -> Self {
+    pub(crate) fn with_optional_columns(self, spare: &'static [&'static str]) -> Self {
         Self { spare, ..self }
     }
 
     /// Adds a row, replacing any control characters in its cells.
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows.push(cells.into_iter().map(|cell| shown(&cell)).collect());
+        self.rows.push(cells.into_iter().map(|cell| sanitize(&cell)).collect());
     }
 
     /// Returns the number of rows.
@@ -100,7 +100,7 @@ pub(crate) fn width() -> Option<usize> {
 
 /// Replaces control characters in text from another process, so that the text cannot control the
 /// terminal.
-pub(crate) fn shown(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
@@ -111,7 +111,7 @@ fn title(head: &str) -> &str {
 /// Formats name-value pairs, one per line, wrapping the values at `width`.
 pub(crate) fn entries(lines: &[(&str, String)], width: Option<usize>) -> String {
     let line = |(name, value): &(&str, String)| {
-        let line = format!("{name:<0$}{1}", NAME_WIDTH, shown(value));
+        let line = format!("{name:<0$}{1}", NAME_WIDTH, sanitize(value));
         wrapped(&line, NAME_WIDTH, width.unwrap_or(usize::MAX)) + "\n"
     };
     lines.iter().map(line).collect()
@@ -170,14 +170,14 @@ mod tests {
     #[test]
     fn what_is_needed_least_is_left_out_first_and_no_line_is_longer_than_the_terminal() {
         let heads = &["NAME", "TUNNEL", "FROM", "FOR>"];
-        let mut table = Table::new(heads).sparing(&["TUNNEL", "FROM"]);
+        let mut table = Table::new(heads).with_optional_columns(&["TUNNEL", "FROM"]);
         table.row(["shop", "7f3a9c2e51d04b68", "192.0.2.7:51234", "12s"].map(str::to_owned));
         let first = |width| table.text(Some(width)).lines().next().map(str::to_owned);
         assert_eq!(first(80).unwrap(), "NAME  TUNNEL            FROM             FOR");
         assert_eq!(first(43).unwrap(), "NAME  FROM             FOR");
         assert_eq!(first(20).unwrap(), "NAME  FOR");
         // An empty optional column is omitted first.
-        let mut table = Table::new(heads).sparing(&["TUNNEL", "FROM"]);
+        let mut table = Table::new(heads).with_optional_columns(&["TUNNEL", "FROM"]);
         table.row(["shop", "7f3a9c2e51d04b68", "", "12s"].map(str::to_owned));
         assert_eq!(
             table.text(Some(30)),
@@ -202,6 +202,6 @@ mod tests {
 
     #[test]
     fn no_name_moves_the_cursor() {
-        assert_eq!(shown("a\x1b[2Jb\n"), "a\u{fffd}[2Jb\u{fffd}");
+        assert_eq!(sanitize("a\x1b[2Jb\n"), "a\u{fffd}[2Jb\u{fffd}");
     }
 }

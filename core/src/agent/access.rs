@@ -4,7 +4,7 @@ use super::Agent;
 use super::call::CallId;
 use super::service::stop_sending;
 use crate::call::text;
-use crate::endpoints::{Access, EndpointRule, Refused, Users, shown, wants_password};
+use crate::endpoints::{Access, EndpointRule, Refused, Users, basic_challenge, basic_credentials};
 use crate::head::{Fields, RequestHead};
 use crate::http1::rules;
 use crate::rpc::Word;
@@ -20,10 +20,10 @@ pub(super) fn check(rule: &EndpointRule, head: &mut RequestHead) -> Result<(), R
     for client in clients(&head.fields) {
         rule.check(head, client)?;
     }
-    rule.clean(&mut head.fields);
+    rule.strip_overrides(&mut head.fields);
     if let Access::Basic(users) = &rule.access {
-        if !shown(&head.fields, AUTHORIZATION).is_some_and(|text| users.has(&text)) {
-            return Err(wants_password(rule.endpoint.as_str()));
+        if !basic_credentials(&head.fields, AUTHORIZATION).is_some_and(|text| users.has(&text)) {
+            return Err(basic_challenge(rule.endpoint.as_str()));
         }
         head.fields.retain(|name, _| !rules::is(name, AUTHORIZATION.as_bytes()));
     }
@@ -62,7 +62,7 @@ impl Agent {
         let Some(call) = self.calls.get_mut(id) else { return };
         let request = call.replay.as_ref().map(|replay| &replay.head);
         let request_id = request.and_then(|head| head.fields.get("x-request-id")).map(text);
-        let (mut head, bytes) = answer::refusal(reason, &request_id.unwrap_or_default());
+        let (mut head, bytes) = answer::error_response(reason, &request_id.unwrap_or_default());
         if let Some((name, value)) = hint {
             head.fields.set(name.as_bytes(), value.as_bytes());
         }

@@ -224,7 +224,7 @@ impl Agent {
         // The body of an upgrade request must be buffered, so ignore the upgrade if the body
         // exceeds `replay_bytes`. Real clients do not send such requests.
         let offers = !end && head.fields.get("upgrade").is_some();
-        let body = offers.then(|| narrow(framing::offered_body(&head.fields)));
+        let body = offers.then(|| narrow(framing::upgrade_body_length(&head.fields)));
         let body = body.filter(|body| *body <= self.limits.replay_bytes);
         let (upgrade, body) = (body.is_some(), body.map_or((0, 0), |body| (body, body)));
         let client = super::heads::connection(&head);

@@ -97,7 +97,7 @@ impl Conn {
     /// Asks the driver to start writing or to resume reading, if either has become possible. Call
     /// this after each input too, because the driver may check the read capacity before it polls
     /// for actions.
-    pub(super) fn tell<L>(&mut self, conn: ConnId, actions: &mut VecDeque<Action<L>>) {
+    pub(super) fn sync_interest<L>(&mut self, conn: ConnId, actions: &mut VecDeque<Action<L>>) {
         let mut interest = self.interest;
         interest.tell(conn, self.outbox(), self.room(), actions);
         self.interest = interest;

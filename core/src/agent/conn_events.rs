@@ -35,7 +35,7 @@ impl Agent {
         let now = self.clock.now();
         if let Some(held) = self.conns.get_mut(conn) {
             held.feed(now, event);
-            held.tell(conn, &mut self.actions);
+            held.sync_interest(conn, &mut self.actions);
             self.mark(conn);
         }
     }

@@ -124,7 +124,7 @@ impl Dials {
     }
 
     /// Stops counting an attempt that has succeeded, failed or become slow.
-    pub(super) fn over(&mut self) {
+    pub(super) fn finish_attempt(&mut self) {
         self.under_way = self.under_way.saturating_sub(1);
     }
 

@@ -49,7 +49,7 @@ impl Agent {
     }
 
     /// Aborts the remaining calls and closes all tunnels once the grace period has expired.
-    pub(super) fn grace_over(&mut self) {
+    pub(super) fn on_grace_expired(&mut self) {
         let now = self.clock.now();
         let calls = self.calls.len();
         let Phase::Draining { until, cut } = &mut self.phase else { return };

@@ -21,8 +21,10 @@ impl Agent {
         let now = self.clock.now();
         let Some(uplink) = self.uplink_mut(tunnel) else { return };
         uplink.busy = Some(now + BUSY);
-        let (at, far) =
-            (uplink.registration, uplink.stage.min_rtt().is_some_and(|rtt| rtt >= rpc::FAR));
+        let (at, far) = (
+            uplink.registration,
+            uplink.stage.min_rtt().is_some_and(|rtt| rtt >= rpc::HIGH_LATENCY_RTT),
+        );
         let Some(listener) = self.registrations.get(at).map(|one| one.listener) else { return };
         let online = || self.tunnels(listener).filter(|one| one.is_online());
         let is_busy = |one: &Registration| self.busy(one).is_some_and(|until| until > now);

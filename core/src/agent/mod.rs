@@ -316,7 +316,7 @@ impl Agent {
     /// the connection's next deadline.
     fn settle(&mut self, conn: ConnId) {
         let Some(held) = self.conns.get_mut(conn) else { return };
-        held.tell(conn, &mut self.actions);
+        held.sync_interest(conn, &mut self.actions);
         let deadline = held.deadline();
         if deadline.is_some_and(|at| held.wanted.is_none_or(|wanted| at < wanted)) {
             held.wanted = deadline;
@@ -336,7 +336,7 @@ impl Agent {
             }
             Alarm::Dials => self.start_queued_dials(),
             Alarm::Shortcuts => self.shortcuts_changed = true,
-            Alarm::Grace => self.grace_over(),
+            Alarm::Grace => self.on_grace_expired(),
             Alarm::Conn(conn) => {
                 let Some(held) = self.conns.get_mut(conn) else { return };
                 held.wanted = None;
@@ -389,7 +389,7 @@ impl Machine for Agent {
             Input::Letter(Letter::Token(token)) => self.replace_token(token),
             Input::Letter(Letter::Users([old, new])) => self.replace_users(old, new),
         }
-        if host::goes_on_early(self.dirty.len(), self.actions.len()) {
+        if host::should_process_early(self.dirty.len(), self.actions.len()) {
             self.run();
         }
     }

@@ -53,7 +53,7 @@ impl Agent {
     /// Starts connecting more tunnels for an online listener, until it has one per node or reaches
     /// its tunnel limit.
     fn add_tunnels(&mut self, listener: usize) {
-        let missing = self.nodes_for(listener).saturating_sub(self.trying(listener));
+        let missing = self.nodes_for(listener).saturating_sub(self.active_count(listener));
         let inactive = self.with_stage(listener, |stage| *stage == Stage::Inactive);
         for at in inactive.into_iter().take(missing) {
             self.begin(at);
@@ -68,13 +68,13 @@ impl Agent {
         let listener = registration.listener;
         !registration.extra
             && self.others(at).any(Registration::is_online)
-            && self.trying(listener) > self.nodes_for(listener)
+            && self.active_count(listener) > self.nodes_for(listener)
     }
 
     /// Makes this registration the only one that keeps reconnecting for a listener with no online
     /// tunnel. It takes over the lowest failure count among the listener's active registrations,
     /// and so the shortest backoff.
-    pub(super) fn try_alone(&mut self, at: usize) {
+    pub(super) fn make_sole_dialer(&mut self, at: usize) {
         let tries = |other: &&Registration| !other.is_inactive();
         let fewest = self.others(at).filter(tries).map(|other| other.failures).min();
         let Some(registration) = self.registrations.get_mut(at) else { return };
@@ -107,7 +107,7 @@ impl Agent {
     /// Returns `true` if another registration of the same listener has a tunnel to this node
     /// instance. Nodes that send no instance ID count as a single node, unless they report a
     /// cluster of several.
-    pub(super) fn is_taken(&self, at: usize, node: Option<Boot>) -> bool {
+    pub(super) fn has_tunnel_to(&self, at: usize, node: Option<Boot>) -> bool {
         let alone = self.others(at).all(|other| other.nodes < 2);
         self.others(at).filter_map(Registration::conn).any(|conn| {
             let uplink = self.conns.get(conn).and_then(Conn::uplink);
@@ -143,7 +143,7 @@ impl Agent {
 
     /// Returns the number of a listener's registrations that are online or trying to connect,
     /// excluding extra tunnels.
-    fn trying(&self, listener: usize) -> usize {
+    fn active_count(&self, listener: usize) -> usize {
         self.tunnels(listener).filter(|one| !one.is_inactive() && !one.extra).count()
     }
 

@@ -250,7 +250,7 @@ impl Agent {
 
     /// Marks a registration as online after a ping round trip on its connection. Returns `true` if
     /// it was connecting until now.
-    pub(super) fn came_online(&mut self, at: usize, online: ConnId) -> bool {
+    pub(super) fn mark_online(&mut self, at: usize, online: ConnId) -> bool {
         let since = self.clock.now();
         let stage = self.registrations.get(at).map(|registration| registration.stage);
         let news = matches!(stage, Some(Stage::Trying { conn, .. }) if conn == online);
@@ -262,7 +262,7 @@ impl Agent {
 
     /// Handles a node's request that the agent reconnect elsewhere. The old tunnel `conn` keeps
     /// serving calls while the agent connects.
-    pub(super) fn peer_drains(&mut self, at: usize, conn: ConnId, node: String) {
+    pub(super) fn on_peer_drain(&mut self, at: usize, conn: ConnId, node: String) {
         let now = self.clock.now();
         self.names.invalidate(self.server);
         if self.registrations.get(at).and_then(Registration::conn) != Some(conn) {
@@ -270,7 +270,7 @@ impl Agent {
         }
         let other_online = self.others(at).any(Registration::is_online);
         if !other_online {
-            self.try_alone(at);
+            self.make_sole_dialer(at);
         }
         let Some(registration) = self.registrations.get_mut(at) else { return };
         registration.extra = false;
@@ -386,7 +386,7 @@ impl Agent {
         match (counted, registration.is_counted()) {
             (false, true) => self.dials.begin(),
             (true, false) => {
-                self.dials.over();
+                self.dials.finish_attempt();
                 self.start_queued_dials();
             }
             (false, false) | (true, true) => {}
@@ -411,7 +411,7 @@ impl Agent {
             registration.failures = 0;
         }
         if served != Served::ByOther {
-            self.try_alone(at);
+            self.make_sole_dialer(at);
         }
         let Some(registration) = self.registrations.get_mut(at) else { return };
         if registration.is_online() && served == Served::ByOther {

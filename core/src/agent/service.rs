@@ -121,9 +121,9 @@ impl Agent {
         let is_reset = fault == Fault::Reset && self.conns.get(conn).is_some_and(Conn::is_plain);
         let local = self.conns.get_mut(conn).and_then(Conn::service_mut);
         if let Some(http) = local.and_then(|local| local.http.as_mut()) {
-            http.release_end();
+            http.emit_held_end();
             if is_reset {
-                http.end_refusal();
+                http.end_rejection_on_reset();
             }
         }
         self.drain_local(conn);
@@ -159,7 +159,7 @@ impl Agent {
             return;
         };
         let Some(replay) = call.replay.take() else { return };
-        *auth_bound |= rules::signs_in_connection(&replay.head.fields);
+        *auth_bound |= rules::uses_connection_auth(&replay.head.fields);
         *client = call.client;
         call.path = Path::Open { conn, stream: 0 };
         let upgrade = call.kind == RequestKind::Upgrade;
@@ -315,16 +315,16 @@ impl Agent {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (conn, stream) = (call.tunnel, call.stream);
         let Some(tunnel) = self.conns.get_mut(conn).and_then(Conn::tunnel_mut) else { return };
-        if tunnel.has_cut(stream) {
+        if tunnel.aborted_oversized(stream) {
             return;
         }
         let status = if let Word::Response { head, .. } = &word { Some(head.status) } else { None };
         tunnel.handle(self.clock.now(), tunnel::Input::Rpc(rpc::Input::Say { stream, word }));
-        if tunnel.has_cut(stream) {
+        if tunnel.aborted_oversized(stream) {
             if let Some(record) = &mut call.record {
                 record.reason = Some(Reason::BadResponse);
             }
-            self.note_defect(id, Defect::of_all(Cause::TooLargeForNode));
+            self.note_defect(id, Defect::for_response(Cause::TooLargeForNode));
         } else if let Some((record, status)) = call.record.as_mut().zip(status) {
             record.status = status.as_u16();
         }

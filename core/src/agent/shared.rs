@@ -78,7 +78,7 @@ impl SharedConnection {
 
     /// Passes a socket event to the HTTP/2 state machine.
     pub(super) fn feed(&mut self, now: Instant, event: Event) {
-        self.tell(now, event.into());
+        self.handle_input(now, event.into());
     }
 
     /// Passes a stream event from the caller to the HTTP/2 stream `stream`.
@@ -94,10 +94,10 @@ impl SharedConnection {
             // Request heads go through `begin_stream`, and responses are never sent to a service.
             Word::Request { .. } | Word::Response { .. } => return,
         };
-        self.tell(now, input);
+        self.handle_input(now, input);
     }
 
-    fn tell(&mut self, now: Instant, input: Input) {
+    fn handle_input(&mut self, now: Instant, input: Input) {
         if let Some(http) = &mut self.http {
             http.handle(now, input);
         }
@@ -224,16 +224,16 @@ impl Agent {
         if let Some(listener) = self.listeners.get_mut(shared.listener) {
             listener.sharing.unused_closes = 0;
         }
-        shared.tell(now, Input::Request { stream, head: replay.head, end: replay.end });
+        shared.handle_input(now, Input::Request { stream, head: replay.head, end: replay.end });
         if call.credit > 0 {
-            shared.tell(now, Input::Credit(stream, call.credit));
+            shared.handle_input(now, Input::Credit(stream, call.credit));
         }
         let end = matches!(replay.tail, Tail::End);
         if end || !replay.body.is_empty() {
-            shared.tell(now, Input::Data { stream, bytes: replay.body, end });
+            shared.handle_input(now, Input::Data { stream, bytes: replay.body, end });
         }
         if let Tail::Trailers(fields) = replay.tail {
-            shared.tell(now, Input::Trailers(stream, fields));
+            shared.handle_input(now, Input::Trailers(stream, fields));
         }
         self.mark(conn);
     }
@@ -282,9 +282,9 @@ impl Agent {
                             call.replay.take_if(|_| sheds && call.retries > 0);
                         }
                         if no_preface && reason == Reason::BadResponse {
-                            self.note_defect(id, Defect::of_all(Cause::NoHttp2));
+                            self.note_defect(id, Defect::for_response(Cause::NoHttp2));
                         } else if reason == Reason::BadResponse {
-                            self.note_defect(id, Defect::of_all(Cause::BadHttp2));
+                            self.note_defect(id, Defect::for_response(Cause::BadHttp2));
                         }
                         self.retry_or_reset(id, reason, true, started);
                     }
@@ -336,7 +336,7 @@ impl Agent {
     pub(super) fn leave_shared(&mut self, conn: ConnId) {
         let now = self.clock.now();
         if let Some(shared) = self.conns.get_mut(conn).and_then(Conn::shared_mut) {
-            shared.tell(now, Input::Drain);
+            shared.handle_input(now, Input::Drain);
             self.mark(conn);
         }
     }

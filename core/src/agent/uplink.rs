@@ -123,7 +123,7 @@ impl Agent {
             ClientHandshake::new(now, &mut self.dice, &self.authority, &target, &more, limits);
         uplink.due = Some(now + self.limits.handshake_timeout);
         uplink.token = self.token_generation;
-        uplink.stage = Stage::Opening(Dial::Asking(Box::new(handshake)));
+        uplink.stage = Stage::Opening(Dial::Upgrading(Box::new(handshake)));
         self.mark(conn);
     }
 
@@ -133,7 +133,9 @@ impl Agent {
         while let Some(uplink) = self.uplink_mut(conn) {
             let at = uplink.registration;
             let step = match &mut uplink.stage {
-                Stage::Opening(Dial::Asking(handshake)) => handshake.poll(now).map(Step::Handshake),
+                Stage::Opening(Dial::Upgrading(handshake)) => {
+                    handshake.poll(now).map(Step::Handshake)
+                }
                 Stage::Open(tunnel) => tunnel.poll().map(Step::Tunnel),
                 Stage::Opening(Dial::Connecting(_)) | Stage::Closed => None,
             };
@@ -185,7 +187,7 @@ impl Agent {
                 self.remove(conn);
                 self.on_dial_failed(at, conn, Fault::TimedOut.into());
             }
-            Stage::Opening(Dial::Asking(_)) => {
+            Stage::Opening(Dial::Upgrading(_)) => {
                 self.fail_handshake(conn, Why::Fault(Fault::TimedOut));
             }
             Stage::Open(_) if left => self.leave(conn),
@@ -215,7 +217,7 @@ impl Agent {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         uplink.boot = boot;
         let at = uplink.registration;
-        let taken = self.is_taken(at, boot);
+        let taken = self.has_tunnel_to(at, boot);
         let extra = self.registrations.get(at).is_some_and(|one| one.extra);
         if shortcut.map_or(taken && !extra, |asked| ShortcutField::read(answer) != Some(asked)) {
             self.remove(conn);
@@ -235,7 +237,7 @@ impl Agent {
     fn open(&mut self, conn: ConnId) {
         let now = self.clock.now();
         let Some(uplink) = self.conns.get_mut(conn).and_then(Conn::uplink_mut) else { return };
-        let Some(Dial::Asking(handshake)) = uplink.stage.take_handshake() else { return };
+        let Some(Dial::Upgrading(handshake)) = uplink.stage.take_handshake() else { return };
         self.tunnels += 1;
         let seed = self.seed.fork_at("tunnel", self.tunnels);
         let tunnel = handshake.into_tunnel(now, &self.identity, &seed, Arc::clone(&self.limits));
@@ -248,7 +250,7 @@ impl Agent {
     fn fail_handshake(&mut self, conn: ConnId, why: Why) {
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let at = uplink.registration;
-        if let Stage::Opening(Dial::Asking(handshake)) = &mut uplink.stage
+        if let Stage::Opening(Dial::Upgrading(handshake)) = &mut uplink.stage
             && let HandshakeEvent::Refused(refusal) = handshake.give_up(Reason::Closed)
         {
             return self.refused(conn, &refusal);
@@ -317,7 +319,7 @@ impl Agent {
             }
             rpc::Action::Shortcut(first, wanted) => self.shortcut_offered(conn, first, wanted),
             rpc::Action::RoundTrip(rtt) => {
-                if self.came_online(at, conn) {
+                if self.mark_online(at, conn) {
                     self.set_due(conn, None);
                     self.report_online(conn, at, rtt);
                 }
@@ -347,7 +349,7 @@ impl Agent {
         self.set_due(conn, None);
         let Some(uplink) = self.uplink_mut(conn) else { return };
         let (at, node) = (uplink.registration, uplink.node.clone());
-        self.peer_drains(at, conn, node);
+        self.on_peer_drain(at, conn, node);
     }
 
     /// Closes the tunnel if it has drained, and returns whether it did. Call this only after the

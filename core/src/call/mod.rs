@@ -202,7 +202,7 @@ impl Call {
     ) {
         if self.upgrade {
             self.upgrade_body_left =
-                framing::offered_body(&head.fields).saturating_sub(self.record.bytes_in);
+                framing::upgrade_body_length(&head.fields).saturating_sub(self.record.bytes_in);
         }
         self.stage = Stage::Seeking(None);
         self.await_response(now);

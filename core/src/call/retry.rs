@@ -82,7 +82,7 @@ impl Call {
         if let Some((endpoint, mut head)) = retry_request {
             // Remove the endpoint header that was added for another node: the next target may be a
             // local tunnel.
-            head.fields.retain_of_hop(|name| name != HEADER.as_bytes());
+            head.fields.retain_by_name(|name| name != HEADER.as_bytes());
             if self.holder.is_none() || reset.started {
                 self.refusals += u8::from(failed.is_refusal());
                 self.retried_after_loss |= !failed.is_refusal();

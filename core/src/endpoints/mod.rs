@@ -5,7 +5,7 @@ mod users;
 
 pub use paths::PathPattern;
 pub use users::Users;
-pub(crate) use users::shown;
+pub(crate) use users::basic_credentials;
 
 use crate::auth::EndpointPattern;
 use crate::head::{Fields, RequestHead};
@@ -111,15 +111,15 @@ impl EndpointRule {
     }
 
     /// Strips headers that override the method or path, which would let a client bypass the rule.
-    pub(crate) fn clean(&self, fields: &mut Fields) {
+    pub(crate) fn strip_overrides(&self, fields: &mut Fields) {
         if !(self.methods.is_empty() && self.paths.is_empty()) {
-            fields.retain(|name, _| !rules::overrides(name));
+            fields.retain(|name, _| !rules::is_override_header(name));
         }
     }
 }
 
 /// Returns the HTTP Basic authentication challenge for `endpoint`.
-pub(crate) fn wants_password(endpoint: &str) -> Refused {
+pub(crate) fn basic_challenge(endpoint: &str) -> Refused {
     let wanted = format!("Basic realm=\"{endpoint}\", charset=\"UTF-8\"");
     (Reason::Unauthenticated, Some(("www-authenticate", wanted)))
 }

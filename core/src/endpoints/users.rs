@@ -57,7 +57,7 @@ impl fmt::Debug for Users {
 }
 
 /// Returns the decoded `user:password` from the header `name`, if it holds valid Basic credentials.
-pub(crate) fn shown(fields: &Fields, name: &str) -> Option<Vec<u8>> {
+pub(crate) fn basic_credentials(fields: &Fields, name: &str) -> Option<Vec<u8>> {
     BASE64.decode(credentials(fields, name, b"basic ")?.ok()?).ok()
 }
 

@@ -70,7 +70,7 @@ pub(super) enum PingPurpose {
 impl Probe {
     /// Returns when the probe's next ping is due, or `None` if all of its pings have been sent.
     fn next_ping(&self) -> Option<Instant> {
-        (self.pings < PINGS).then(|| self.since + PING_EVERY * self.pings)
+        (self.pings < PINGS).then(|| self.since + PING_INTERVAL * self.pings)
     }
 }
 
@@ -387,7 +387,7 @@ impl Machine {
 /// The maximum number of direct pings per probe.
 const PINGS: u32 = 4;
 /// The interval between the direct pings of one probe.
-const PING_EVERY: Duration = Duration::from_millis(100);
+const PING_INTERVAL: Duration = Duration::from_millis(100);
 /// The lower bound of the direct ping timeout, after which indirect probing starts.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 /// The upper bound of the direct ping timeout, after which indirect probing starts.

@@ -232,7 +232,7 @@ impl Fields {
 
     /// Like [`retain`](Self::retain), but filters by name only. Fields that the static table marks
     /// as end-to-end are always kept, without calling `keep`.
-    pub(crate) fn retain_of_hop(&mut self, keep: impl Fn(&[u8]) -> bool) {
+    pub(crate) fn retain_by_name(&mut self, keep: impl Fn(&[u8]) -> bool) {
         let keep = |line: &Line, text: &[u8]| line.is_end_to_end() || keep(line.name(text));
         let Shared { text, lines, .. } = &*self.shared;
         let Some(first) = lines.iter().position(|line| !keep(line, text)) else { return };

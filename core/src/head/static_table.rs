@@ -287,7 +287,7 @@ mod tests {
             let rules = [
                 rules::is_hop_by_hop,
                 rules::is_pico,
-                rules::tells_of_client,
+                rules::is_forwarding_header,
                 rules::resembles_framing_header,
             ];
             let ours = rules.iter().any(|rule| rule(name))

@@ -87,21 +87,21 @@ pub const WORD_BYTES: usize = 40;
 
 impl Defect {
     /// Creates a defect that applies to the whole response.
-    pub(crate) fn of_all(cause: Cause) -> Self {
+    pub(crate) fn for_response(cause: Cause) -> Self {
         Self { line: None, word: String::new(), cause }
     }
 
     /// Creates a defect that applies to all headers named `name`.
-    pub(super) fn of_field(name: &str, cause: Cause) -> Self {
+    pub(super) fn for_header(name: &str, cause: Cause) -> Self {
         Self { line: None, word: name.into(), cause }
     }
 
     /// Diagnoses a response head that the parser rejected. The head may be incomplete.
-    pub(super) fn of_head(text: &[u8], fields_max: usize) -> Self {
+    pub(super) fn diagnose_head(text: &[u8], fields_max: usize) -> Self {
         let lines = || text.split_inclusive(|byte| *byte == b'\n').enumerate();
         // Detect an HTTP/2 server by the SETTINGS frame that it always sends first.
         if matches!(text, [0, 0, _, 4, 0, 0, 0, 0, 0, ..]) {
-            return Self::of_all(Cause::NoHttp1);
+            return Self::for_response(Cause::NoHttp1);
         }
         for (at, line) in lines() {
             if let Some(cause) = cause(at, line) {
@@ -111,7 +111,7 @@ impl Defect {
         let whole = text.ends_with(b"\n\r\n") || text.ends_with(b"\n\n");
         // The status line and the final empty line do not count as headers.
         let many = whole && lines().count() > fields_max.saturating_add(2);
-        Self::of_all(if many { Cause::TooManyFields } else { Cause::ShortHead })
+        Self::for_response(if many { Cause::TooManyFields } else { Cause::ShortHead })
     }
 }
 
@@ -195,7 +195,7 @@ mod tests {
             (b"HTTP/1.1 2", "the connection closed before the end of the response headers"),
         ];
         for (text, expected) in cases {
-            let defect = Defect::of_head(text, 0).to_string();
+            let defect = Defect::diagnose_head(text, 0).to_string();
             assert!(defect.starts_with(expected), "{defect}");
             assert!(!defect.contains("cret"), "{defect}");
         }

@@ -84,7 +84,7 @@ fn resolve_redundant_framing(fields: &mut Fields, version: Version) -> Result<Bo
         {
             fields.set(b"Transfer-Encoding", b"chunked");
         }
-    } else if let Some(length) = repeated(fields) {
+    } else if let Some(length) = repeated_length(fields) {
         fields.set(b"Content-Length", &length);
     }
     match body(fields, version) {
@@ -94,7 +94,7 @@ fn resolve_redundant_framing(fields: &mut Fields, version: Version) -> Result<Bo
 }
 
 /// Returns the `Content-Length` value if it is repeated and all values are identical.
-fn repeated(fields: &Fields) -> Option<Vec<u8>> {
+fn repeated_length(fields: &Fields) -> Option<Vec<u8>> {
     let mut lengths = fields.all("content-length").flat_map(elements);
     let first = lengths.next()?;
     let mut others = lengths.peekable();
@@ -116,7 +116,7 @@ pub(crate) fn is_persistent(fields: &Fields, version: Version) -> bool {
 }
 
 /// Returns whether the headers request an upgrade (RFC 9110, section 7.8).
-fn upgrades(fields: &Fields, version: Version) -> bool {
+fn requests_upgrade(fields: &Fields, version: Version) -> bool {
     version == Version::HTTP_11
         && fields.get("upgrade").is_some_and(|protocols| !protocols.is_empty())
         && fields.has_token("connection", "upgrade")
@@ -124,7 +124,7 @@ fn upgrades(fields: &Fields, version: Version) -> bool {
 
 /// Returns whether a 101 response lists at least one protocol in `Upgrade`, and only protocols that
 /// were offered (RFC 9110, section 7.8). Protocol versions are ignored.
-pub(crate) fn grants(fields: &Fields, offered: &[Vec<u8>]) -> bool {
+pub(crate) fn accepts_offered_upgrade(fields: &Fields, offered: &[Vec<u8>]) -> bool {
     let offers = |name: &[u8]| offered.iter().any(|other| other.eq_ignore_ascii_case(name));
     fields.get("upgrade").is_some_and(|protocols| !protocols.is_empty())
         && fields.all("upgrade").flat_map(elements).map(protocol_name).all(offers)
@@ -137,7 +137,7 @@ pub(crate) fn protocol_name(protocol: &[u8]) -> &[u8] {
 
 /// Returns whether the client may wait for `100 Continue` before sending the request body (RFC
 /// 9110, section 10.1.1).
-pub(crate) fn expects(head: &RequestHead, version: Version, body: Body) -> bool {
+pub(crate) fn expects_continue(head: &RequestHead, version: Version, body: Body) -> bool {
     version == Version::HTTP_11
         && !body.is_empty()
         && head.fields.has_token("expect", "100-continue")
@@ -148,7 +148,12 @@ pub(crate) fn expects(head: &RequestHead, version: Version, body: Body) -> bool 
 /// The new protocol starts after the body, so the body must be absent or have a known length of at
 /// most `held` bytes. `h2c` is excluded because the connection would carry requests that Pico has
 /// not inspected (RFC 9113, appendix B, has dropped that upgrade).
-pub(crate) fn offers(head: &RequestHead, version: Version, body: Body, held: usize) -> bool {
+pub(crate) fn offers_upgrade(
+    head: &RequestHead,
+    version: Version,
+    body: Body,
+    held: usize,
+) -> bool {
     let h2c = |protocol: &[u8]| protocol_name(protocol).eq_ignore_ascii_case(b"h2c");
     let bounded = match body {
         Body::None => true,
@@ -156,7 +161,7 @@ pub(crate) fn offers(head: &RequestHead, version: Version, body: Body, held: usi
         Body::Chunked | Body::UntilClose => false,
     };
     bounded
-        && upgrades(&head.fields, version)
+        && requests_upgrade(&head.fields, version)
         && !head.fields.all("upgrade").flat_map(elements).any(h2c)
 }
 
@@ -171,7 +176,7 @@ pub(crate) fn content_length(fields: &Fields) -> Result<Option<u64>, Reason> {
 }
 
 /// Returns the body length of an upgrade request, which only `Content-Length` can declare.
-pub(crate) fn offered_body(fields: &Fields) -> u64 {
+pub(crate) fn upgrade_body_length(fields: &Fields) -> u64 {
     content_length(fields).ok().flatten().unwrap_or_default()
 }
 

@@ -26,7 +26,7 @@ pub fn strip_hop_by_hop(fields: &mut Fields, upgrade: bool) {
 pub(crate) fn strip(fields: &mut Fields, upgrade: bool, ours: impl Fn(&[u8]) -> bool) {
     let named = ConnectionOptions::by(fields);
     let is_upgrade = |name: &[u8]| is(name, b"upgrade");
-    fields.retain_of_hop(|name| {
+    fields.retain_by_name(|name| {
         if is_upgrade(name) { upgrade } else { !is_hop_by_hop(name) && !ours(name) }
     });
     if !named.0.is_empty() {
@@ -67,7 +67,7 @@ pub(crate) fn keeps_trailers(fields: &Fields) -> bool {
 /// Returns whether a request uses connection-bound authentication. With NTLM and Negotiate (RFC
 /// 4559, section 6), a server may treat all later requests on the connection as coming from the
 /// same user.
-pub(crate) fn signs_in_connection(fields: &Fields) -> bool {
+pub(crate) fn uses_connection_auth(fields: &Fields) -> bool {
     let mut values = fields.all("authorization").chain(fields.all("proxy-authorization"));
     values.any(|list| elements(list).any(is_connection_bound))
 }
@@ -181,8 +181,8 @@ pub(crate) fn is_allowed_in_trailers(name: &[u8]) -> bool {
         b"warning",
         b"www-authenticate",
     ];
-    let early = HEAD_ONLY.iter().any(|other| reads_as(name, other));
-    !early && !is_hop_by_hop(name) && !is_pico(name) && !tells_of_client(name)
+    let early = HEAD_ONLY.iter().any(|other| normalizes_to(name, other));
+    !early && !is_hop_by_hop(name) && !is_pico(name) && !is_forwarding_header(name)
 }
 
 /// The internal header that carries the ID of the client's connection, in hexadecimal. The node
@@ -203,16 +203,16 @@ pub(crate) fn is_for_agent(name: &[u8]) -> bool {
 
 /// Returns whether a field name is reserved for Pico (`x-pico-*`).
 pub(crate) fn is_pico(name: &[u8]) -> bool {
-    name.get(..7).is_some_and(|start| reads_as(start, b"x-pico-"))
+    name.get(..7).is_some_and(|start| normalizes_to(start, b"x-pico-"))
 }
 
 /// Returns whether a field is a forwarding header, such as `Forwarded` or `X-Forwarded-For`, in
 /// which a proxy describes the client. A client must not be able to set such a header.
-pub(crate) fn tells_of_client(name: &[u8]) -> bool {
-    reads_as(name, b"forwarded")
-        || reads_as(name, b"x-real-ip")
-        || reads_as(name, b"x-request-id")
-        || name.get(..12).is_some_and(|start| reads_as(start, b"x-forwarded-"))
+pub(crate) fn is_forwarding_header(name: &[u8]) -> bool {
+    normalizes_to(name, b"forwarded")
+        || normalizes_to(name, b"x-real-ip")
+        || normalizes_to(name, b"x-request-id")
+        || name.get(..12).is_some_and(|start| normalizes_to(start, b"x-forwarded-"))
 }
 
 /// Returns whether a field is hop-by-hop. `Upgrade` is excluded, because callers handle it
@@ -220,17 +220,17 @@ pub(crate) fn tells_of_client(name: &[u8]) -> bool {
 pub(crate) fn is_hop_by_hop(name: &[u8]) -> bool {
     match name.len() {
         2 => is(name, b"te"),
-        10 => is(name, b"connection") || reads_as(name, b"keep-alive"),
-        14 => reads_as(name, b"http2-settings"),
-        16 => reads_as(name, b"proxy-connection"),
-        17 => reads_as(name, b"transfer-encoding"),
+        10 => is(name, b"connection") || normalizes_to(name, b"keep-alive"),
+        14 => normalizes_to(name, b"http2-settings"),
+        16 => normalizes_to(name, b"proxy-connection"),
+        17 => normalizes_to(name, b"transfer-encoding"),
         _ => false,
     }
 }
 
 /// Returns whether a field is one that some services use to override the request's method or path,
 /// such as `X-HTTP-Method-Override`.
-pub(crate) fn overrides(name: &[u8]) -> bool {
+pub(crate) fn is_override_header(name: &[u8]) -> bool {
     const OVERRIDES: [&[u8]; 5] = [
         b"x-original-url",
         b"x-rewrite-url",
@@ -238,13 +238,13 @@ pub(crate) fn overrides(name: &[u8]) -> bool {
         b"x-http-method-override",
         b"x-method-override",
     ];
-    OVERRIDES.iter().any(|other| reads_as(name, other))
+    OVERRIDES.iter().any(|other| normalizes_to(name, other))
 }
 
 /// Returns whether a field name is a variant of a framing header, such as `Content_Length`, which
 /// some services would mistake for the real header.
 pub(crate) fn resembles_framing_header(name: &[u8]) -> bool {
-    let seems = |other: &[u8]| reads_as(name, other) && !is(name, other);
+    let seems = |other: &[u8]| normalizes_to(name, other) && !is(name, other);
     match name.len() {
         14 => seems(b"content-length"),
         17 => seems(b"transfer-encoding"),
@@ -258,7 +258,7 @@ pub(crate) fn resembles_framing_header(name: &[u8]) -> bool {
 /// Services behind CGI and similar interfaces convert header names to variable names. Some then
 /// treat `_` like `-`, and some do so for every character that is not a letter or digit.
 #[inline]
-pub(crate) fn reads_as(name: &[u8], other: &[u8]) -> bool {
+pub(crate) fn normalizes_to(name: &[u8], other: &[u8]) -> bool {
     // Fast path: most names differ in the first letter, or in the letter after `x-`.
     let may_be = |at: usize| {
         name.get(at).zip(other.get(at)).is_none_or(|(a, b)| a | 0x20 == *b || *b == b'-')

@@ -202,7 +202,7 @@ impl<A: CommonAction> Connection<A> {
         else {
             return;
         };
-        if !stream.outgoing.waits() {
+        if !stream.outgoing.has_pending() {
             stream.write_wait_start = now;
         }
         if stream.lingers.is_some()
@@ -229,7 +229,7 @@ impl<A: CommonAction> Connection<A> {
         else {
             return;
         };
-        if !stream.outgoing.waits() {
+        if !stream.outgoing.has_pending() {
             stream.write_wait_start = now;
         }
         match self.side {
@@ -269,7 +269,7 @@ impl<A: CommonAction> Connection<A> {
             let last = if let Some((len, last)) = self.sender.put_data(id, &mut stream.outgoing) {
                 // Refill the flood-protection bucket for useful data. A frame that is small only
                 // because the peer keeps its window small earns no tokens.
-                if len >= SMALL_WINDOW || !stream.outgoing.waits() {
+                if len >= SMALL_WINDOW || !stream.outgoing.has_pending() {
                     self.frames.earn(2);
                 }
                 last
@@ -380,7 +380,7 @@ impl<A: CommonAction> Connection<A> {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.streams.is_empty() && !self.is_amid_frame() && self.sender.outbox.is_empty()
+        self.streams.is_empty() && !self.is_mid_frame() && self.sender.outbox.is_empty()
     }
 
     pub(super) fn is_closed(&self) -> bool {

@@ -137,7 +137,8 @@ impl<A: CommonAction> Connection<A> {
                 return Err(if more == 0 { Code::Protocol } else { Code::FlowControl });
             }
             if held_up {
-                let waiting = self.streams.iter().filter(|(_, stream)| stream.outgoing.waits());
+                let waiting =
+                    self.streams.iter().filter(|(_, stream)| stream.outgoing.has_pending());
                 waiting.for_each(|(id, _)| self.sender.wake(*id));
                 self.send_ready();
             }

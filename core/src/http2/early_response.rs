@@ -32,7 +32,7 @@ impl<A: CommonAction> Connection<A> {
             // gRPC clients expect the reset immediately.
             self.reset(id, Code::NoError);
         } else if stream.incoming.is_open() {
-            let more = stream.incoming.open_wide();
+            let more = stream.incoming.open_window_fully();
             if more > 0 {
                 frame::put(&mut self.sender.outbox, Kind::WindowUpdate, 0, id, &more.to_be_bytes());
             }

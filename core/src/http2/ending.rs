@@ -315,7 +315,7 @@ impl<A: CommonAction> Connection<A> {
         // If the last stream has ended since the frame timer started, restart the timer with the
         // shorter timeout.
         let sooner = self.timers.get(Timer::Frame).is_some_and(|at| at > self.clock.now() + rest);
-        self.time(Timer::Frame, self.is_amid_frame(), progress || sooner, rest);
+        self.time(Timer::Frame, self.is_mid_frame(), progress || sooner, rest);
         let open = !matches!(self.lifecycle, Lifecycle::Closing(_));
         // Only servers have an idle timer. The owner of a client connection decides how long to
         // keep it while idle.

@@ -197,7 +197,7 @@ impl Incoming {
 
     /// Opens the receive window so far that the peer can send the rest of its body. Returns the
     /// increment.
-    pub(super) fn open_wide(&mut self) -> u32 {
+    pub(super) fn open_window_fully(&mut self) -> u32 {
         // Use only half of the maximum window. The peer may not have applied our initial window
         // size yet, and adding it must not overflow the window.
         let more = (MAX_31 / 2).saturating_sub(u32::try_from(self.window).unwrap_or(MAX_31));
@@ -373,7 +373,7 @@ impl Outgoing {
     }
 
     /// Returns whether data or the end of the body is waiting to be framed.
-    pub(super) fn waits(&self) -> bool {
+    pub(super) fn has_pending(&self) -> bool {
         self.queued > 0 || matches!(self.end, End::Plain | End::Trailers(_))
     }
 }

@@ -95,7 +95,7 @@ impl<A: CommonAction> Connection<A> {
 
     /// Returns whether the connection is waiting for the preface, or for the rest of a frame or
     /// header block. DATA payloads do not count.
-    pub(super) fn is_amid_frame(&self) -> bool {
+    pub(super) fn is_mid_frame(&self) -> bool {
         match self.reading {
             Reading::Preface | Reading::Settings => true,
             Reading::Frame => !self.input.is_empty() || self.block.is_some(),

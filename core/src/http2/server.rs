@@ -189,7 +189,7 @@ impl Machine {
         !self.outbox().is_empty()
             || streams.all(|(id, stream)| {
                 let silent = stream.is_grpc || stream.upgrade == Upgrade::Granted;
-                stream.outgoing.waits() || self.owes_body(*id) && !silent
+                stream.outgoing.has_pending() || self.owes_body(*id) && !silent
             })
     }
 

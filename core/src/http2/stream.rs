@@ -93,7 +93,7 @@ impl Stream {
         let wanted = self.incoming.is_wanted() || due;
         let read_timeout = self.read_timeout.saturating_add(self.continue_timeout);
         let sends = wanted.then(|| (self.read_wait_start + read_timeout, Timeout::Read));
-        let takes = if self.outgoing.waits() {
+        let takes = if self.outgoing.has_pending() {
             Some((self.write_wait_start + limits.write_timeout, Timeout::Write))
         } else {
             self.lingers.map(|span| (self.write_wait_start + span, Timeout::Linger))

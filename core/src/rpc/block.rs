@@ -151,8 +151,8 @@ mod tests {
             |fields| fields.set(b"host", b"b"),
             |fields| fields.rewrite(|_, _| Some(b"c".into())),
             |fields| fields.retain(|name, _| name != b"Host"),
-            |fields| fields.retain_of_hop(|name| name != b"x-pico-endpoint"),
-            |fields| fields.retain_of_hop(|name| name != b"X-Empty"),
+            |fields| fields.retain_by_name(|name| name != b"x-pico-endpoint"),
+            |fields| fields.retain_by_name(|name| name != b"X-Empty"),
         ];
         let all = [("Host", "a"), ("X-Empty", ""), ("x-pico-endpoint", "web")];
         for skipped in 0..=all.len() {
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn a_request_that_a_node_relays_is_not_encoded_again() {
         let mut head = request(b"\x01\x01/\x81\x01a\x18\x03web", 2).unwrap();
-        head.fields.retain_of_hop(|name| name != b"x-pico-endpoint");
+        head.fields.retain_by_name(|name| name != b"x-pico-endpoint");
         assert_eq!(head.fields.as_block(), Some(&b"\x81\x01a"[..]));
     }
 

@@ -149,13 +149,13 @@ impl<T: Copy> Machine<T> {
     pub fn is_busy(&self) -> bool {
         match self.state {
             ConnectionState::Hello { .. } => true,
-            ConnectionState::Open => !self.peer_drains && self.local.open >= self.most(),
+            ConnectionState::Open => !self.peer_drains && self.local.open >= self.max_calls(),
             ConnectionState::Closed => false,
         }
     }
 
     /// Returns the maximum number of concurrent locally opened calls.
-    pub(crate) fn most(&self) -> usize {
+    pub(crate) fn max_calls(&self) -> usize {
         self.theirs.streams.min(self.limits.streams)
     }
 
@@ -196,7 +196,7 @@ impl<T: Copy> Machine<T> {
 
     /// Returns the call tag of the queued action at position `others`, if that action is a stream
     /// event. The owner of this state machine uses the tag to prefetch the call's state.
-    pub(crate) fn upcoming(&self, others: usize) -> Option<T> {
+    pub(crate) fn peek_call(&self, others: usize) -> Option<T> {
         if let Action::Said { tag, .. } = self.actions.get(others)? { *tag } else { None }
     }
 

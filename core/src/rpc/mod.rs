@@ -28,7 +28,7 @@ mod send;
 mod stream;
 mod word;
 
-pub(crate) use flow::FAR;
+pub(crate) use flow::HIGH_LATENCY_RTT;
 pub use machine::Machine;
 pub use word::{Reset, Word};
 

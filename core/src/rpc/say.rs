@@ -49,7 +49,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn send_response(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
-        self.streams.prefetch_behind(id);
+        self.streams.prefetch_after(id);
         let Some(stream) = self.streams.get_mut(id) else { return };
         assert!(stream.outbound == Stage::Head, "only an unanswered inbound call takes a response");
         let stage = stage_after(head, end).expect("an interim response must not end a call");
@@ -102,7 +102,7 @@ impl<T: Copy> Machine<T> {
 
     /// Returns `true` if the call was just aborted because its response headers or trailers exceed
     /// the peer's limits.
-    pub(crate) fn has_cut(&self, id: StreamId) -> bool {
+    pub(crate) fn aborted_oversized(&self, id: StreamId) -> bool {
         matches!(
             self.actions.back(),
             Some(Action::Said { stream, word: Word::Reset(reset), .. })

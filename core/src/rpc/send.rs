@@ -165,7 +165,7 @@ impl Sender {
     /// Sends one chunk of a stream's queued data as a DATA frame. After the last chunk, also sends
     /// any pending end of stream or trailers.
     pub(super) fn turn<T>(&mut self, id: StreamId, stream: &mut Stream<T>) {
-        let Some(piece) = stream.queue.take_some(self.piece_max()) else { return };
+        let Some(piece) = stream.queue.take_up_to(self.piece_max()) else { return };
         let last = !stream.has_queued_data();
         let ends = last && matches!(stream.tail, Tail::End);
         self.put_data(id, piece, ends);

@@ -72,7 +72,7 @@ impl AdminConnection {
         while let Some(action) = self.http.poll() {
             match action {
                 http1::Action::Request(request) => self.requested(request.head),
-                http1::Action::Malformed(reason) => self.answer(answer::refusal(reason, "")),
+                http1::Action::Malformed(reason) => self.answer(answer::error_response(reason, "")),
                 http1::Action::Data { bytes, .. } => {
                     self.http.handle(now, http1::Input::Credit(bytes.len()));
                 }
@@ -95,7 +95,7 @@ impl AdminConnection {
         match self.admission.token(Port::Admin, &head.fields, None) {
             // Without authentication the admin port is read-only.
             Ok(None) if modifies => {
-                self.answer(answer::explained(Reason::Unauthenticated, &NO_TOKENS, ""));
+                self.answer(answer::error_with_message(Reason::Unauthenticated, &NO_TOKENS, ""));
             }
             Ok(Some(token)) if is_protected => {
                 self.actions.push_back(Action::Verify(Port::Admin, token.clone()));
@@ -116,7 +116,7 @@ impl AdminConnection {
             }
             Ok(Route::Revoke(of, name, lasts)) => {
                 let Some(wall) = self.wall else {
-                    return self.answer(answer::refusal(Reason::Internal, ""));
+                    return self.answer(answer::error_response(Reason::Internal, ""));
                 };
                 let at = u32::try_from(wall.as_unix()).unwrap_or(u32::MAX);
                 let revocation = Revocation { of, name, at, until: at.saturating_add(lasts) };
@@ -277,7 +277,7 @@ const NO_TOKENS: &str = "cannot revoke or disconnect because the admin port has 
 
 /// Builds an error response, with an `Allow` header if the method is not allowed.
 fn refusal(reason: Reason, request: &RequestHead) -> Reply {
-    let (mut head, bytes) = answer::refusal(reason, "");
+    let (mut head, bytes) = answer::error_response(reason, "");
     if reason == Reason::MethodNotAllowed {
         head.fields.set(b"allow", methods(request));
     }

@@ -62,7 +62,7 @@ impl Admission {
     }
 
     /// Marks the connection as exceeding the per-address connection quota.
-    pub(super) fn exceed(&mut self) {
+    pub(super) fn mark_over_quota(&mut self) {
         self.full.get_or_insert(Reason::QuotaExceeded);
     }
 
@@ -103,7 +103,7 @@ impl Admission {
         let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
         let endpoint = public(EndpointId::parse(endpoint)?)?;
         let mut answer = self.tunnel(request)?;
-        if !self.is_alone() {
+        if !self.is_standalone() {
             node::push_boot(&mut answer.fields, self.settings.boot);
         }
         let shortcut = self.shortcut(&request.head);
@@ -155,7 +155,7 @@ impl Admission {
 
     /// Validates another node's request to open a link. Returns the response that accepts the link.
     pub(super) fn link(&self, request: &Request) -> Result<ResponseHead, Reason> {
-        if self.is_alone() || request.head.target() != LINK_PATH.as_bytes() {
+        if self.is_standalone() || request.head.target() != LINK_PATH.as_bytes() {
             return Err(Reason::NotFound);
         }
         node::read_boot(&request.head.fields).ok_or(Reason::BadRequest)?;
@@ -174,7 +174,7 @@ impl Admission {
         };
         let limit_reached = self.full.is_some() || self.limit_reached;
         let allowed = if limit_reached { Err(Reason::Overloaded) } else { Ok(query) };
-        Some(allowed).filter(|_| !self.is_alone())
+        Some(allowed).filter(|_| !self.is_standalone())
     }
 
     /// Admits a call forwarded by another node. `others` is the number of calls already in flight
@@ -202,7 +202,7 @@ impl Admission {
             return Err(Reason::Forbidden);
         }
         let answer = ws::handshake::respond(&request.head)?;
-        if framing::offered_body(fields) > 0 {
+        if framing::upgrade_body_length(fields) > 0 {
             Err(Reason::BadRequest)
         } else if !request.upgrade {
             Err(Reason::UpgradeRequired)
@@ -214,7 +214,7 @@ impl Admission {
     }
 
     /// Returns whether the node runs without a cluster.
-    fn is_alone(&self) -> bool {
+    fn is_standalone(&self) -> bool {
         self.settings.boot == Boot(0)
     }
 }

@@ -9,13 +9,13 @@ use core::fmt::Display;
 use http::StatusCode;
 
 /// Builds the error response for `reason`, with a JSON body (see `spec/errors.md`).
-pub(crate) fn refusal(reason: Reason, request_id: &str) -> Reply {
-    explained(reason, &reason, request_id)
+pub(crate) fn error_response(reason: Reason, request_id: &str) -> Reply {
+    error_with_message(reason, &reason, request_id)
 }
 
 /// Builds the error response for `reason` with a custom message. The message is not escaped, so it
 /// must be valid inside a JSON string.
-pub(super) fn explained(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
+pub(super) fn error_with_message(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
     let codes = reason.told();
     let code = codes.code;
     let body =

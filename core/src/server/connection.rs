@@ -80,7 +80,7 @@ pub(super) trait Connection {
     /// Looks ahead in a tunnel's action queue, skipping `others` actions, and returns the call that
     /// the next stream event belongs to. The worker uses this to prefetch the caller's connection
     /// into the CPU cache.
-    fn upcoming(&self, _others: usize) -> Option<CallId> {
+    fn peek_call(&self, _others: usize) -> Option<CallId> {
         None
     }
 
@@ -144,7 +144,7 @@ pub(super) trait Connection {
 
     /// Marks the connection as exceeding the per-address connection quota. It then responds with an
     /// error and closes.
-    fn exceed(&mut self) {}
+    fn mark_over_quota(&mut self) {}
 
     /// Sets the endpoint rules for future requests. Called on accept and whenever the rules change.
     fn set_rules(&mut self, _rules: &Arc<EndpointRules>) {}
@@ -165,7 +165,7 @@ pub(super) trait Connection {
     fn evict(&mut self, _now: Instant) {}
 
     /// Returns the number of calls in flight that arrived on this connection.
-    fn under_way(&self) -> usize {
+    fn calls_in_flight(&self) -> usize {
         0
     }
 }

@@ -102,7 +102,7 @@ impl ClientHandshake {
     /// Configures the handshake for a link to another node, so that it also reads the body of a 503
     /// response. Agents skip that body, because it may come from a load balancer and be slow to
     /// arrive. Links never pass through a load balancer.
-    pub(crate) fn of_node(self) -> Self {
+    pub(crate) fn for_link(self) -> Self {
         Self { reads_body: |status| status == 503, ..self }
     }
 

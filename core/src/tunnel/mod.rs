@@ -172,8 +172,8 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Returns the maximum number of concurrent locally opened calls.
-    pub(crate) fn most(&self) -> usize {
-        self.rpc.most()
+    pub(crate) fn max_calls(&self) -> usize {
+        self.rpc.max_calls()
     }
 
     /// Returns `true` if unsent bytes exceed `outbox_bytes`. The caller should then skip optional
@@ -195,8 +195,8 @@ impl<T: Copy> Machine<T> {
 
     /// Returns `true` if the call was just aborted because its response headers or trailers exceed
     /// the peer's limits.
-    pub(crate) fn has_cut(&self, stream: StreamId) -> bool {
-        self.rpc.has_cut(stream)
+    pub(crate) fn aborted_oversized(&self, stream: StreamId) -> bool {
+        self.rpc.aborted_oversized(stream)
     }
 
     fn feed(&mut self, input: rpc::Input<T>) {
@@ -230,7 +230,8 @@ impl<T: Copy> Machine<T> {
             self.stage = Stage::Closing(reason);
             let is_orderly = matches!(reason, Reason::Closed | Reason::Draining);
             let rtt = self.rpc.min_rtt().filter(|_| is_orderly).unwrap_or_default();
-            let more = rtt.saturating_mul(CLOSE_TRIPS).min(self.rpc.limits.tunnel_write_timeout);
+            let more =
+                rtt.saturating_mul(CLOSE_ROUND_TRIPS).min(self.rpc.limits.tunnel_write_timeout);
             self.ws.close(self.clock.now(), reason, more);
         }
     }
@@ -370,7 +371,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
 
 /// The number of round trips that are added to the timeout of a graceful WebSocket close. Response
 /// data in the kernel's socket buffers can delay the Close frame by half that many.
-const CLOSE_TRIPS: u32 = 16;
+const CLOSE_ROUND_TRIPS: u32 = 16;
 
 // Keep the state machine within 768 bytes. The allocator's next size class is a sixth larger, which
 // would add to the memory use of every idle tunnel.

@@ -26,7 +26,7 @@ pub(crate) enum Dial {
     /// The connection attempt has been in progress since the given time.
     Connecting(Instant),
     /// The connection is established, and the WebSocket handshake is in progress.
-    Asking(Box<ClientHandshake>),
+    Upgrading(Box<ClientHandshake>),
 }
 
 /// The client or server side of an opening handshake.
@@ -131,8 +131,8 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
 
     /// Returns the call tag of the tunnel's queued action at position `others`, if that action is a
     /// stream event. The tunnel's owner uses the tag to prefetch the call's state.
-    pub(crate) fn upcoming(&self, others: usize) -> Option<T> {
-        if let Self::Open(tunnel) = self { tunnel.rpc.upcoming(others) } else { None }
+    pub(crate) fn peek_call(&self, others: usize) -> Option<T> {
+        if let Self::Open(tunnel) = self { tunnel.rpc.peek_call(others) } else { None }
     }
 
     /// Returns `true` if the handshake has succeeded and the stage is not yet `Closed`.
@@ -148,26 +148,26 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
 
 impl Handshake for Dial {
     fn event(&mut self, now: Instant, event: Event) {
-        if let Self::Asking(handshake) = self {
+        if let Self::Upgrading(handshake) = self {
             handshake.handle(now, event.into());
         }
     }
 
     fn tick(&mut self, now: Instant) {
-        if let Self::Asking(handshake) = self {
+        if let Self::Upgrading(handshake) = self {
             handshake.tick(now);
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        if let Self::Asking(handshake) = self { handshake.deadline() } else { None }
+        if let Self::Upgrading(handshake) = self { handshake.deadline() } else { None }
     }
 
     fn outbox(&self) -> Option<&Outbox> {
-        if let Self::Asking(handshake) = self { Some(handshake.outbox()) } else { None }
+        if let Self::Upgrading(handshake) = self { Some(handshake.outbox()) } else { None }
     }
 
     fn room(&self) -> usize {
-        if let Self::Asking(handshake) = self { handshake.room() } else { 0 }
+        if let Self::Upgrading(handshake) = self { handshake.room() } else { 0 }
     }
 }

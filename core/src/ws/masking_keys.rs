@@ -20,7 +20,7 @@ impl MaskingKeys {
     }
 
     pub(super) fn next(&mut self) -> Key {
-        let rng = self.rng.get_or_insert_with(|| Box::new(self.seed.roll_behind(self.generated)));
+        let rng = self.rng.get_or_insert_with(|| Box::new(self.seed.rng_after(self.generated)));
         self.generated += 1;
         rng.word().to_le_bytes()
     }

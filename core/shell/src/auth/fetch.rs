@@ -3,7 +3,7 @@
 use super::source::{Location, Remote, Source};
 use crate::client::{Event, Handle};
 use crate::clock::Clock;
-use crate::config::{secret_line, split_tls};
+use crate::config::{read_secret_line, split_tls};
 use crate::log;
 use crate::mail::Post;
 use crate::names;
@@ -79,10 +79,10 @@ fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
 fn get<P: Platform>(url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
     let ((host, port), path, secure) = split_tls(url, &["http"])?;
     let mut fields = Fields::new();
-    fields.push(b"Host", names::written(&host, port).as_bytes());
+    fields.push(b"Host", names::format_host_port(&host, port).as_bytes());
     fields.push(b"Accept", b"application/json");
     if let Some(file) = &remote.token_file {
-        let token = secret_line("keys-token-file", file)?;
+        let token = read_secret_line("keys-token-file", file)?;
         fields.push(b"Authorization", format!("Bearer {token}").as_bytes());
     }
     let tls = if secure {
@@ -91,7 +91,7 @@ fn get<P: Platform>(url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
     } else {
         None
     };
-    let places = names::find::<P>(&host, port).map_err(|error| error.to_string())?;
+    let places = names::resolve_blocking::<P>(&host, port).map_err(|error| error.to_string())?;
     let mut client = Handle::start::<P>("pico-keys", tls).map_err(|error| error.to_string())?;
     let mut why = "no such host".to_owned();
     // Divide the timeout among the addresses, because the first may be unreachable.
@@ -111,7 +111,7 @@ fn get<P: Platform>(url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
 fn read_response(client: &Handle, exchange: u64, timeout: Duration) -> Result<Vec<u8>, String> {
     let (mut body, clock) = (Vec::new(), Clock::start());
     loop {
-        match client.hear(timeout.saturating_sub(clock.now() - Instant::ZERO)) {
+        match client.recv_timeout(timeout.saturating_sub(clock.now() - Instant::ZERO)) {
             None => return Err("timed out waiting for a response".into()),
             Some((of, _)) if of != exchange => {}
             Some((_, Event::Response(head))) if head.status.as_u16() != 200 => {

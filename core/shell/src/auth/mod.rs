@@ -13,12 +13,12 @@ mod verifier;
 
 pub(crate) use fetch::{Fetch, fetcher};
 pub(crate) use keys::Claims;
-pub(crate) use policy::{Refusal, date, end};
+pub(crate) use policy::{Refusal, date, token_expiry};
 pub(crate) use revocations::Saved;
 pub use token::sign;
 pub use verifier::{Timer, Verifier};
 
-use crate::config::{decode, keys_in};
+use crate::config::{decode, parse_key_file};
 use crate::log;
 use crate::mail::Post;
 use crate::platform::Platform;
@@ -82,14 +82,14 @@ impl AuthPort {
 
     /// Reloads the files if they changed. Returns whether the set of valid tokens may have changed.
     fn reload(&self) -> bool {
-        let change = self.policy.look();
+        let change = self.policy.reload_if_changed();
         match &change {
-            Some(Change::Taken) => log::tokens_reloaded(self.name),
-            Some(Change::Unusable(why)) => log::tokens_unusable(self.name, why),
+            Some(Change::Applied) => log::tokens_reloaded(self.name),
+            Some(Change::Invalid(why)) => log::tokens_unusable(self.name, why),
             None => {}
         }
         let sources = &self.policy.get().sources;
-        let taken = change == Some(Change::Taken);
+        let taken = change == Some(Change::Applied);
         sources.iter().fold(taken, |any, source| {
             let changed = source.reload().map_err(|why| log::tokens_unusable(self.name, &why));
             changed.unwrap_or(false) | any
@@ -112,7 +112,7 @@ impl fmt::Debug for AuthPort {
 }
 
 /// A rule's name and its verdict on a token.
-pub(crate) type Explained = (String, Result<Grant, Refusal>);
+pub(crate) type RuleVerdict = (String, Result<Grant, Refusal>);
 
 /// Evaluates a token at time `now` against each rule for its issuer in a rules file. Fails if the
 /// file is invalid or the token is not a JWT.
@@ -120,21 +120,21 @@ pub(crate) fn explain<P: Platform>(
     rules: &Path,
     token: &str,
     now: u64,
-) -> Result<Vec<Explained>, String> {
+) -> Result<Vec<RuleVerdict>, String> {
     let files = Files { keys: None, rules: Some(rules.to_owned()) };
     // Load the rules as for the admin port, where rules need not list endpoints.
     let policy = files.load(token::ADMIN, &Mutex::default()).map_err(|wrong| wrong.join("; "))?;
     for source in &policy.sources {
         // Print the fetch error here, because the rule's verdict only reports that keys are
         // missing.
-        fetch::fetch_now::<P>(source).unwrap_or_else(|why| log::complain(&why));
+        fetch::fetch_now::<P>(source).unwrap_or_else(|why| log::write_stderr(&why));
     }
     policy.explain(token, now).ok_or_else(|| "expected exactly one JSON Web Token (JWT)".into())
 }
 
 /// Reloads the files of all ports and notifies the verifier of changes. Returns the number of
 /// invalid files.
-pub(crate) fn look(ports: &[Arc<AuthPort>], post: &Post<Letter>) -> u64 {
+pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], post: &Post<Letter>) -> u64 {
     if ports.iter().fold(false, |any, port| port.reload() | any) {
         post.send(Address::Verifier, Letter::VerifyAgain);
     }
@@ -151,7 +151,7 @@ impl Files {
             text.map_err(|why| format!("{}: {why}", file.display()))
         };
         if let Some(file) = &self.keys {
-            match text(file).and_then(|text| keys_in(file, &text)) {
+            match text(file).and_then(|text| parse_key_file(file, &text)) {
                 Ok(keys) => {
                     let keys: Ring = keys.into_iter().collect();
                     policy.own = Some((KeySet::own(&keys), token::audience(name)));
@@ -172,9 +172,7 @@ impl Files {
             // If loading failed, keep the previous key sources, because the previous policy stays
             // in effect.
             if wrong.is_empty() {
-                policy
-                    .sources
-                    .retain(|one| policy.rules.iter().any(|rule| rule.keys.come_from(one)));
+                policy.sources.retain(|one| policy.rules.iter().any(|rule| rule.keys.is_from(one)));
                 *known = policy.sources.iter().map(Arc::downgrade).collect();
             }
         }

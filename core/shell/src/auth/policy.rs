@@ -185,7 +185,7 @@ impl Policy {
 
     /// Returns the verdict of each rule for the token's issuer, or `None` if the token is not a
     /// JWT.
-    pub(super) fn explain(&self, token: &str, now: u64) -> Option<Vec<super::Explained>> {
+    pub(super) fn explain(&self, token: &str, now: u64) -> Option<Vec<super::RuleVerdict>> {
         let token = Token::new(token.as_bytes());
         let header = decode_header(token.as_bytes()).ok()?;
         let claimed = jsonwebtoken::dangerous::insecure_decode_claims::<Claims>(token.as_bytes());
@@ -283,7 +283,7 @@ fn check_validity(claims: &Claims, now: u64) -> Result<Grant, Refusal> {
         id: claims.get("jti").and_then(Value::as_str).map(RevokedName::new),
         issued: date(claims, "iat").unwrap_or(0),
         subject: Some(subject(claims)),
-        notice: Duration::from_secs(notice(claims, ends, now)),
+        notice: Duration::from_secs(warning_period(claims, ends, now)),
         name,
         lasts: Duration::from_secs(ends.saturating_sub(now)),
         leeway: Duration::from_secs(over - ends.max(now)),
@@ -301,17 +301,17 @@ fn subject(claims: &Claims) -> RevokedName {
 
 /// Returns how many seconds before expiry to start warning: a tenth of the token's lifetime, up to
 /// one week.
-fn notice(claims: &Claims, ends: u64, now: u64) -> u64 {
+fn warning_period(claims: &Claims, ends: u64, now: u64) -> u64 {
     let issued = date(claims, "iat").unwrap_or(now);
     (ends.saturating_sub(issued) / 10).min(WEEK)
 }
 
 /// Returns a token's expiry time and the time to start warning about it, without verifying the
 /// signature.
-pub(crate) fn end(token: &str, now: u64) -> Option<(u64, u64)> {
+pub(crate) fn token_expiry(token: &str, now: u64) -> Option<(u64, u64)> {
     let claims = super::token::claims(token)?;
     let ends = date(&claims, "exp")?;
-    Some((ends, ends.saturating_sub(notice(&claims, ends, now))))
+    Some((ends, ends.saturating_sub(warning_period(&claims, ends, now))))
 }
 
 /// Reads a `NumericDate` claim as Unix seconds, discarding any fraction.

@@ -4,7 +4,7 @@
 use super::claims::{Claim, Template};
 use super::keys::KeySet;
 use super::source::{Keys, Location, Remote, Source};
-use crate::config::{Flaws, Items, list, read_each, split_tls};
+use crate::config::{FileErrors, Items, list, parse_each, split_tls};
 use crate::reload::read;
 use crate::tls::ClientTls;
 use jsonwebtoken::Algorithm;
@@ -67,7 +67,7 @@ pub(super) fn parse(
     sources: &mut Vec<Arc<Source>>,
 ) -> Result<Vec<Rule>, Vec<String>> {
     let folder = file.parent().unwrap_or(Path::new(""));
-    let (mut rules, mut flaws) = (Vec::new(), Flaws::default());
+    let (mut rules, mut flaws) = (Vec::new(), FileErrors::default());
     for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
         if for_endpoints && value.endpoints.as_ref().is_none_or(|given| given.value.is_empty()) {
@@ -75,7 +75,7 @@ pub(super) fn parse(
         }
         rules.extend(value.read(line, folder, sources, &mut flaws));
     }
-    flaws.end(file)?;
+    flaws.into_result(file)?;
     Ok(rules)
 }
 
@@ -91,7 +91,7 @@ impl RawRule {
         line: u64,
         folder: &Path,
         sources: &mut Vec<Arc<Source>>,
-        flaws: &mut Flaws,
+        flaws: &mut FileErrors,
     ) -> Option<Rule> {
         let at = self.keys.as_ref().map_or(line, |keys| keys.referenced.line());
         let keys = self.keys(folder, sources).map_err(|why| format!("keys: {why}"));
@@ -101,15 +101,15 @@ impl RawRule {
                 applications would be accepted";
             flaws.add(self.audience.referenced.line(), why.into());
         }
-        let audience = read_each("audience", self.audience, flaws, |one| Ok(one.to_owned()));
+        let audience = parse_each("audience", self.audience, flaws, |one| Ok(one.to_owned()));
         let algorithms = self.algorithms.map(|given| {
-            read_each("algorithms", given, flaws, |name| {
+            parse_each("algorithms", given, flaws, |name| {
                 name.parse()
                     .map_err(|_| format!("expected an algorithm such as ES256, not {name:?}"))
             })
         });
         let endpoints =
-            self.endpoints.map(|given| read_each("endpoints", given, flaws, Template::parse));
+            self.endpoints.map(|given| parse_each("endpoints", given, flaws, Template::parse));
         Some(Rule {
             name: self.name.unwrap_or_else(|| self.issuer.clone()),
             issuer: self.issuer,

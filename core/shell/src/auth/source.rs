@@ -79,7 +79,7 @@ impl Keys {
     }
 
     /// Returns whether these keys come from `source`.
-    pub(super) fn come_from(&self, source: &Arc<Source>) -> bool {
+    pub(super) fn is_from(&self, source: &Arc<Source>) -> bool {
         matches!(self, Self::Loaded(own) if Arc::ptr_eq(own, source))
     }
 }

@@ -71,7 +71,7 @@ pub(crate) fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> 
 
 /// Explains why no port would accept a cluster-signed token with these claims. Returns `None` if
 /// some port would accept it.
-pub(crate) fn flaw(claims: &Claims, now: u64) -> Option<String> {
+pub(crate) fn rejection_reason(claims: &Claims, now: u64) -> Option<String> {
     let mut flaw = None;
     for port in PORTS {
         match policy::own(claims, &audience(port), now) {

@@ -10,7 +10,7 @@ use pico_core::Instant;
 use pico_core::host::{Action, App, Event, Held, Input, Io, Raw};
 use pico_core::id::ConnId;
 use relay::{Key, Kind};
-pub(crate) use stand::Stand;
+pub(crate) use stand::BalancerThread;
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use super::{Backend, Balancer};
 use crate::platform::Platform;
-use crate::process::Alone;
+use crate::process::MachineThread;
 use crate::wire::Wires;
 use pico_core::host::Port;
 use std::io;
@@ -10,15 +10,15 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 /// Handle to a running load balancer.
-pub(crate) struct Stand {
+pub(crate) struct BalancerThread {
     /// The address that clients connect to.
     pub(crate) proxy: SocketAddr,
     /// The address that agents connect to.
     pub(crate) upstream: SocketAddr,
-    balancer: Alone<()>,
+    balancer: MachineThread<()>,
 }
 
-impl Stand {
+impl BalancerThread {
     /// Starts forwarding connections from the two listeners to `backends`.
     pub(crate) fn start<P: Platform>(
         proxy: TcpListener,
@@ -29,13 +29,13 @@ impl Stand {
         let ports = vec![(Port::Proxy, proxy), (Port::Upstream, upstream)];
         // No deregistration delay is needed: a node fails its readiness probe well before it exits.
         let make = |now| Balancer::new(now, backends, Duration::ZERO);
-        let balancer = Alone::start::<P, _>("pico-balancer", ports, Wires::plain(), make)?;
+        let balancer = MachineThread::start::<P, _>("pico-balancer", ports, Wires::plain(), make)?;
         Ok(Self { proxy: addresses.0, upstream: addresses.1, balancer })
     }
 
     /// Stops the load balancer, dropping its open connections, and waits for its thread to exit.
     pub(crate) fn stop(self) -> io::Result<()> {
-        self.balancer.tell(());
+        self.balancer.send(());
         self.balancer.join()
     }
 }

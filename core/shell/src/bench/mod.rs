@@ -44,7 +44,7 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     };
     let plan = Arc::new(Plan::read(matches)?);
     process::raise_descriptors();
-    let places = names::find::<P>(&plan.host, plan.port)?;
+    let places = names::resolve_blocking::<P>(&plan.host, plan.port)?;
     let (clock, post) = (Clock::start(), Post::new(plan.workers));
     let (sender, reports) = channel();
     let mut threads = Threads::default();
@@ -70,14 +70,14 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     post.send_to_workers(Word::Start);
     P::block_on(async {
         let stop = (P::signals()?, || post.send_to_workers(Word::Stop));
-        process::together::<P>(vec![threads.ended()], Some(stop)).await
+        process::run_until_shutdown::<P>(vec![threads.ended()], Some(stop)).await
     })
     .flatten()?;
     threads.join()?;
     let tally = gathering
         .join()
         .map_err(|_| io::Error::other("cannot report results: the reporting thread panicked"))?;
-    log::say(&report::text(&tally, &plan))?;
+    log::write_stdout(&report::text(&tally, &plan))?;
     match (tally.answers(), tally.successes()) {
         (0, _) => Err(io::Error::other(
             "no request received a response: check the URL and the failures in the report",

@@ -2,7 +2,7 @@
 
 use crate::command::{flag, tls};
 use crate::config::{Refusal, count, positive, size, split_tls};
-use crate::names::written;
+use crate::names::format_host_port;
 use crate::tls::Profile;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use http::Method;
@@ -130,7 +130,7 @@ impl Plan {
     pub(super) fn head(&self, endpoint: Option<&str>) -> RequestHead {
         let mut fields = Fields::new();
         if !self.fields.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
-            fields.push(b"Host", written(&self.host, self.port).as_bytes());
+            fields.push(b"Host", format_host_port(&self.host, self.port).as_bytes());
         }
         if let Some(endpoint) = endpoint {
             fields.push(b"x-pico-endpoint", endpoint.as_bytes());

@@ -4,7 +4,7 @@
 mod node;
 mod words;
 
-use crate::balancer::Stand;
+use crate::balancer::BalancerThread;
 use crate::command::{Failure, server};
 use crate::config::{CLUSTER_KEYS, Cluster, Logs, Refusal};
 use crate::platform::Platform;
@@ -62,10 +62,10 @@ pub(crate) fn run<P: Platform>(settings: &Cluster) -> Result<(), Failure> {
             readiness over plain HTTP; remove the setting";
         return Err(Refusal(why.into()).into());
     }
-    let balancer = Stand::start::<P>(proxy, upstream, backends)?;
+    let balancer = BalancerThread::start::<P>(proxy, upstream, backends)?;
     announce(settings.nodes, (balancer.proxy, proxy_tls), (balancer.upstream, upstream_tls));
     spawn_input_threads::<P>(&sender)?;
-    log::when_nobody_reads(move || {
+    log::on_stdout_closed(move || {
         let _ = sender.send(Event::Stop);
     });
     for event in &events {
@@ -73,7 +73,7 @@ pub(crate) fn run<P: Platform>(settings: &Cluster) -> Result<(), Failure> {
             Event::Line { node, generation, text } => supervisor.line(node, generation, &text),
             Event::Exited { node, generation } => supervisor.ended(node, generation),
             Event::Typed(line) => {
-                if supervisor.typed(&line) {
+                if supervisor.execute_line(&line) {
                     break;
                 }
             }
@@ -160,7 +160,7 @@ impl Supervisor<'_> {
     }
 
     /// Executes a typed command. Returns `true` if the cluster should exit.
-    fn typed(&mut self, line: &str) -> bool {
+    fn execute_line(&mut self, line: &str) -> bool {
         match Command::parse(line, self.nodes.len()) {
             Ok(None) => {}
             Ok(Some(Command::Quit)) => return true,
@@ -191,7 +191,7 @@ impl Supervisor<'_> {
     }
 
     fn status(&self) {
-        let mut table = Table::new(node::COLUMNS).sparing(node::SPARE);
+        let mut table = Table::new(node::COLUMNS).with_optional_columns(node::SPARE);
         for node in &self.nodes {
             table.row(node.row());
         }
@@ -263,7 +263,7 @@ fn spawn_input_threads<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
 /// Ties this process to its parent: on Linux, the kernel kills it when the parent exits for any
 /// reason. Fails if the parent's process ID is not `parent`, which means that the parent has
 /// already exited.
-pub(crate) fn die_with(parent: u32) -> io::Result<()> {
+pub(crate) fn exit_with_parent(parent: u32) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     {
         use rustix::process::{Signal, set_parent_process_death_signal};

@@ -61,11 +61,12 @@ impl Session {
             return Err(refuse("expected a URL without a path".into()).into());
         }
         let tls = tls::profile(matches, &host, secure, "--url")?;
-        let token = text(TOKEN_FILE).map(|file| config::token_of("--token-file", file.as_ref()));
+        let token =
+            text(TOKEN_FILE).map(|file| config::read_token_file("--token-file", file.as_ref()));
         let token = token.transpose().map_err(Refusal)?;
-        let addresses = names::find::<P>(&host, port)?;
+        let addresses = names::resolve_blocking::<P>(&host, port)?;
         let client = Handle::start::<P>("pico-client", tls)?;
-        Ok(Self { client, addresses, host: names::written(&host, port), token })
+        Ok(Self { client, addresses, host: names::format_host_port(&host, port), token })
     }
 
     /// Sends a GET request and returns the response body. Any status other than 200 is an error.
@@ -107,7 +108,7 @@ impl Session {
         let exchange = self.client.send(to, head, None);
         let (mut status, mut body) = (0, Vec::new());
         loop {
-            let Some((of, event)) = self.client.hear(TIMEOUT) else {
+            let Some((of, event)) = self.client.recv_timeout(TIMEOUT) else {
                 return Err(self.failure("timed out waiting for a response"));
             };
             match event {

@@ -8,10 +8,10 @@ use crate::config::{Agent, Level, Part, ProxyChoice, Refusal, Server};
 use crate::driver::{Driver, Notes, Wiring};
 use crate::log::{self, AccessFile};
 use crate::mail::Post;
-use crate::names::written;
+use crate::names::format_host_port;
 use crate::platform::Platform;
 use crate::process::{self, Threads};
-use crate::screen::{Screen, Show, ShownToken, access_line};
+use crate::screen::{PresentedToken, Screen, Show, access_line};
 use crate::wire::{DialProfile, Wires};
 use pico_core::Seed;
 use pico_core::agent::{Agent as Machine, Letter, Settings};
@@ -34,11 +34,11 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
     let logged = access_log.file.is_some() || agent.logs.levels.of(Part::Request) >= Level::Info;
     agent.settings.log_requests &= logged || show != Show::Nothing;
     let (first, file) = (agent.settings.token.clone(), agent.token_file.clone());
-    ShownToken { first, file }.explain();
+    PresentedToken { first, file }.explain();
     let screen = Arc::new(Screen::open(show, &agent.settings, curl_target(&agent)));
     if let ProxyChoice::By(proxy, from) = &agent.proxy {
-        screen.by_proxy(&proxy.to_string(), from);
-        log::by_proxy(&proxy.to_string(), from);
+        screen.using_proxy(&proxy.to_string(), from);
+        log::using_proxy(&proxy.to_string(), from);
     }
     let shown = Arc::clone(&screen);
     let notes: Notes = Arc::new(move |note| {
@@ -49,7 +49,7 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
         log::event(&note);
     });
     let plan = Plan::new(agent, notes)?;
-    log::when_nobody_reads(plan.drain());
+    log::on_stdout_closed(plan.drain());
     let pause = Pause::listen_for_signals(plan.post.clone(), screen)?;
     // Read the keyboard only after the signal handlers are installed. An earlier signal would exit
     // without restoring the terminal.
@@ -81,12 +81,12 @@ fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
     let tunnels = (most / 2 / endpoints.max(1)).max(1);
     if tunnels < settings.tunnels {
         settings.tunnels = tunnels;
-        log::few_descriptors(most, settings.tunnels);
+        log::descriptor_limit_low(most, settings.tunnels);
     }
     // Linux becomes slow at finding a free ephemeral port once half of them are in use.
     let wanted = u64::try_from(endpoints.saturating_mul(settings.tunnels)).unwrap_or(u64::MAX);
-    if let Some(ports) = process::own_ports().filter(|ports| wanted > ports / 2) {
-        log::few_ports(endpoints, ports);
+    if let Some(ports) = process::ephemeral_port_count().filter(|ports| wanted > ports / 2) {
+        log::ephemeral_ports_low(endpoints, ports);
     }
     Ok(())
 }
@@ -98,7 +98,7 @@ fn curl_target(agent: &Agent) -> Option<String> {
     if server.port != defaults.upstream.port() || !server.prefix.is_empty() {
         return None;
     }
-    let place = written(&server.host, defaults.proxy.port());
+    let place = format_host_port(&server.host, defaults.proxy.port());
     Some(match (agent.settings.wire, agent.root_cas()) {
         (Wire::Plain | Wire::Cluster, _) => format!("http://{place}/"),
         (Wire::Profile(_), None) => format!("https://{place}/"),
@@ -179,7 +179,11 @@ impl Plan {
                 (&mut driver).await;
                 refused.set(driver.host().failed());
             };
-            process::together::<P>(vec![Box::pin(first), threads.ended()], signals.zip(drain)).await
+            process::run_until_shutdown::<P>(
+                vec![Box::pin(first), threads.ended()],
+                signals.zip(drain),
+            )
+            .await
         })
         .flatten()?;
         let all = threads.join()?.into_iter().all(|refused| refused) && refused.get();

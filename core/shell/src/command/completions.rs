@@ -23,7 +23,7 @@ pub(super) fn run(matches: &ArgMatches, pico: &Command) -> io::Result<()> {
     if let Some(shell) = matches.get_one::<Shell>(SHELL) {
         let mut script = Vec::new();
         generate(*shell, &mut for_completion(pico), "pico", &mut script);
-        log::say(&String::from_utf8_lossy(&script))?;
+        log::write_stdout(&String::from_utf8_lossy(&script))?;
     }
     Ok(())
 }

@@ -64,7 +64,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         Some((REFERENCE, _)) => reference(),
         Some(_) | None => return Err(Refusal("expected check, show or reference".into()).into()),
     };
-    log::say(&text)?;
+    log::write_stdout(&text)?;
     Ok(())
 }
 

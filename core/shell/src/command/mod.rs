@@ -66,7 +66,7 @@ pub fn main<P: Platform>() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            log::complain(&failure.to_string());
+            log::write_stderr(&failure.to_string());
             ExitCode::from(match failure {
                 Failure::Usage(_) => 2,
                 Failure::Runtime(_) => 1,
@@ -80,7 +80,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("server", matches)) => {
             #[cfg(unix)]
             if let Some(parent) = matches.get_one::<u32>("parent") {
-                cluster::die_with(*parent)?;
+                cluster::exit_with_parent(*parent)?;
             }
             server::run::<P>(settings::Server::load(matches, false)?.0)
         }
@@ -93,7 +93,9 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("bench", matches)) => bench::run::<P>(matches),
         Some(("cert", matches)) => cert::run(matches),
         Some(("config", matches)) => config::run(matches),
-        Some(("keygen", _)) => Ok(log::say(&Key::new(process::random()?).reveal()).map(|_| ())?),
+        Some(("keygen", _)) => {
+            Ok(log::write_stdout(&Key::new(process::random()?).reveal()).map(|_| ())?)
+        }
         Some(("token", matches)) => token::run::<P>(matches),
         Some(("revoke", matches)) => revoke::run::<P>(matches),
         Some(("disconnect", matches)) => revoke::disconnect::<P>(matches),

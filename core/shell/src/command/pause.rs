@@ -42,7 +42,7 @@ impl Pause {
     /// Toggles the paused state whenever the user presses `p` on the status screen.
     pub(super) fn listen_for_keys(self: Arc<Self>) {
         let screen = Arc::clone(&self.screen);
-        screen.heed_keys(move |key| {
+        screen.on_key_press(move |key| {
             if key.eq_ignore_ascii_case(&'p') {
                 self.change(|paused| !paused);
             }

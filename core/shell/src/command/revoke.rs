@@ -25,10 +25,16 @@ pub(super) fn command() -> Command {
             .about(about)
             .after_help(HELP)
             .arg(name.value_parser(NonEmptyStringValueParser::new()))
-            .arg(Arg::new(LASTS).long(LASTS).value_name("DURATION").value_parser(lasts).help(
-                "How long to keep the revocation; must outlast the affected tokens \
+            .arg(
+                Arg::new(LASTS)
+                    .long(LASTS)
+                    .value_name("DURATION")
+                    .value_parser(parse_lifetime)
+                    .help(
+                        "How long to keep the revocation; must outlast the affected tokens \
                            [default: 10 years]",
-            ))
+                    ),
+            )
             .args(admin::arguments())
     };
     Command::new("revoke")
@@ -81,7 +87,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         None => "the connections that used the revoked tokens".into(),
     };
     let others = "other nodes apply the revocation within a second or two";
-    log::say(&format!("Revoked: {what}.\nClosed: {closed}; {others}.\n"))?;
+    log::write_stdout(&format!("Revoked: {what}.\nClosed: {closed}; {others}.\n"))?;
     Ok(())
 }
 
@@ -108,7 +114,7 @@ pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failur
     session.post(&format!("/disconnect?endpoint={endpoint}"))?;
     let places = found.places.iter().map(|place| format!("{} on {}", place.upstreams, place.node));
     let places = places.collect::<Vec<_>>().join(", ");
-    log::say(&format!("Closed the tunnels of {}: {places}.\n", found.endpoint))?;
+    log::write_stdout(&format!("Closed the tunnels of {}: {places}.\n", found.endpoint))?;
     Ok(())
 }
 
@@ -118,7 +124,7 @@ fn encoded(matches: &ArgMatches) -> String {
     utf8_percent_encode(name, RESERVED).to_string()
 }
 
-fn lasts(text: &str) -> Result<Duration, String> {
+fn parse_lifetime(text: &str) -> Result<Duration, String> {
     positive(text)
 }
 

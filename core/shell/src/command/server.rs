@@ -11,7 +11,7 @@ use crate::driver::{Driver, Notes, Wiring};
 use crate::hangup;
 use crate::listen;
 use crate::log;
-use crate::mail::{Post, place};
+use crate::mail::{Post, mailbox_index};
 use crate::platform::Platform;
 use crate::process::{self, Threads};
 use crate::tls;
@@ -228,7 +228,8 @@ impl Plan {
             }
             let node = Box::pin(Driver::<P, _>::new(node.0, node.1)?);
             let first = Box::pin(Driver::<P, _>::new(first.0, first.1)?);
-            process::together::<P>(vec![node, first, threads.ended()], signals.zip(drain)).await
+            process::run_until_shutdown::<P>(vec![node, first, threads.ended()], signals.zip(drain))
+                .await
         })??;
         threads.join()?;
         letters.send(Address::Verifier, Letter::Left);
@@ -256,8 +257,9 @@ impl Plan {
         let (ports, to) = (self.server.auth_ports.clone(), self.post.clone());
         let (endpoints, workers) = (self.server.endpoints.clone(), self.server.workers);
         let others = (!ports.is_empty() || endpoints.is_some()).then_some(move || {
-            let unusable = endpoints.as_ref().is_some_and(|file| file.look(&to, workers));
-            auth::look(&ports, &to) + u64::from(unusable)
+            let unusable =
+                endpoints.as_ref().is_some_and(|file| file.reload_if_changed(&to, workers));
+            auth::reload_if_changed(&ports, &to) + u64::from(unusable)
         });
         let watch = tls::watch(self.server.tls_ports.clone(), others, move |letter| {
             post.send(Address::Worker(WorkerId(0)), letter);
@@ -293,7 +295,7 @@ impl Plan {
                 ports.push((Port::Admin, self.admin.try_clone()?));
             }
         }
-        let at = u64::try_from(place(me)).unwrap_or(u64::MAX);
+        let at = u64::try_from(mailbox_index(me)).unwrap_or(u64::MAX);
         let seed = self.seed.fork_at("wires", at);
         let (tls_ports, limits) = (self.server.tls_ports.clone(), &self.server.node.limits);
         let wires = Wires::of(&self.server.ring, &self.server.cluster, seed);

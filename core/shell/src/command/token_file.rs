@@ -2,7 +2,7 @@
 
 use crate::auth;
 use crate::clock::Clock;
-use crate::config::token_in;
+use crate::config::read_token;
 use crate::log;
 use crate::mail::Post;
 use pico_core::agent::{Letter, Token};
@@ -32,7 +32,7 @@ pub(super) fn watch(
                 return;
             }
             // Ignore read errors: the file may be in the middle of an update.
-            let found = file.as_ref().and_then(|file| token_in(file).ok());
+            let found = file.as_ref().and_then(|file| read_token(file).ok());
             if let Some(token) = found.filter(|found| *found != current) {
                 post.send_to_workers(Letter::Token(Token(token.clone().leak())));
                 end = Expiry::of(&token);
@@ -50,7 +50,7 @@ struct Expiry(Option<(u64, u64)>);
 impl Expiry {
     /// Schedules expiration warnings for `token`, if it has an expiration time.
     fn of(token: &str) -> Self {
-        Self(auth::end(token, now()))
+        Self(auth::token_expiry(token, now()))
     }
 
     /// Logs an expiration warning if one is due. Warnings repeat daily, with a final one when the
@@ -58,7 +58,7 @@ impl Expiry {
     fn warn_if_due(&mut self, file: Option<&Path>) {
         let now = now();
         let Some((expires, _)) = self.0.filter(|(_, next)| *next <= now) else { return };
-        log::token_ends(file, &Clock::utc(expires).unwrap_or_default(), expires <= now);
+        log::token_expiring(file, &Clock::utc(expires).unwrap_or_default(), expires <= now);
         log::flush();
         self.0 = (now < expires).then_some((expires, expires.min(now + DAY)));
     }

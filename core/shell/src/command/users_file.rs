@@ -1,6 +1,6 @@
 //! Reloads the agent's HTTP Basic authentication users files when they change.
 
-use crate::endpoints::users_in;
+use crate::endpoints::read_users_file;
 use crate::log;
 use crate::mail::Post;
 use crate::reload::{Change, Reloaded};
@@ -22,10 +22,10 @@ pub(super) fn watch(
     let files = known.iter().filter(|(file, _)| file.is_file());
     let watched = files.map(|(file, users)| {
         let again = file.clone();
-        let make = move || users_in(&again).map_err(|why| vec![why]);
-        let reloaded = Reloaded::known(users.clone(), vec![file.clone()], make);
+        let make = move || read_users_file(&again).map_err(|why| vec![why]);
+        let reloaded = Reloaded::with_value(users.clone(), vec![file.clone()], make);
         // Check now, in case the file changed after the configuration was loaded.
-        let _ = reloaded.look();
+        let _ = reloaded.reload_if_changed();
         (file.clone(), users.clone(), reloaded)
     });
     let mut watched: Vec<_> = watched.collect();
@@ -36,11 +36,11 @@ pub(super) fn watch(
     let look = move || {
         while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             for (file, users, reloaded) in &mut watched {
-                let (change, found) = (reloaded.look(), reloaded.get());
-                if let Some(Change::Unusable(why)) = &change {
+                let (change, found) = (reloaded.reload_if_changed(), reloaded.get());
+                if let Some(Change::Invalid(why)) = &change {
                     log::users_unusable(why);
                 }
-                if found != *users || change == Some(Change::Taken) {
+                if found != *users || change == Some(Change::Applied) {
                     log::users_changed(file);
                 }
                 if found != *users {

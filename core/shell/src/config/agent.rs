@@ -19,7 +19,7 @@ use super::value::flag;
 use super::yaml::{Entry, LISTENERS};
 use super::{ConfigErrors, Level, Logs, Refusal, Setting};
 use crate::log;
-use crate::names::written;
+use crate::names::format_host_port;
 use crate::process;
 use crate::tls::{ClientTls, Profile, ReloadedConfig};
 use crate::wire::{ConnectRequest, DialProfile};
@@ -169,10 +169,10 @@ impl Agent {
     /// Logs warnings about suspicious configuration values, disabled certificate verification and
     /// unusable proxy variables.
     pub(crate) fn warn(&self) {
-        self.warnings.iter().for_each(|warning| log::doubtful(warning));
+        self.warnings.iter().for_each(|warning| log::suspicious_setting(warning));
         for (listener, wire) in self.settings.listeners.iter().zip(&self.settings.service_wires) {
             if self.tls_of(*wire).is_some_and(|profile| profile.config.tls.insecure) {
-                log::trusts_anybody(&service_name(&listener.service, *wire));
+                log::verification_disabled(&service_name(&listener.service, *wire));
             }
         }
         if let ProxyChoice::Unusable(variable, why) = &self.proxy {
@@ -259,7 +259,7 @@ impl Agent {
         let mut used = self.secure;
         if let ProxyChoice::By(proxy, _) = self.proxy.clone() {
             let mut request =
-                ConnectRequest::new(&written(&host, port), proxy.user.as_deref(), tls);
+                ConnectRequest::new(&format_host_port(&host, port), proxy.user.as_deref(), tls);
             if proxy.tls {
                 used |= self.tls == roots;
                 if let Ok(profile) = self.profile(&roots, &proxy.host).map_err(report) {
@@ -283,7 +283,7 @@ impl Agent {
                     "connect.token-file: conflicts with connect.token; set only one of them".into(),
                 );
             }
-            self.settings.token = errors.take(token_in(file));
+            self.settings.token = errors.take(read_token(file));
             self.settings.fresh_tokens = true;
         }
         self.check_server(errors);
@@ -326,7 +326,7 @@ impl Default for Agent {
 }
 
 /// Reads the agent's current token from `file`.
-pub(crate) fn token_in(file: &Path) -> Result<String, String> {
+pub(crate) fn read_token(file: &Path) -> Result<String, String> {
     secret::token("connect.token-file", file)
 }
 

@@ -12,13 +12,13 @@ pub(super) fn keys(text: &str) -> Result<Vec<Key>, String> {
 }
 
 /// Reads the secret keys in `file`. `name` is the configuration key to use in error messages.
-pub(crate) fn keys_of(name: &str, file: &Path) -> Result<Vec<Key>, String> {
+pub(crate) fn read_key_file(name: &str, file: &Path) -> Result<Vec<Key>, String> {
     let text = secret::read(name, file)?;
-    keys_in(file, &text).map_err(|why| format!("{name}: {why}"))
+    parse_key_file(file, &text).map_err(|why| format!("{name}: {why}"))
 }
 
 /// Parses the contents of a key file: one key per line, with `#` starting a comment.
-pub(crate) fn keys_in(file: &Path, text: &str) -> Result<Vec<Key>, String> {
+pub(crate) fn parse_key_file(file: &Path, text: &str) -> Result<Vec<Key>, String> {
     let shown = file.display();
     let mut found = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {

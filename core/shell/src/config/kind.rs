@@ -84,7 +84,7 @@ impl Kind {
             Self::Agent => {
                 let (agent, settings) = Agent::load(matches, runnable)?;
                 for warning in agent.warnings {
-                    log::complain(&format!("warning: {warning}"));
+                    log::write_stderr(&format!("warning: {warning}"));
                 }
                 settings
             }

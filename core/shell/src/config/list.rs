@@ -18,7 +18,7 @@ use std::path::Path;
 pub(crate) fn list<T: DeserializeOwned>(
     text: &str,
     (first, means): (&str, &str),
-    flaws: &mut Flaws,
+    flaws: &mut FileErrors,
 ) -> Vec<Spanned<T>> {
     if text.trim().is_empty() {
         flaws.add(1, format!("expected a list of rules; write [] for a list that {means}"));
@@ -46,7 +46,7 @@ pub(crate) fn list<T: DeserializeOwned>(
         } else {
             None
         };
-        match key.or_else(|| without_rule(&text, line)).filter(|_| !flaws.are_many()) {
+        match key.or_else(|| without_rule(&text, line)).filter(|_| !flaws.is_full()) {
             Some(rest) => text = rest,
             None => return Vec::new(),
         }
@@ -129,9 +129,9 @@ fn describe(error: &Error) -> String {
 
 /// The errors found in a rules file, with their line numbers.
 #[derive(Default, Debug)]
-pub(crate) struct Flaws(Vec<(u64, String)>);
+pub(crate) struct FileErrors(Vec<(u64, String)>);
 
-impl Flaws {
+impl FileErrors {
     /// Records an error on `line`.
     pub(crate) fn add(&mut self, line: u64, why: String) {
         self.0.push((line, why));
@@ -143,12 +143,12 @@ impl Flaws {
     }
 
     /// Returns whether the error limit is reached, so that checking should stop.
-    pub(crate) const fn are_many(&self) -> bool {
-        self.0.len() >= FLAWS_MAX
+    pub(crate) const fn is_full(&self) -> bool {
+        self.0.len() >= ERRORS_MAX
     }
 
     /// Returns all errors in line order, each prefixed with `file:line`, or `Ok` if there are none.
-    pub(crate) fn end(mut self, file: &Path) -> Result<(), Vec<String>> {
+    pub(crate) fn into_result(mut self, file: &Path) -> Result<(), Vec<String>> {
         self.0.sort_by_key(|(line, _)| *line);
         let place = |(line, why)| format!("{}:{line}: {why}", file.display());
         let all: Vec<String> = self.0.into_iter().map(place).collect();
@@ -167,10 +167,10 @@ impl Items {
 }
 
 /// Parses each value of `key` with `read`. Invalid values are skipped and recorded in `flaws`.
-pub(crate) fn read_each<T>(
+pub(crate) fn parse_each<T>(
     key: &str,
     given: Spanned<Items>,
-    flaws: &mut Flaws,
+    flaws: &mut FileErrors,
     mut read: impl FnMut(&str) -> Result<T, String>,
 ) -> Vec<T> {
     let with_key = |why| format!("{key}: {why}");
@@ -213,4 +213,4 @@ impl<'de> Deserialize<'de> for Items {
 }
 
 /// The number of errors after which a rules file is not searched for more.
-const FLAWS_MAX: usize = 20;
+const ERRORS_MAX: usize = 20;

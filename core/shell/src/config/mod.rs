@@ -29,17 +29,17 @@ mod yaml;
 
 pub(crate) use address::split_tls;
 pub use agent::Agent;
-pub(crate) use agent::{listener, token_in};
+pub(crate) use agent::{listener, read_token};
 #[cfg(unix)]
 pub(crate) use cluster::Cluster;
-pub(crate) use cluster_keys::{keys_in, keys_of};
+pub(crate) use cluster_keys::{parse_key_file, read_key_file};
 pub(crate) use kind::Kind;
 pub(crate) use layers::Setting;
-pub(crate) use list::{Flaws, Items, list, read_each};
+pub(crate) use list::{FileErrors, Items, list, parse_each};
 pub use logs::{Format, Level, Levels, Logs, Part};
 pub(crate) use proxy::ProxyChoice;
 pub(crate) use reference::reference;
-pub(crate) use secret::{line as secret_line, token as token_of};
+pub(crate) use secret::{read_secret_line, token as read_token_file};
 pub use server::Server;
 pub(crate) use text::decode;
 pub(crate) use value::{count, networks, positive, size};

@@ -2,7 +2,7 @@
 //! or the standard environment variables (`spec/proxies.md`).
 
 use super::{Setting, address, no_proxy};
-use crate::names::written;
+use crate::names::format_host_port;
 use percent_encoding::percent_decode_str;
 use std::fmt;
 
@@ -89,7 +89,7 @@ impl Proxy {
 impl fmt::Display for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "https" } else { "http" };
-        write!(f, "{scheme}://{}", written(&self.host, self.port))
+        write!(f, "{scheme}://{}", format_host_port(&self.host, self.port))
     }
 }
 

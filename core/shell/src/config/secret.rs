@@ -16,7 +16,7 @@ pub(super) fn read(name: &str, file: &Path) -> Result<String, String> {
 }
 
 /// Reads a secret file that must contain exactly one non-empty line.
-pub(crate) fn line(name: &str, file: &Path) -> Result<String, String> {
+pub(crate) fn read_secret_line(name: &str, file: &Path) -> Result<String, String> {
     let text = read(name, file)?;
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     match (lines.next(), lines.next()) {
@@ -31,7 +31,7 @@ pub(crate) fn line(name: &str, file: &Path) -> Result<String, String> {
 /// Reads a token file. Rejects a signing key given by mistake, so that the key is never sent to a
 /// server.
 pub(crate) fn token(name: &str, file: &Path) -> Result<String, String> {
-    let token = line(name, file)?;
+    let token = read_secret_line(name, file)?;
     if Key::parse(&token).is_ok() {
         let (file, make) = (file.display(), "create a token from it with pico token create");
         return Err(format!("{name}: {file} contains a signing key, not a token; {make}"));

@@ -6,7 +6,7 @@ mod quotas;
 pub(crate) use keys::KEYS;
 
 use super::auth::Auth;
-use super::cluster_keys::{keys_of, ring};
+use super::cluster_keys::{read_key_file, ring};
 use super::tls::Tls;
 use super::{ConfigErrors, Level, Logs, Part, Refusal, Setting};
 use crate::auth::{AuthPort, Saved};
@@ -121,7 +121,8 @@ impl Server {
             ));
         }
         if let Some(file) = &self.keys_file {
-            self.keys.extend(errors.take(keys_of("cluster.keys-file", file)).unwrap_or_default());
+            self.keys
+                .extend(errors.take(read_key_file("cluster.keys-file", file)).unwrap_or_default());
         }
         self.ring = errors.take(ring(mem::take(&mut self.keys))).unwrap_or_default();
         let loopback = self.gossip.ip().to_canonical().is_loopback();

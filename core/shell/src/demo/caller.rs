@@ -129,7 +129,7 @@ impl Caller {
     }
 
     fn receive(&mut self) -> Result<(), String> {
-        let next = self.client.hear(TIMEOUT);
+        let next = self.client.recv_timeout(TIMEOUT);
         let (exchange, event) = next.ok_or("timed out after 20 s waiting for a response")?;
         let reply = self.replies.entry(exchange).or_default();
         match event {

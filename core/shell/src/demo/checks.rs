@@ -21,16 +21,16 @@ pub(super) struct Check {
 /// The last ones kill a node and drain an agent.
 pub(super) const CHECKS: [Check; 12] = [
     Check { name: "a request reaches the service through any node", run: hello },
-    Check { name: "other nodes forward to the node with the tunnel", run: far },
+    Check { name: "other nodes forward to the node with the tunnel", run: via_other_node },
     Check { name: "a 1 MiB body is echoed intact across two nodes", run: echo },
-    Check { name: "100 concurrent requests get the right responses", run: many },
+    Check { name: "100 concurrent requests get the right responses", run: concurrent_requests },
     Check { name: "two agents share one endpoint", run: share },
     Check { name: "server-sent events stream without buffering", run: events },
     Check { name: "an upgraded connection works across two nodes", run: upgrade },
     Check { name: "a gRPC call with trailers works across two nodes", run: grpc },
-    Check { name: "an endpoint without an agent returns an error", run: nobody },
+    Check { name: "an endpoint without an agent returns an error", run: no_upstream },
     Check { name: "a node is killed under load, and no request fails", run: kill },
-    Check { name: "that node's agent stays online and reconnects", run: back },
+    Check { name: "that node's agent stays online and reconnects", run: recovery },
     Check { name: "an agent drains under load, and no request fails", run: leave },
 ];
 
@@ -39,7 +39,7 @@ fn hello(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     Ok(format!("200 from {}", seen.join(", ")))
 }
 
-fn far(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn via_other_node(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let owning_node = owning_node(setup, 2);
     let seen = pages(caller, setup, "far", &owning_node, &["agent-3"])?;
     expect(seen.len() == 2, || {
@@ -106,7 +106,7 @@ fn echo(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     Ok(format!("{} bytes each way, {route}", reply.body.len()))
 }
 
-fn many(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
+fn concurrent_requests(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
     let sent: Vec<(u64, Vec<u8>)> = (0..100_u8)
         .map(|i| {
             let body = pattern(100 + 40 * usize::from(i), i);
@@ -172,7 +172,7 @@ fn grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     Ok(format!("hello, grpc-status 0, {route}"))
 }
 
-fn nobody(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
+fn no_upstream(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
     let reply = caller.ask("nobody", Method::GET, "/", None)?;
     let refused = reply.status == 502 && reply.text().contains("\"code\":\"no_upstream\"");
     expect(refused, || format!("{} {}", reply.status, reply.text()))?;
@@ -223,7 +223,7 @@ fn under_load(
 
 /// Checks that the killed node's agent stays online, returns to two tunnels, and receives a
 /// request.
-fn back(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn recovery(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let old = owning_node(setup, 1);
     let agent = setup.agent(1).ok_or("there is no second agent")?;
     let kept = agent.nodes.get(1).cloned().unwrap_or_default();

@@ -2,12 +2,12 @@
 
 use super::grpc::Grpc;
 use super::service::Service;
-use crate::balancer::{Backend, Stand};
+use crate::balancer::{Backend, BalancerThread};
 use crate::command::{Failure, agent, server};
 use crate::config;
 use crate::driver::Notes;
 use crate::platform::Platform;
-use crate::process::Alone;
+use crate::process::MachineThread;
 use crate::wire::Wires;
 use crate::{Post, listen, log};
 use pico_core::agent::HostHeader;
@@ -26,8 +26,8 @@ pub(super) struct Setup {
     /// The nodes that have not been killed.
     pub(super) nodes: Vec<Node>,
     agents: Vec<Agent>,
-    pub(super) balancer: Stand,
-    services: [Alone<()>; 2],
+    pub(super) balancer: BalancerThread,
+    services: [MachineThread<()>; 2],
     threads: Vec<Thread>,
 }
 
@@ -67,7 +67,7 @@ impl Setup {
         }
         let (proxy, upstream) = (listen::bind(any())?, listen::bind(any())?);
         let backends = nodes.iter().map(|node| node.backend).collect();
-        let balancer = Stand::start::<P>(proxy, upstream, backends)?;
+        let balancer = BalancerThread::start::<P>(proxy, upstream, backends)?;
         let mut agents = Vec::new();
         for (name, endpoint, tunnels) in AGENTS {
             let (server, service) =
@@ -88,7 +88,7 @@ impl Setup {
         for Node { name, backend: Backend { proxy, .. }, gossip, .. } in nodes {
             log::print(&format!("  {name}     proxy http://{proxy}, gossip {gossip}"));
         }
-        let Stand { proxy, upstream, .. } = balancer;
+        let BalancerThread { proxy, upstream, .. } = balancer;
         log::print(&format!("  balancer   proxy http://{proxy}, upstream http://{upstream}"));
         for Agent { name, endpoint, service, nodes, .. } in agents {
             let nodes = nodes.join(" and ");
@@ -117,7 +117,7 @@ impl Setup {
         }
         let mut result = Ok(());
         for service in self.services {
-            service.tell(());
+            service.send(());
             result = result.and(service.join().map_err(Failure::from));
         }
         for thread in self.threads {
@@ -235,11 +235,11 @@ impl Agent {
 /// Starts a service and returns its address and handle.
 fn serve<P: Platform, S: App<Letter = ()> + Default + 'static>(
     name: &str,
-) -> io::Result<(SocketAddr, Alone<()>)> {
+) -> io::Result<(SocketAddr, MachineThread<()>)> {
     let socket = listen::bind(any())?;
     let at = socket.local_addr()?;
     let ports = vec![(Port::Proxy, socket)];
-    Ok((at, Alone::start::<P, _>(name, ports, Wires::plain(), |_| S::default())?))
+    Ok((at, MachineThread::start::<P, _>(name, ports, Wires::plain(), |_| S::default())?))
 }
 
 fn start(

@@ -61,7 +61,7 @@ pub(crate) fn listening(port: &str, address: SocketAddr, tls: bool) {
 }
 
 /// Logs that `accept` failed, so new connections wait in the listen backlog.
-pub(crate) fn crowded(fault: Fault) {
+pub(crate) fn accept_failed(fault: Fault) {
     let (what, hint) = if fault == Fault::Exhausted {
         (
             "connections wait: more descriptors are needed (ulimit -n)",
@@ -78,7 +78,7 @@ pub(crate) fn crowded(fault: Fault) {
 
 /// Logs that the file descriptor limit restricts each of the agent's endpoints to `tunnels`
 /// tunnels.
-pub(crate) fn few_descriptors(descriptors: usize, tunnels: usize) {
+pub(crate) fn descriptor_limit_low(descriptors: usize, tunnels: usize) {
     let hint = "the file descriptor limit is too low for connect.tunnels, so each endpoint uses \
         fewer tunnels; raise ulimit -n, or split the endpoints across more agents";
     tracing::warn!(
@@ -89,7 +89,7 @@ pub(crate) fn few_descriptors(descriptors: usize, tunnels: usize) {
 }
 
 /// Logs that the agent's tunnels may exhaust the system's ephemeral ports.
-pub(crate) fn few_ports(endpoints: usize, ports: u64) {
+pub(crate) fn ephemeral_ports_low(endpoints: usize, ports: u64) {
     let hint = "the agent may run out of ephemeral ports; widen net.ipv4.ip_local_port_range, or \
         split the endpoints across more agents";
     tracing::warn!(
@@ -118,7 +118,7 @@ pub(crate) fn certificates_unusable(port: &str, why: &str) {
 
 /// Logs that a peer's certificate is not valid for the expected host name. Consecutive identical
 /// mismatches are logged once.
-pub(crate) fn wrong_name(expected: &str, presented: &[String]) {
+pub(crate) fn certificate_name_mismatch(expected: &str, presented: &[String]) {
     static LAST_LOGGED: Mutex<String> = Mutex::new(String::new());
     // rustls formats each name like `DnsName("example.com")`.
     let names = presented.iter().map(|name| name.split('"').nth(1).unwrap_or(name));
@@ -215,12 +215,12 @@ pub(crate) fn endpoints_unusable(why: &str) {
 }
 
 /// Logs a warning about a setting that is valid but probably a mistake.
-pub(crate) fn doubtful(what: &str) {
+pub(crate) fn suspicious_setting(what: &str) {
     tracing::warn!(target: PROCESS, "{what}");
 }
 
 /// Logs that certificate verification is disabled for a service.
-pub(crate) fn trusts_anybody(service: &str) {
+pub(crate) fn verification_disabled(service: &str) {
     let what = "tls.insecure-skip-verify: whoever answers in this service's place is believed";
     let hint = "the service's certificate is not verified, so an attacker could impersonate the \
         service; use tls.root-cas instead";
@@ -243,7 +243,7 @@ pub(crate) fn tokens_without_keys() {
 }
 
 /// Logs the HTTP proxy that the agent connects through, and the setting or variable that named it.
-pub(crate) fn by_proxy(proxy: &str, from: &str) {
+pub(crate) fn using_proxy(proxy: &str, from: &str) {
     tracing::info!(target: PROCESS, proxy, from, "reaches its server by a proxy");
 }
 
@@ -257,7 +257,7 @@ pub(crate) fn proxy_unusable(variable: &str, why: &str) {
 }
 
 /// Logs that the agent's token expires soon or has expired, and that no replacement is available.
-pub(crate) fn token_ends(file: Option<&Path>, ends: &str, ended: bool) {
+pub(crate) fn token_expiring(file: Option<&Path>, ends: &str, ended: bool) {
     let file = file.map(|file| file.display().to_string());
     let file = file.as_deref().unwrap_or("connect.token");
     if ended {
@@ -284,7 +284,7 @@ pub(crate) fn paused(paused: bool) {
 }
 
 /// Logs that a second signal makes the process exit without finishing its drain.
-pub(crate) fn hurried() {
+pub(crate) fn forced_exit() {
     let hint = "exiting immediately and aborting the requests in flight";
     tracing::warn!(
         target: PROCESS, hint,
@@ -314,7 +314,7 @@ pub(crate) fn flush() {
 /// only in commands that do no other work.
 ///
 /// Returns `false` if the reader closed the pipe, which is not an error.
-pub(crate) fn say(text: &str) -> io::Result<bool> {
+pub(crate) fn write_stdout(text: &str) -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let written = writeln!(out, "{}", text.trim_end()).and_then(|()| out.flush());
     match written {
@@ -325,7 +325,7 @@ pub(crate) fn say(text: &str) -> io::Result<bool> {
 }
 
 /// Writes a command's error message to standard error, ignoring write errors.
-pub(crate) fn complain(text: &str) {
+pub(crate) fn write_stderr(text: &str) {
     let mut out = io::stderr().lock();
     for line in text.lines() {
         let _ = writeln!(out, "pico: {line}");
@@ -334,7 +334,7 @@ pub(crate) fn complain(text: &str) {
 
 /// Calls `callback` once, when a write of [`print`]ed lines finds that the reader closed the pipe.
 /// A closed terminal is not detected here: the operating system reports that with a signal.
-pub(crate) fn when_nobody_reads(callback: impl FnOnce() + Send + 'static) {
+pub(crate) fn on_stdout_closed(callback: impl FnOnce() + Send + 'static) {
     LINES.on_pipe_closed(Box::new(callback));
 }
 

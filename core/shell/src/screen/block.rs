@@ -153,8 +153,8 @@ impl Block {
     /// half of the terminal is left for the scrolling output above the block.
     pub(super) fn lines(&self, now: Instant, viewport: Viewport) -> Vec<String> {
         let mut lines = match self.rows.as_slice() {
-            [row] => self.one(row, now, viewport),
-            rows => many(rows, now, viewport),
+            [row] => self.render_listener(row, now, viewport),
+            rows => render_listeners(rows, now, viewport),
         };
         lines.extend(reasons(&self.rows).iter().flat_map(|reason| wrap_line(reason, viewport)));
         lines.truncate(viewport.height.saturating_sub(2));
@@ -177,7 +177,7 @@ impl Block {
             .collect()
     }
 
-    fn one(&self, row: &Row, now: Instant, viewport: Viewport) -> Vec<String> {
+    fn render_listener(&self, row: &Row, now: Instant, viewport: Viewport) -> Vec<String> {
         let Listed { endpoint, service } = &row.listed;
         let status_lines =
             wrap_line(&format!("Status     {}", status(&row.status, now, viewport)), viewport);
@@ -213,7 +213,7 @@ impl Block {
                 append_size(String::new(), *bytes_out)
             }
         };
-        let end = reason.map_or_else(size, |reason| why(reason, most));
+        let end = reason.map_or_else(size, |reason| describe_reason(reason, most));
         let colour = match status {
             200..=399 => Style::new().green(),
             400..=499 => Style::new().yellow(),
@@ -270,14 +270,14 @@ fn wrap_line(line: &str, viewport: Viewport) -> Vec<String> {
 }
 
 /// Describes why a request failed, or returns the error code if the description does not fit.
-fn why(reason: Reason, most: usize) -> String {
+fn describe_reason(reason: Reason, most: usize) -> String {
     let words = super::describe_failure(reason);
     if measure_text_width(&words) <= most { words } else { reason.told().code.into() }
 }
 
 /// Renders one row per listener. If not all rows fit, those with the most serious status come
 /// first.
-fn many(rows: &[Row], now: Instant, viewport: Viewport) -> Vec<String> {
+fn render_listeners(rows: &[Row], now: Instant, viewport: Viewport) -> Vec<String> {
     // Reserve three rows: the count of hidden listeners, the request counts, and the cursor.
     let room = (viewport.height / 2).max(3).min(viewport.height.saturating_sub(3)).max(1);
     let mut seen: Vec<&Row> = rows.iter().collect();

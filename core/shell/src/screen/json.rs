@@ -12,7 +12,7 @@ pub(super) fn listed(listed: &Listed) -> String {
 }
 
 /// Formats the `proxy` event, which names the HTTP proxy that the agent connects through.
-pub(super) fn by_proxy(proxy: &str, from: &str) -> String {
+pub(super) fn using_proxy(proxy: &str, from: &str) -> String {
     stamped(json!({ "event": "proxy", "proxy": proxy, "from": from }))
 }
 

@@ -19,7 +19,7 @@ use pico_core::agent::{Listener, Settings, service_name};
 use pico_core::host::Wire;
 use pico_core::note::{Note, Request};
 use refusal::describe_fault;
-pub(crate) use refusal::{ShownToken, describe_outage, refusal};
+pub(crate) use refusal::{PresentedToken, describe_outage, refusal};
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -108,18 +108,18 @@ impl Screen {
 
     /// Shows the HTTP proxy that the agent connects through, and the setting or variable that named
     /// it.
-    pub(crate) fn by_proxy(&self, proxy: &str, from: &str) {
+    pub(crate) fn using_proxy(&self, proxy: &str, from: &str) {
         let line = format!("Proxy      {proxy} (from {from})");
         match self {
             Self::Live(live) => live.print_line(&line),
             Self::Plain(..) => log::print(&stamped(&line)),
-            Self::Json => log::print(&json::by_proxy(proxy, from)),
+            Self::Json => log::print(&json::using_proxy(proxy, from)),
             Self::Nothing => {}
         }
     }
 
     /// Calls `pressed` for each key press. Does nothing unless the screen is live.
-    pub(crate) fn heed_keys(&self, pressed: impl Fn(char) + Send + 'static) {
+    pub(crate) fn on_key_press(&self, pressed: impl Fn(char) + Send + 'static) {
         match self {
             Self::Live(_) => keys::spawn_listener(pressed),
             Self::Plain(..) | Self::Json | Self::Nothing => {}

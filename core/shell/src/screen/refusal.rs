@@ -3,7 +3,7 @@
 use super::sanitize;
 use crate::auth::token;
 use crate::clock::Clock;
-use crate::config::token_in;
+use crate::config::read_token;
 use pico_core::Reason;
 use pico_core::host::Fault;
 use pico_core::note::{ProxyError, TlsError, Why};
@@ -72,14 +72,14 @@ pub(crate) fn refusal(status: u16, code: &str, endpoint: &str) -> String {
 }
 
 /// The token that the agent presents, kept to diagnose authentication failures.
-pub(crate) struct ShownToken {
+pub(crate) struct PresentedToken {
     /// The token at startup, if any.
     pub(crate) first: Option<String>,
     /// The file from which the agent reloads its token.
     pub(crate) file: Option<PathBuf>,
 }
 
-impl ShownToken {
+impl PresentedToken {
     /// Stores the agent's token in a global, so that messages about a refused token can inspect it
     /// and explain the cause.
     pub(crate) fn explain(self) {
@@ -89,7 +89,7 @@ impl ShownToken {
 
     fn now(&self) -> Option<String> {
         let file = self.file.as_ref().filter(|file| file.is_file());
-        file.and_then(|file| token_in(file).ok()).or_else(|| self.first.clone())
+        file.and_then(|file| read_token(file).ok()).or_else(|| self.first.clone())
     }
 }
 
@@ -117,7 +117,7 @@ fn diagnose_token(status: u16, endpoint: &str) -> String {
     }
 }
 
-static TOKEN: OnceLock<ShownToken> = OnceLock::new();
+static TOKEN: OnceLock<PresentedToken> = OnceLock::new();
 
 /// The TLS `certificate_required` alert (RFC 8446, section 6.2).
 const CERTIFICATE_REQUIRED: u8 = 116;

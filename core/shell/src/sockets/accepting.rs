@@ -51,7 +51,7 @@ impl<P: Platform, L> Sockets<P, L> {
                 Poll::Ready(Err(error)) => {
                     self.accept_after = Some(self.now + RETRY_DELAY);
                     if self.accept_errors.tell(self.now, ACCEPT_LOG_INTERVAL).is_some() {
-                        log::crowded(fault(&error));
+                        log::accept_failed(fault(&error));
                     }
                 }
             }

@@ -7,7 +7,7 @@ use super::provider;
 use super::verifier::Verifier;
 use crate::clock::Clock;
 use crate::log;
-use crate::reload::{Change, EVERY, Reloaded, read};
+use crate::reload::{Change, POLL_INTERVAL, Reloaded, read};
 use crate::wire::Tls;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
@@ -98,12 +98,13 @@ impl ReloadedConfig {
     /// reload interval has passed.
     fn now(&self) -> Arc<ClientConfig> {
         let now = Clock::milliseconds_since_1970();
-        if u128::from(now.abs_diff(self.last_checked.load(Ordering::Relaxed))) >= EVERY.as_millis()
+        if u128::from(now.abs_diff(self.last_checked.load(Ordering::Relaxed)))
+            >= POLL_INTERVAL.as_millis()
         {
             self.last_checked.store(now, Ordering::Relaxed);
-            match self.config.look() {
-                Some(Change::Taken) => log::certificates_reloaded("agent"),
-                Some(Change::Unusable(why)) => log::certificates_unusable("agent", &why),
+            match self.config.reload_if_changed() {
+                Some(Change::Applied) => log::certificates_reloaded("agent"),
+                Some(Change::Invalid(why)) => log::certificates_unusable("agent", &why),
                 None => {}
             }
         }

@@ -12,7 +12,7 @@ mod watch;
 pub(crate) use client::ReloadedConfig;
 pub use client::{ClientTls, Profile};
 pub use files::{ClientAuth, Files};
-pub(crate) use pair::end;
+pub(crate) use pair::certificate_expiry;
 pub(crate) use watch::watch;
 
 use crate::reload::{Change, Reloaded};
@@ -92,7 +92,7 @@ impl TlsPort {
 
     /// Reloads the files if they have changed and are valid.
     fn reload(&self) -> Option<Change> {
-        self.loaded.look()
+        self.loaded.reload_if_changed()
     }
 
     /// Returns whether the files were invalid at the last reload.

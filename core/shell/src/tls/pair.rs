@@ -26,7 +26,7 @@ impl Pair {
         let first = chain.first().ok_or("the file contains no certificate")?;
         let first = EndEntityCert::try_from(first).map_err(|_| UNKNOWN)?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
-        let expiry = chain.iter().filter_map(end).min().ok_or(UNKNOWN)?;
+        let expiry = chain.iter().filter_map(certificate_expiry).min().ok_or(UNKNOWN)?;
         let fits = |key: &Arc<dyn SigningKey>| {
             let pair = CertifiedKey::new(chain.to_vec(), Arc::clone(key));
             pair.keys_match().is_ok().then_some(pair)
@@ -70,7 +70,7 @@ pub(super) fn key(
 
 /// Returns a certificate's expiry time in Unix seconds. webpki exposes it only in an error, so this
 /// verifies the certificate at a time in the far future.
-pub(crate) fn end(certificate: &CertificateDer<'static>) -> Option<u64> {
+pub(crate) fn certificate_expiry(certificate: &CertificateDer<'static>) -> Option<u64> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
     let never = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
     let usage = KeyUsage::server_auth();

@@ -3,7 +3,7 @@
 use super::TlsPort;
 use crate::clock::Clock;
 use crate::log;
-use crate::reload::{Change, EVERY};
+use crate::reload::{Change, POLL_INTERVAL};
 use pico_core::server::Letter;
 use std::io;
 use std::sync::Arc;
@@ -35,8 +35,8 @@ pub(crate) fn watch(
             let mut found = 0;
             for (port, first) in ports.iter().zip(&mut first) {
                 match port.reload() {
-                    Some(Change::Taken) => log::certificates_reloaded(port.name()),
-                    Some(Change::Unusable(why)) => log::certificates_unusable(port.name(), &why),
+                    Some(Change::Applied) => log::certificates_reloaded(port.name()),
+                    Some(Change::Invalid(why)) => log::certificates_unusable(port.name(), &why),
                     None => {}
                 }
                 let now = port.expiry().iter().map(|(_, at)| *at).min();
@@ -63,7 +63,7 @@ pub(crate) fn watch(
             }
             // An invalid file is logged only after two polls have seen the same contents, so poll
             // again soon after finding a new one.
-            let wait = if found > before { RECHECK_DELAY } else { EVERY };
+            let wait = if found > before { RECHECK_DELAY } else { POLL_INTERVAL };
             looks = match triggers.recv_timeout(wait) {
                 Ok(()) => 2,
                 Err(RecvTimeoutError::Timeout) => 1,

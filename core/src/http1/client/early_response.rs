@@ -62,7 +62,7 @@ impl Machine {
     pub(super) fn keep_holding(&mut self, moved: Activity) -> bool {
         let (Some(held), conn) = (&mut self.held_end, &mut self.conn) else { return false };
         if !matches!(conn.writing, Writing::Body(_)) || conn.eof || !conn.input.is_empty() {
-            self.release_end();
+            self.emit_held_end();
             return false;
         }
         let Limits { linger_timeout, discard_timeout, .. } = *conn.limits;
@@ -84,7 +84,7 @@ impl Machine {
 
     /// Emits the end of the response if it was held back. The response is complete, regardless of
     /// what happens to the request.
-    pub(crate) fn release_end(&mut self) {
+    pub(crate) fn emit_held_end(&mut self) {
         if let Some(held) = self.held_end.take().filter(|_| !self.conn.is_closed()) {
             self.conn.timers.clear(Timer::Linger);
             self.conn.actions.push_back(held.action);
@@ -94,7 +94,7 @@ impl Machine {
     /// Treats a TCP reset as the normal end of a response that rejects a request body. This applies
     /// only to a non-2xx response whose body is delimited by closing the connection. A server that
     /// closes without reading the request body always causes such a reset.
-    pub(crate) fn end_refusal(&mut self) {
+    pub(crate) fn end_rejection_on_reset(&mut self) {
         let conn = &mut self.conn;
         let open = matches!(&conn.reading, Reading::Body(decoder) if decoder.ends_at_close());
         if self.exchange.refused && open && conn.input.is_empty() {

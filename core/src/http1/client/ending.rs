@@ -61,7 +61,8 @@ impl Machine {
     /// section 9.3.1).
     pub(super) fn close_lost(&mut self) {
         let started = self.exchange.answered || self.exchange.sent && !self.reused;
-        self.defect = self.truncation_cause().filter(|_| started).map(Defect::of_all).map(Box::new);
+        self.defect =
+            self.truncation_cause().filter(|_| started).map(Defect::for_response).map(Box::new);
         self.fail_as(Reason::ConnectionLost, started);
     }
 
@@ -108,7 +109,7 @@ impl Machine {
     }
 
     fn fail_as(&mut self, reason: Reason, started: bool) {
-        self.release_end();
+        self.emit_held_end();
         match self.conn.reading {
             Reading::Head(_) | Reading::Body(_) | Reading::Raw | Reading::RawDone => {
                 self.conn.actions.push_back(Action::Failed { reason, started });

@@ -33,7 +33,7 @@ impl Machine {
                 (begun || self.conn.eof) && !self.switches_early() && self.read_head()
             }
             Reading::Body(_) => self.conn.read_body().unwrap_or_else(|broken| {
-                self.reject_response(Defect::of_all(match broken {
+                self.reject_response(Defect::for_response(match broken {
                     BodyError::Invalid(_) => Cause::Chunk,
                     BodyError::Short => Cause::ShortBody,
                 }));
@@ -75,14 +75,14 @@ impl Machine {
                     (false, _) => {}
                     (true, true) => self.close_lost(),
                     (true, false) => {
-                        let defect = Defect::of_head(input, limits.head_fields);
+                        let defect = Defect::diagnose_head(input, limits.head_fields);
                         self.reject_response(defect);
                     }
                 }
                 return false;
             }
             Err(_) => {
-                self.reject_response(Defect::of_all(Cause::TooLong));
+                self.reject_response(Defect::for_response(Cause::TooLong));
                 return false;
             }
         };
@@ -91,7 +91,7 @@ impl Machine {
             self.respond(head, version);
         } else {
             let head = input.get(..end).unwrap_or_default();
-            let defect = Defect::of_head(head, limits.head_fields);
+            let defect = Defect::diagnose_head(head, limits.head_fields);
             self.reject_response(defect);
         }
         true
@@ -100,7 +100,7 @@ impl Machine {
     /// Handles a complete response head.
     fn respond(&mut self, head: ResponseHead, version: Version) {
         if !rules::connection_options_within_limit(&head.fields) {
-            self.reject_response(Defect::of_field("Connection", Cause::Options));
+            self.reject_response(Defect::for_header("Connection", Cause::Options));
         } else if head.status == StatusCode::SWITCHING_PROTOCOLS {
             self.switch(head);
         } else if head.status.is_informational() {
@@ -113,7 +113,7 @@ impl Machine {
     fn respond_interim(&mut self, head: ResponseHead) {
         self.exchange.interim += 1;
         if self.exchange.interim > INTERIM_MAX {
-            return self.reject_response(Defect::of_all(Cause::Interim));
+            return self.reject_response(Defect::for_response(Cause::Interim));
         }
         self.exchange.awaits_continue &= head.status != StatusCode::CONTINUE;
         self.conn.reading = Reading::Head(HeadProgress::default());
@@ -123,9 +123,9 @@ impl Machine {
     /// Handles a 101 response: switches both directions to raw bytes if the request offered that
     /// upgrade.
     fn switch(&mut self, head: ResponseHead) {
-        let granted = framing::grants(&head.fields, &self.exchange.offered);
+        let granted = framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered);
         if self.conn.writing != Writing::Awaiting || !granted {
-            return self.reject_response(Defect::of_field("Upgrade", Cause::Switch));
+            return self.reject_response(Defect::for_header("Upgrade", Cause::Switch));
         }
         self.conn.reading = Reading::Raw;
         self.conn.writing = Writing::Raw;
@@ -139,10 +139,11 @@ impl Machine {
         let body = match framing::response(&mut head, version, &self.exchange.method) {
             Ok(body) => body,
             Err(_) if head.fields.get("transfer-encoding").is_some() => {
-                return self.reject_response(Defect::of_field("Transfer-Encoding", Cause::Coding));
+                return self
+                    .reject_response(Defect::for_header("Transfer-Encoding", Cause::Coding));
             }
             Err(_) => {
-                return self.reject_response(Defect::of_field("Content-Length", Cause::Length));
+                return self.reject_response(Defect::for_header("Content-Length", Cause::Length));
             }
         };
         if self.conn.writing == Writing::Awaiting {

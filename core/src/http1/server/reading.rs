@@ -107,11 +107,11 @@ impl Machine {
                 return self.reject(reason);
             }
         };
-        let upgrade = framing::offers(&head, version, body, self.conn.limits.replay_bytes);
+        let upgrade = framing::offers_upgrade(&head, version, body, self.conn.limits.replay_bytes);
         let behind = Reading::after_head(body, &head.fields, Syntax::Strict);
         self.conn.reading = if upgrade && body.is_empty() { Reading::Offer } else { behind };
         self.exchange.offers = upgrade;
-        self.exchange.expects = framing::expects(&head, version, body);
+        self.exchange.expects = framing::expects_continue(&head, version, body);
         self.lifecycle = Lifecycle::Reused;
         self.conn.writing = Writing::Awaiting;
         self.conn.credit = 0;

@@ -3,7 +3,7 @@
 use super::{Admission, TOKEN_FIELD};
 use crate::auth::{EndpointPattern, Token};
 use crate::endpoints::{
-    Access, EndpointRule, EndpointRules, Refused, Users, shown, wants_password,
+    Access, EndpointRule, EndpointRules, Refused, Users, basic_challenge, basic_credentials,
 };
 use crate::head::{Fields, RequestHead};
 use crate::host::Port;
@@ -104,17 +104,20 @@ impl Admission {
             Refusal { reason, rule, hint }
         };
         rule.check(head, client).map_err(refusal)?;
-        rule.clean(&mut head.fields);
+        rule.strip_overrides(&mut head.fields);
         match &rule.access {
             Access::Public => Ok(Credentials::NotRequired),
             Access::Token => self.by_token(head, known),
             Access::Basic(users) => {
                 let is_own = head.fields.get(TOKEN_FIELD).is_some();
-                let text = shown(&head.fields, if is_own { TOKEN_FIELD } else { "authorization" });
+                let text = basic_credentials(
+                    &head.fields,
+                    if is_own { TOKEN_FIELD } else { "authorization" },
+                );
                 if !is_own {
                     head.fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
                 }
-                let refusal = refusal(wants_password(endpoint.as_str()));
+                let refusal = refusal(basic_challenge(endpoint.as_str()));
                 match text {
                     Some(text) => Ok(Credentials::Password(text, users.clone(), refusal)),
                     None => Err(refusal),

@@ -28,8 +28,8 @@ impl ChunkedOffer {
         let Request { head, version, end, upgrade } = request;
         !(*end || *upgrade)
             && head.fields.get("transfer-encoding").is_some()
-            && framing::offers(head, *version, Body::None, 0)
-            && !framing::expects(head, *version, Body::Chunked)
+            && framing::offers_upgrade(head, *version, Body::None, 0)
+            && !framing::expects_continue(head, *version, Body::Chunked)
     }
 
     pub(super) fn new(now: Instant, request: Request, limits: &Limits) -> Self {

@@ -84,7 +84,7 @@ pub(super) enum Reuse {
 impl Exchange {
     /// Creates the request handler for an HTTP/2 stream. Its calls get serial numbers greater than
     /// `serial`.
-    pub(super) fn numbered(serial: u64) -> Self {
+    pub(super) fn with_serial(serial: u64) -> Self {
         Self { serial, http2: true, ..Self::default() }
     }
 
@@ -174,7 +174,7 @@ impl Exchange {
         // one at a time. A proxy may share a connection among clients, and HTTP/2 has concurrent
         // requests that one service connection cannot carry.
         let is_exclusive = !context.trusted && version != Version::HTTP_2;
-        client.connection_auth |= is_exclusive && rules::signs_in_connection(&head.fields);
+        client.connection_auth |= is_exclusive && rules::uses_connection_auth(&head.fields);
         forward::request(&mut head, &context);
         if client.connection_auth {
             let connection = forward::new_id(!client.salt);
@@ -183,7 +183,7 @@ impl Exchange {
         self.open(client, end, upgrade, record);
         let (next, reuse) = match (client.admission.request(endpoint), counted) {
             (Err(Reason::QuotaExceeded), _) => {
-                self.exceed(client, Quota::ClientConnections);
+                self.mark_over_quota(client, Quota::ClientConnections);
                 return Reuse::Full;
             }
             (Err(Reason::Overloaded), _) => {
@@ -253,13 +253,13 @@ impl Exchange {
                 if let Some(PendingRequest::Register(_, agent, end)) = next {
                     self.open(client, end, false, agent.1);
                 }
-                self.exceed(client, quota);
+                self.mark_over_quota(client, quota);
             }
         }
     }
 
     /// Refuses a request that exceeds `quota`.
-    fn exceed(&mut self, client: &mut Client, quota: Quota) {
+    fn mark_over_quota(&mut self, client: &mut Client, quota: Quota) {
         self.refused_by(client, || quota.key().into());
         self.refuse_with(client, Reason::QuotaExceeded, &quota);
     }
@@ -322,7 +322,7 @@ impl Exchange {
     }
 
     /// Records that `count` bytes of the response body were written to the client's socket.
-    pub(super) fn took(&mut self, client: &mut Client, count: usize) {
+    pub(super) fn on_written(&mut self, client: &mut Client, count: usize) {
         if let Some(call) = &mut self.call {
             call.on_written(count, &mut client.call_actions);
         }
@@ -479,6 +479,6 @@ impl Prefetch for Exchange {
 
 /// Builds an error response: a gRPC status for gRPC calls, and JSON otherwise.
 fn error_reply(grpc: bool, reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
-    let refusal = if grpc { answer::grpc } else { answer::explained };
+    let refusal = if grpc { answer::grpc } else { answer::error_with_message };
     refusal(reason, why, request_id)
 }

@@ -30,7 +30,7 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
     // The node never sends trailers to an HTTP/1.0 client.
     let trailers = context.version != Version::HTTP_10 && rules::accepts_trailers(fields);
     rules::strip(fields, context.upgrade, |name| {
-        rules::is_pico(name) || rules::tells_of_client(name)
+        rules::is_pico(name) || rules::is_forwarding_header(name)
     });
     if trailers {
         rules::accept_trailers(fields);
@@ -72,7 +72,8 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
 fn client_cert(fields: &mut Fields, context: &RequestContext<'_>) {
     let is_untrusted = |name: &[u8]| {
         [&b"client-cert"[..], b"client-cert-chain"].iter().any(|other| {
-            rules::reads_as(name, other) && !(context.trusted && name.eq_ignore_ascii_case(other))
+            rules::normalizes_to(name, other)
+                && !(context.trusted && name.eq_ignore_ascii_case(other))
         })
     };
     fields.retain(|name, _| !is_untrusted(name));
@@ -115,7 +116,7 @@ impl ProxyHeaders {
             let start = name.get(..OTHERS.len());
             let known = [&b"x-forwarded-for"[..], b"x-forwarded-proto", b"x-forwarded-host"];
             start.is_some_and(|start| start.eq_ignore_ascii_case(OTHERS))
-                && !known.iter().any(|known| rules::reads_as(name, known))
+                && !known.iter().any(|known| rules::normalizes_to(name, known))
         });
         let others = others.map(|(_, line)| line).collect();
         Self { chain, scheme: scheme.map(<[u8]>::to_vec), host: host.map(<[u8]>::to_vec), others }

@@ -103,7 +103,7 @@ impl Http1Connection {
                 http1::Action::Trailers(fields) => {
                     exchange.caller_event(client, Word::Trailers(fields));
                 }
-                http1::Action::Taken(count) => exchange.took(client, count),
+                http1::Action::Taken(count) => exchange.on_written(client, count),
                 http1::Action::Finished => exchange.finish(client),
                 http1::Action::Canceled(reason) => exchange.give_up(client, reason),
                 http1::Action::Finish => client.actions.push_back(Action::Finish),
@@ -343,8 +343,8 @@ impl Connection for Http1Connection {
         }
     }
 
-    fn exceed(&mut self) {
-        self.client.admission.exceed();
+    fn mark_over_quota(&mut self) {
+        self.client.admission.mark_over_quota();
     }
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {
@@ -360,7 +360,7 @@ impl Connection for Http1Connection {
         core::mem::take(&mut self.client.actions)
     }
 
-    fn under_way(&self) -> usize {
+    fn calls_in_flight(&self) -> usize {
         usize::from(self.exchange.is_open())
     }
 }

@@ -80,7 +80,7 @@ impl Http2Connection {
                     });
                 }
                 http2::Action::Taken(stream, count) => {
-                    self.with(stream, |one, client| one.took(client, count));
+                    self.with(stream, |one, client| one.on_written(client, count));
                 }
                 http2::Action::Finished(stream) => {
                     if let Some(mut exchange) = self.streams.remove(&stream) {
@@ -248,8 +248,8 @@ impl Connection for Http2Connection {
         self.pump();
     }
 
-    fn exceed(&mut self) {
-        self.client.admission.exceed();
+    fn mark_over_quota(&mut self) {
+        self.client.admission.mark_over_quota();
     }
 
     fn set_rules(&mut self, rules: &Arc<EndpointRules>) {
@@ -347,7 +347,7 @@ impl Connection for Http2Connection {
         core::mem::take(&mut self.client.actions)
     }
 
-    fn under_way(&self) -> usize {
+    fn calls_in_flight(&self) -> usize {
         self.streams.len()
     }
 }
@@ -355,7 +355,7 @@ impl Connection for Http2Connection {
 /// Creates the request handler for a stream. The stream ID is stored in the high bits of the serial
 /// numbers of its calls.
 fn exchange(stream: StreamId) -> Exchange {
-    Exchange::numbered(u64::from(stream) << ATTEMPTS)
+    Exchange::with_serial(u64::from(stream) << ATTEMPTS)
 }
 
 /// Extracts the HTTP/2 stream ID from the high bits of a call's serial number.

@@ -140,7 +140,7 @@ impl Balance {
         } else if self.own < self.fewest {
             (self.fewest, self.ineffective) = (self.own, 0);
         }
-        let gone = |asked: &mut MoveRequest| asked.when + MOVES_WITHIN <= now;
+        let gone = |asked: &mut MoveRequest| asked.when + MOVE_TIMEOUT <= now;
         while let Some(asked) = self.leaving.pop_front_if(gone) {
             // Count the batch as ineffective unless this node's upstream count has reached a new
             // low since its agents were asked to move.
@@ -212,7 +212,7 @@ fn permille(of: u64, permille: u32) -> u64 {
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum time that an agent takes to move to another node after being asked. It covers
 /// connecting, registering and the agent's `leave_delay`.
-const MOVES_WITHIN: Duration = Duration::from_secs(10);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this many move requests without a lower upstream count, the node assumes that the agents
 /// keep reconnecting to it.
 const INEFFECTIVE_MAX: u64 = 32;

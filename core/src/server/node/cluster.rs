@@ -220,7 +220,7 @@ impl Cluster {
                 let good = answer.ok().filter(|(status, _)| *status == 200);
                 let answer = good.map(|(_, bytes)| bytes);
                 if answer.is_none() {
-                    self.seeds.missed(request.addr, missing);
+                    self.seeds.record_failure(request.addr, missing);
                 }
                 self.gossip.handle(now, gossip::Input::Answered { ask, answer });
             }
@@ -287,7 +287,7 @@ impl Cluster {
                     events.extend(changes.into_iter().filter_map(|op| directory_event(boot, op)));
                 }
                 gossip::Action::Ready { complete } => events.push(self.ready(complete)),
-                gossip::Action::Missed { addr, why } => self.seeds.missed(addr, why.into()),
+                gossip::Action::Missed { addr, why } => self.seeds.record_failure(addr, why.into()),
                 gossip::Action::Unopened(peer) => {
                     let why = Distrust::Datagram;
                     self.note(Note::Untrusted { peer, why, suppressed: 0 });
@@ -305,7 +305,7 @@ impl Cluster {
     /// Handles the end of the initial sync, which has either completed or timed out.
     fn ready(&mut self, complete: bool) -> Event {
         if self.abort && self.peers.is_empty() && !self.seeds.is_empty() {
-            let why = self.seeds.why(self.gossip.me().addr).into_iter();
+            let why = self.seeds.failure_notes(self.gossip.me().addr).into_iter();
             self.actions.extend(why.chain([Note::Deserted]).map(Action::Note));
             return Event::JoinFailed;
         }

@@ -289,7 +289,7 @@ impl Node {
     }
 
     /// Records that all clients and forwarding nodes on a draining worker have finished.
-    fn quiet(&mut self, worker: WorkerId) {
+    fn on_worker_idle(&mut self, worker: WorkerId) {
         let Lifecycle::Draining(drain) = &mut self.lifecycle else { return };
         drain.busy.remove(&worker);
         if drain.busy.is_empty() {
@@ -377,9 +377,9 @@ impl Machine for Node {
             Letter::Inquire(inquiry) => self.handle_inquiry(&inquiry),
             Letter::Drain => self.drain(),
             Letter::Draining(calls) => self.count(calls),
-            Letter::Quiet(worker) => self.quiet(worker),
+            Letter::Quiet(worker) => self.on_worker_idle(worker),
             Letter::Parted(cut) => self.worker_closed(cut),
-            Letter::Seek(call) => self.seek(call),
+            Letter::Seek(call) => self.find_upstream(call),
             Letter::Suspect(place) => self.suspect(place),
             Letter::Trust(place) => {
                 self.trust(place);

@@ -128,23 +128,23 @@ impl PendingCalls {
 impl Node {
     /// Handles a call for which a worker has no upstream. The call is returned to the worker after
     /// the node's current routes, either immediately or after waiting for a route update.
-    pub(super) fn seek(&mut self, call: Box<PendingCall>) {
+    pub(super) fn find_upstream(&mut self, call: Box<PendingCall>) {
         let alone = self.cluster.as_ref().is_none_or(|cluster| cluster.peers.is_empty());
         let held =
             if alone { Err(call) } else { self.pending.hold(self.clock.now(), call, &self.routes) };
         if let Err(call) = held {
-            self.send_back(call);
+            self.return_to_worker(call);
         }
     }
 
     /// Returns to their workers the held calls that have an upstream or have timed out.
     pub(super) fn release(&mut self) {
         for call in self.pending.take_ready(self.clock.now(), &self.routes) {
-            self.send_back(Box::new(call));
+            self.return_to_worker(Box::new(call));
         }
     }
 
-    fn send_back(&mut self, call: Box<PendingCall>) {
+    fn return_to_worker(&mut self, call: Box<PendingCall>) {
         let to = Address::Worker(call.call.worker);
         self.replies.push_back(Action::Letter { to, letter: Letter::Sought(call) });
     }

@@ -74,7 +74,7 @@ impl Node {
     /// due once those tunnels have all responded or closed, or the ping has timed out.
     pub(super) fn settle_claims(&mut self) {
         for pending in core::mem::take(&mut self.pending_claims) {
-            let silent: Vec<_> = self.silent(&pending.endpoint).collect();
+            let silent: Vec<_> = self.unresponsive_tunnels(&pending.endpoint).collect();
             if !silent.is_empty() && pending.until > self.clock.now() {
                 self.pending_claims.push_back(pending);
                 continue;
@@ -94,7 +94,10 @@ impl Node {
     }
 
     /// Iterates over the endpoint's tunnels that have not yet answered a ping.
-    fn silent(&self, endpoint: &EndpointId) -> impl Iterator<Item = (WorkerId, ConnId)> {
+    fn unresponsive_tunnels(
+        &self,
+        endpoint: &EndpointId,
+    ) -> impl Iterator<Item = (WorkerId, ConnId)> {
         let places = self.routes.get(endpoint).iter().map(|upstream| upstream.place);
         places.filter(|place| self.suspected.contains(place)).filter_map(|place| match place {
             Place::Tunnel { worker, conn } => Some((worker, conn)),

@@ -81,12 +81,12 @@ impl Node {
             ready: matches!(self.lifecycle, Lifecycle::Serving),
             draining: !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving),
             endpoints,
-            endpoints_here: self.endpoints_here(),
+            endpoints_here: self.local_endpoint_count(),
             gossip,
         }
     }
 
-    fn endpoints_here(&self) -> usize {
+    fn local_endpoint_count(&self) -> usize {
         let own = self.gossip().and_then(|gossip| gossip.directory(gossip.me().boot));
         own.map_or(self.routes.len(), crate::gossip::directory::Replica::endpoints)
     }
@@ -101,13 +101,13 @@ impl Node {
         let after = paging.after.as_deref();
         let behind = rows.into_iter().filter(|(id, _)| after.is_none_or(|after| *id > after));
         let rows = behind.map(|(_, view)| match view {
-            Some(view) => self.other(view),
-            None => self.this(),
+            Some(view) => self.peer_row(view),
+            None => self.local_row(),
         });
         listing(total, rows, paging.limit, |row| row.id.clone())
     }
 
-    fn this(&self) -> NodeRow {
+    fn local_row(&self) -> NodeRow {
         let me = self.gossip().map(crate::gossip::Machine::me);
         let draining = !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving);
         NodeRow {
@@ -117,14 +117,14 @@ impl Node {
             addr: me.map(|me| me.addr),
             version: Some(self.settings.about.version.into()),
             this: true,
-            endpoints: self.endpoints_here(),
+            endpoints: self.local_endpoint_count(),
             age: None,
             rtt: None,
             links: [0; 3],
         }
     }
 
-    fn other(&self, view: View<'_>) -> NodeRow {
+    fn peer_row(&self, view: View<'_>) -> NodeRow {
         let View { member, since, rtt } = view;
         let program = member.notes.iter().find(|(key, _)| *key == NOTE_PROGRAM);
         let directory = self.gossip().and_then(|gossip| gossip.directory(member.boot));

@@ -81,13 +81,13 @@ impl Seeds {
         match result {
             Ok(found) if !found.is_empty() => {
                 (name.found, name.fault) = (found, None);
-                (name.due, name.pause) = (Some(now + LOOK_UP_EVERY), PAUSE_MIN);
+                (name.due, name.pause) = (Some(now + LOOKUP_INTERVAL), PAUSE_MIN);
             }
             // After a failed lookup, keep the previous addresses.
             Ok(_) | Err(_) => {
                 name.fault = Some(result.err().unwrap_or(Fault::NoSuchHost));
                 name.due = Some(now + name.pause);
-                name.pause = name.pause.saturating_mul(2).min(LOOK_UP_EVERY);
+                name.pause = name.pause.saturating_mul(2).min(LOOKUP_INTERVAL);
                 return None;
             }
         }
@@ -98,7 +98,7 @@ impl Seeds {
     }
 
     /// Records that no member of this cluster responded at `addr`.
-    pub(super) fn missed(&mut self, addr: SocketAddr, why: Missing) {
+    pub(super) fn record_failure(&mut self, addr: SocketAddr, why: Missing) {
         if self.names.iter().any(|name| name.found.contains(&addr)) {
             self.failures.insert(addr, why);
         }
@@ -118,7 +118,7 @@ impl Seeds {
         }
         let pause = pause.saturating_mul(2).min(WARN_MAX);
         self.warning = Some((now + pause, pause));
-        let mut notes = self.why(me);
+        let mut notes = self.failure_notes(me);
         notes.retain(|note| !matches!(note, Note::Alone { why: Missing::Oneself, .. }));
         notes
     }
@@ -129,7 +129,7 @@ impl Seeds {
     }
 
     /// Returns one log event per seed that explains why no node was found there.
-    pub(super) fn why(&self, me: SocketAddr) -> Vec<Note> {
+    pub(super) fn failure_notes(&self, me: SocketAddr) -> Vec<Note> {
         let report = |name: &Name| {
             let Name { host, port, .. } = name;
             let seed = match port {
@@ -166,7 +166,7 @@ impl Seeds {
 }
 
 /// The interval between DNS lookups of a seed.
-const LOOK_UP_EVERY: Duration = Duration::from_secs(30);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 /// The initial delay before retrying a failed DNS lookup. It doubles after each failure.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The delay before the first warning that no other node was found. The delay doubles after each

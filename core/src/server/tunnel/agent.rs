@@ -300,7 +300,7 @@ impl Connection for AgentConnection {
         self.stage.tick(now);
         let unreachable = self.is_suspected() && self.holder().is_none();
         let reason = if unreachable { Reason::ServiceUnreachable } else { Reason::StreamLimit };
-        while let Some(call) = self.streams.late(now) {
+        while let Some(call) = self.streams.pop_expired(now) {
             self.bounce(call, reason);
         }
         self.tick_lease(now);
@@ -336,8 +336,8 @@ impl Connection for AgentConnection {
         self.stage.min_rtt()
     }
 
-    fn upcoming(&self, others: usize) -> Option<CallId> {
-        self.stage.upcoming(others)
+    fn peek_call(&self, others: usize) -> Option<CallId> {
+        self.stage.peek_call(others)
     }
 
     fn role(&self) -> Role {
@@ -397,7 +397,7 @@ impl Connection for AgentConnection {
                 Err(quota) => {
                     let (port, peer, reason) = (Port::Upstream, self.peer, Reason::QuotaExceeded);
                     if let Stage::Opening(handshake) = &mut self.stage {
-                        handshake.reply(now, answer::explained(reason, &quota, ""));
+                        handshake.reply(now, answer::error_with_message(reason, &quota, ""));
                     }
                     let note = Note::Refused { port, peer, reason, suppressed: 0 };
                     self.actions.push_back(Action::note(note));
@@ -407,8 +407,8 @@ impl Connection for AgentConnection {
         self.open(now);
     }
 
-    fn exceed(&mut self) {
-        self.admission.exceed();
+    fn mark_over_quota(&mut self) {
+        self.admission.mark_over_quota();
     }
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {

@@ -150,7 +150,7 @@ impl ServerHandshake {
 
     /// Sends an error response to the last request. Further handshake events may follow.
     pub(super) fn refuse(&mut self, now: Instant, reason: Reason) {
-        self.reply(now, answer::refusal(reason, ""));
+        self.reply(now, answer::error_response(reason, ""));
     }
 
     /// Sends the response that accepts the upgrade. Returns the bytes received after the request,

@@ -169,7 +169,7 @@ impl InboundLink {
             Err(reason) => reason,
         };
         if let Stage::Opening(handshake) = &mut self.stage {
-            handshake.reply(self.clock.now(), answer::refusal(refusal, ""));
+            handshake.reply(self.clock.now(), answer::error_response(refusal, ""));
         }
     }
 
@@ -229,7 +229,7 @@ impl InboundLink {
         match self.admission.call(&head, self.calls.len()) {
             Ok(endpoint) => {
                 head.fields
-                    .retain_of_hop(|name| !rules::is_pico(name) || rules::is_for_agent(name));
+                    .retain_by_name(|name| !rules::is_pico(name) || rules::is_for_agent(name));
                 let record = Record::new(now, String::new(), None);
                 let call = Call::new(Caller::Node, end, false, 0, record);
                 self.calls.insert(stream, Box::new(call));
@@ -384,7 +384,7 @@ impl Connection for InboundLink {
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         let now = self.clock.advance(now);
         if matches!(word, Word::Response { .. }) {
-            self.calls.prefetch_behind(StreamId(serial));
+            self.calls.prefetch_after(StreamId(serial));
         }
         let full = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_full());
         self.with_call(StreamId(serial), |call, call_actions| {
@@ -406,7 +406,7 @@ impl Connection for InboundLink {
         core::mem::take(&mut self.actions)
     }
 
-    fn under_way(&self) -> usize {
+    fn calls_in_flight(&self) -> usize {
         self.calls.len()
     }
 }

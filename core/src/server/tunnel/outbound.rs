@@ -127,7 +127,7 @@ impl OutboundLink {
         let Stage::Opening(Dial::Connecting(since)) = self.stage else { return };
         // Connecting took one round trip. Scale the handshake timeout by that time, so that a node
         // on a high-latency link is not mistaken for a dead one.
-        let trips = now.since(since).saturating_mul(TRIPS);
+        let trips = now.since(since).saturating_mul(OPEN_ROUND_TRIPS);
         self.due = Some(since + trips.max(self.settings.limits.link_timeout));
         let mut more = Fields::with_capacity(1, 32);
         node::push_boot(&mut more, self.settings.boot);
@@ -137,7 +137,7 @@ impl OutboundLink {
         let limits = Arc::clone(&self.settings.limits);
         let mut dice = self.seed.fork("key").roll();
         let handshake = ClientHandshake::new(now, &mut dice, &self.host, LINK_PATH, &more, limits);
-        self.stage = Stage::Opening(Dial::Asking(Box::new(handshake.of_node())));
+        self.stage = Stage::Opening(Dial::Upgrading(Box::new(handshake.for_link())));
     }
 
     /// Processes the next action of the handshake or tunnel. Returns whether there was one.
@@ -145,10 +145,10 @@ impl OutboundLink {
         let now = self.clock.now();
         match &mut self.stage {
             Stage::Opening(Dial::Connecting(_)) | Stage::Closed => false,
-            Stage::Opening(Dial::Asking(handshake)) => {
+            Stage::Opening(Dial::Upgrading(handshake)) => {
                 let Some(event) = handshake.poll(now) else { return false };
                 match event {
-                    HandshakeEvent::Agreed(head) => self.agreed(now, &head),
+                    HandshakeEvent::Agreed(head) => self.on_handshake_accepted(now, &head),
                     // The other node refused the link. Keep the reason if that node is overloaded
                     // or draining. Report any other reason as a lost upstream, because the service
                     // is not at fault.
@@ -158,10 +158,10 @@ impl OutboundLink {
                         let reason = known
                             .find(|reason| reason.told().code == code)
                             .unwrap_or(Reason::UpstreamLost);
-                        self.broken(Why::Status(refusal.status), reason);
+                        self.close_with_error(Why::Status(refusal.status), reason);
                     }
                     HandshakeEvent::Failed(reason) => {
-                        self.broken(Why::Reason(reason), Reason::UpstreamLost);
+                        self.close_with_error(Why::Reason(reason), Reason::UpstreamLost);
                     }
                     HandshakeEvent::Finish => self.actions.push_back(Action::Finish),
                 }
@@ -172,7 +172,7 @@ impl OutboundLink {
                     Some(tunnel::Action::Rpc(action)) => self.handle_rpc(now, action),
                     Some(tunnel::Action::Finish) => self.actions.push_back(Action::Finish),
                     Some(tunnel::Action::Closed(reason)) => {
-                        self.broken(Why::Reason(reason), reason);
+                        self.close_with_error(Why::Reason(reason), reason);
                     }
                     None => return self.admit(now) || self.report_down(),
                 }
@@ -191,11 +191,11 @@ impl OutboundLink {
 
     /// Opens the tunnel after the peer has accepted the handshake. Checks the peer's instance ID
     /// first, because addresses are reassigned and a restarted node has a new ID.
-    fn agreed(&mut self, now: Instant, head: &ResponseHead) {
+    fn on_handshake_accepted(&mut self, now: Instant, head: &ResponseHead) {
         if node::read_boot(&head.fields) != Some(self.boot) {
-            return self.broken(Why::Reason(Reason::NotMine), Reason::NotMine);
+            return self.close_with_error(Why::Reason(Reason::NotMine), Reason::NotMine);
         }
-        let Some(Dial::Asking(handshake)) = self.stage.take_handshake() else { return };
+        let Some(Dial::Upgrading(handshake)) = self.stage.take_handshake() else { return };
         let me = self.settings.identity();
         let limits = Arc::clone(&self.settings.limits);
         self.stage = Stage::Open(Box::new(handshake.into_tunnel(now, &me, &self.seed, limits)));
@@ -259,7 +259,7 @@ impl OutboundLink {
     }
 
     /// Closes the link because of an error.
-    fn broken(&mut self, why: Why, reason: Reason) {
+    fn close_with_error(&mut self, why: Why, reason: Reason) {
         self.why.get_or_insert(why);
         self.fail(reason);
     }
@@ -300,13 +300,13 @@ impl Connection for OutboundLink {
             } else {
                 Why::Reason(Reason::NodeTimeout)
             };
-            return self.broken(why, Reason::UpstreamLost);
+            return self.close_with_error(why, Reason::UpstreamLost);
         }
         self.stage.tick(now);
         // Queued calls do not time out while the link is opening, because the link has its own
         // timeout.
         while self.due.is_none()
-            && let Some(call) = self.streams.late(now)
+            && let Some(call) = self.streams.pop_expired(now)
         {
             self.bounce(call, Reason::StreamLimit);
         }
@@ -338,8 +338,8 @@ impl Connection for OutboundLink {
         self.stage.min_rtt()
     }
 
-    fn upcoming(&self, others: usize) -> Option<CallId> {
-        self.stage.upcoming(others)
+    fn peek_call(&self, others: usize) -> Option<CallId> {
+        self.stage.peek_call(others)
     }
 
     fn role(&self) -> Role {
@@ -360,4 +360,4 @@ impl Connection for OutboundLink {
 /// The number of round trips that a link may take to open, if that is longer than `link_timeout`.
 /// It allows one each for TCP, the key exchange and the hello, three for a TCP retransmission
 /// timeout (RFC 6298, section 2.2), and one spare.
-const TRIPS: u32 = 7;
+const OPEN_ROUND_TRIPS: u32 = 7;

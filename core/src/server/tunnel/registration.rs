@@ -56,7 +56,7 @@ impl Registration {
     /// extra tunnel that bypasses another node) and has received nothing for too long after an
     /// earlier call. The new call can then go through the other node instead of waiting for the
     /// heartbeat to fail.
-    pub(super) fn called(&mut self, now: Instant) -> bool {
+    pub(super) fn record_call(&mut self, now: Instant) -> bool {
         if self.holder.is_some() && self.awaited.is_none() {
             self.awaited = Some(now + self.ping_timeout());
         }

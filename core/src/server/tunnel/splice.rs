@@ -50,7 +50,7 @@ enum Stage {
     /// The connection to the entry node is being established.
     Connecting(Box<ClientHandshake>),
     /// The WebSocket handshake with the entry node is in progress.
-    Asking(Box<ClientHandshake>),
+    Upgrading(Box<ClientHandshake>),
     Open,
     Closed,
 }
@@ -145,7 +145,7 @@ impl SpliceHalf {
     fn answered(&mut self, now: Instant, event: &HandshakeEvent) {
         if let HandshakeEvent::Agreed(head) = event
             && ShortcutField::read(&head.fields).is_some()
-            && let Stage::Asking(handshake) = core::mem::replace(&mut self.stage, Stage::Open)
+            && let Stage::Upgrading(handshake) = core::mem::replace(&mut self.stage, Stage::Open)
         {
             let (early, mut unsent) = handshake.into_raw();
             unsent.append(&mut self.outbox);
@@ -161,7 +161,7 @@ impl Connection for SpliceHalf {
     fn event(&mut self, now: Instant, event: Event) {
         match (&mut self.stage, event) {
             (Stage::Connecting(_) | Stage::Closed, _) | (_, Event::Lost(_)) => self.close(),
-            (Stage::Asking(handshake), event) => {
+            (Stage::Upgrading(handshake), event) => {
                 handshake.handle(now, event.into());
                 if let Some(event) = handshake.poll(now) {
                     self.answered(now, &event);
@@ -199,8 +199,8 @@ impl Connection for SpliceHalf {
 
     fn connected(&mut self, _now: Instant) {
         self.stage = match core::mem::replace(&mut self.stage, Stage::Closed) {
-            Stage::Connecting(handshake) => Stage::Asking(handshake),
-            other @ (Stage::Asking(_) | Stage::Open | Stage::Closed) => other,
+            Stage::Connecting(handshake) => Stage::Upgrading(handshake),
+            other @ (Stage::Upgrading(_) | Stage::Open | Stage::Closed) => other,
         };
     }
 
@@ -223,7 +223,7 @@ impl Connection for SpliceHalf {
 
     fn outbox(&self) -> Option<&Outbox> {
         match &self.stage {
-            Stage::Asking(handshake) => Some(handshake.outbox()),
+            Stage::Upgrading(handshake) => Some(handshake.outbox()),
             Stage::Open => Some(&self.outbox),
             Stage::Connecting(_) | Stage::Closed => None,
         }
@@ -231,7 +231,7 @@ impl Connection for SpliceHalf {
 
     fn room(&self) -> usize {
         match &self.stage {
-            Stage::Asking(handshake) => handshake.room(),
+            Stage::Upgrading(handshake) => handshake.room(),
             Stage::Open => self.limits.outbox_bytes.saturating_sub(self.in_flight),
             Stage::Connecting(_) | Stage::Closed => 0,
         }

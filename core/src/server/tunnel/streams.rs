@@ -120,7 +120,7 @@ impl Streams {
     }
 
     /// Removes and returns the oldest queued call if it has timed out.
-    pub(super) fn late(&mut self, now: Instant) -> Option<CallId> {
+    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<CallId> {
         let late = self.waiting.pop_front_if(|waiting| waiting.until <= now)?;
         self.shrink();
         Some(late.call)
@@ -150,7 +150,7 @@ impl Streams {
             let stream = tunnel.next_stream();
             let offers = !end && head.fields.get("upgrade").is_some();
             let plain = offers && !tunnel.takes_upgrade_body();
-            let left = plain.then(|| framing::offered_body(&head.fields)).filter(|n| *n > 0);
+            let left = plain.then(|| framing::upgrade_body_length(&head.fields)).filter(|n| *n > 0);
             if left.is_some() {
                 head.fields.retain(|name, _| !rules::is(name, b"upgrade"));
             }
@@ -184,7 +184,7 @@ impl Streams {
     /// Records whether an event ends one direction of a call or resets it, and removes the call
     /// once both directions have ended.
     fn ended(&mut self, stream: StreamId, word: &Word, mark: impl Fn(&mut Open)) {
-        if ends(word)
+        if is_final(word)
             && let Some(open) = self.open.get_mut(stream)
         {
             mark(open);
@@ -216,7 +216,7 @@ impl Streams {
     /// Returns the stream of a call in flight.
     fn find(&mut self, call: CallId) -> Option<StreamId> {
         let rehash = |stream: &StreamId| self.open.get(*stream).map_or(0, |open| hash(open.call));
-        for (stream, open) in self.open.behind(self.indexed) {
+        for (stream, open) in self.open.iter_after(self.indexed) {
             self.by_call.insert_unique(hash(open.call), stream, rehash);
         }
         self.indexed = self.indexed.max(self.open.last());
@@ -246,7 +246,7 @@ pub(super) const fn queue_timeout(others: bool) -> Duration {
 }
 
 /// Returns whether a stream event is the last one in its direction.
-fn ends(word: &Word) -> bool {
+fn is_final(word: &Word) -> bool {
     match word {
         Word::Request { end, .. } | Word::Response { end, .. } | Word::Data { end, .. } => *end,
         Word::Trailers(_) | Word::Reset(_) => true,

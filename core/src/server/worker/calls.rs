@@ -64,7 +64,8 @@ impl Worker {
         // is available.
         let client = pending.head.fields.get(rules::CONNECTION);
         let mut find = |refused_at: &[Tried]| {
-            let others = (!refused_at.is_empty()).then(|| without(upstreams, refused_at));
+            let others =
+                (!refused_at.is_empty()).then(|| eligible_upstreams(upstreams, refused_at));
             let upstreams = others.as_deref().unwrap_or(upstreams);
             client
                 .and_then(|client| choose_sticky(client, upstreams, &self.loads, standing, tried))
@@ -175,7 +176,7 @@ impl Worker {
     /// already cached.
     pub(super) fn prefetch_callers(&self, tunnel: ConnId, caller: ConnId, word: &Word) {
         if let (Word::Response { .. }, Some(tunnel)) = (word, self.conns.get(tunnel)) {
-            let calls = (1..).step_by(2).map_while(|others| tunnel.connection().upcoming(others));
+            let calls = (1..).step_by(2).map_while(|others| tunnel.connection().peek_call(others));
             prefetch::ahead(self, calls.map(|call| call.conn).take_while(|conn| *conn != caller));
         }
     }
@@ -209,7 +210,7 @@ impl Worker {
 ///
 /// A remote node with several upstreams gets one attempt for each of them. The reason is that the
 /// remote node does not try all its upstreams itself if the request has a body.
-fn without(upstreams: &[Upstream], refused_at: &[Tried]) -> Vec<Upstream> {
+fn eligible_upstreams(upstreams: &[Upstream], refused_at: &[Tried]) -> Vec<Upstream> {
     let left = |u: &&Upstream| {
         let mut refusals = refused_at.iter().filter(|refused| refused.place == u.place);
         refusals.clone().count() < usize::try_from(u.weight).unwrap_or(usize::MAX)

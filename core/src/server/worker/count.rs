@@ -83,7 +83,7 @@ impl Worker {
         let now = Some(entry.connection().role());
         let before = core::mem::replace(&mut entry.counted, now);
         if now != before {
-            self.discount(before);
+            self.uncount(before);
             match now {
                 Some(Role::Client | Role::InboundLink | Role::Splice) => self.callers += 1,
                 Some(Role::Consultation) => self.consultations += 1,
@@ -92,7 +92,7 @@ impl Worker {
         }
     }
 
-    pub(super) const fn discount(&mut self, counted: Option<Role>) {
+    pub(super) const fn uncount(&mut self, counted: Option<Role>) {
         match counted {
             Some(Role::Client | Role::InboundLink | Role::Splice) => self.callers -= 1,
             Some(Role::Consultation) => self.consultations -= 1,
@@ -103,7 +103,7 @@ impl Worker {
     /// Returns the counts of all client requests so far, by outcome.
     pub fn counts(&self) -> Counts {
         let Requests { accepted, answered, failed, .. } = &self.tally.requests;
-        let under_way = self.under_way(|role| role == Role::Client);
+        let under_way = self.calls_in_flight(|role| role == Role::Client);
         Counts { begun: *accepted, answered: *answered, failed: failed.total(), under_way }
     }
 
@@ -111,15 +111,15 @@ impl Worker {
     /// is a client request on the forwarding node.
     pub fn relayed(&self) -> Counts {
         let Relayed { accepted, answered, failed, .. } = self.tally.relayed;
-        let under_way = self.under_way(|role| role != Role::Client);
+        let under_way = self.calls_in_flight(|role| role != Role::Client);
         Counts { begun: accepted, answered, failed, under_way }
     }
 
     /// Returns the number of calls in flight on the connections whose role satisfies the predicate
     /// `counts`.
-    fn under_way(&self, counts: impl Fn(Role) -> bool) -> u64 {
+    fn calls_in_flight(&self, counts: impl Fn(Role) -> bool) -> u64 {
         let all = self.conns.iter().map(|(_, entry)| entry.connection());
-        all.filter(|one| counts(one.role())).map(|one| wide(one.under_way())).sum()
+        all.filter(|one| counts(one.role())).map(|one| wide(one.calls_in_flight())).sum()
     }
 
     /// Returns a snapshot of the worker's metrics.
@@ -188,12 +188,12 @@ impl Worker {
     }
 
     /// Counts the start of a client request or of a call forwarded by another node.
-    pub(super) fn begun(&mut self, conn: ConnId) {
+    pub(super) fn count_request(&mut self, conn: ConnId) {
         let role = self.conns.get(conn).map(|entry| entry.connection().role());
-        self.begun_by(role);
+        self.count_request_for(role);
     }
 
-    fn begun_by(&mut self, role: Option<Role>) {
+    fn count_request_for(&mut self, role: Option<Role>) {
         if role == Some(Role::Client) {
             self.tally.begin();
         } else {
@@ -218,7 +218,7 @@ impl Worker {
         port.open = port.open.saturating_sub(1);
         for action in connection.abandon(self.clock.now()) {
             match action {
-                connection::Action::Begun => self.begun_by(Some(role)),
+                connection::Action::Begun => self.count_request_for(Some(role)),
                 connection::Action::Ended(outcome) => self.tally.end(&outcome),
                 connection::Action::Relayed { answered, stalls } => {
                     self.tally.end_relayed(answered, stalls);

@@ -262,7 +262,7 @@ impl Worker {
                     self.send_to_node(Letter::Busy(place));
                 }
             }
-            connection::Action::Begun => self.begun(conn),
+            connection::Action::Begun => self.count_request(conn),
             connection::Action::Ended(outcome) => self.tally.end(&outcome),
             connection::Action::Relayed { answered, stalls } => {
                 self.tally.end_relayed(answered, stalls);
@@ -315,7 +315,7 @@ impl Worker {
         let Some(entry) = self.conns.remove(conn) else { return };
         host::close(conn, entry.connection().was_cut(), &mut self.actions);
         self.agenda.forget(conn);
-        self.discount(entry.counted);
+        self.uncount(entry.counted);
         self.release(conn, entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
             self.links.down(link.boot(), conn);
@@ -428,7 +428,7 @@ impl Machine for Worker {
         // If many client connections have input, process them now, while they are still in the CPU
         // cache. Tunnels must wait until the end of the event loop turn: a later input may close a
         // tunnel, and a call already written to it would count as started.
-        if host::goes_on_early(self.touched.len(), self.actions.len()) {
+        if host::should_process_early(self.touched.len(), self.actions.len()) {
             while !self.touched.is_empty() && self.step() {}
         }
     }

@@ -68,7 +68,7 @@ impl Worker {
                 self.verify(conn, port, token);
             }
         } else if allowed.is_err() {
-            entry.connection_mut().exceed();
+            entry.connection_mut().mark_over_quota();
         }
         self.touch(conn);
         if let Err(Exceeded { claim, excess }) = ruling {

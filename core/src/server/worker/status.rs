@@ -47,11 +47,11 @@ struct StatusQuery {
 
 impl StatusQuery {
     fn is_complete(&self) -> bool {
-        self.node.as_ref().is_some_and(|(_, workers)| self.silent(*workers) == 0)
+        self.node.as_ref().is_some_and(|(_, workers)| self.missing_replies(*workers) == 0)
     }
 
     /// Returns how many of the `workers` workers have not replied yet.
-    fn silent(&self, workers: u16) -> u16 {
+    fn missing_replies(&self, workers: u16) -> u16 {
         workers.saturating_sub(u16::try_from(self.parts.len()).unwrap_or(u16::MAX))
     }
 }
@@ -67,7 +67,7 @@ impl Worker {
         format: Format,
     ) {
         if self.status_queries.open.len() >= QUERIES_MAX {
-            return self.reply(asker, answer::refusal(Reason::Overloaded, ""));
+            return self.reply(asker, answer::error_response(Reason::Overloaded, ""));
         }
         let limits = &self.settings.limits;
         let far = if node.is_some() { limits.status_remote_timeout } else { limits.status_timeout };
@@ -104,7 +104,7 @@ impl Worker {
             Part::Refused(reason) => {
                 let asker = pending.asker;
                 self.status_queries.open.remove(&ask);
-                return self.reply(asker, answer::refusal(reason, ""));
+                return self.reply(asker, answer::error_response(reason, ""));
             }
         }
         if pending.is_complete() {
@@ -133,8 +133,8 @@ impl Worker {
             (Ok(report), Some(write)) => {
                 answer::page(&write(Page::Report(&self.settings.node_id, &report)))
             }
-            (Ok(_), None) => answer::refusal(Reason::NotFound, ""),
-            (Err(reason), _) => answer::refusal(reason, ""),
+            (Ok(_), None) => answer::error_response(Reason::NotFound, ""),
+            (Err(reason), _) => answer::error_response(reason, ""),
         };
         self.reply(asker, reply);
     }

@@ -8,7 +8,7 @@ use super::{Failure, flag};
 use crate::clock::Clock;
 use crate::config::Refusal;
 use crate::log;
-use crate::names::written;
+use crate::names::format_host_port;
 use authority::{Authority, InvalidFile, Issued};
 use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
 pub(super) use files::quoted;
@@ -84,7 +84,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     // Use an empty path for the default directory, so that printed paths have no `./` prefix.
     let dir = matches.get_one::<PathBuf>(DIR).filter(|dir| dir.as_os_str() != CURRENT_DIR);
     let dir = dir.cloned().unwrap_or_default();
-    fs::create_dir_all(&dir).map_err(|error| about(&dir, &error))?;
+    fs::create_dir_all(&dir).map_err(|error| file_error(&dir, &error))?;
     let mut output = String::new();
     let Some(subject) = subject else {
         if let Some(file) = [CA_CERT, CA_KEY].map(|name| dir.join(name)).iter().find(|f| f.exists())
@@ -96,7 +96,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         authority(&dir, &mut output)?;
         let there = if dir.as_os_str().is_empty() { "" } else { " --dir " };
         let _ = writeln!(output, "\nNext:\n  pico cert server localhost{there}{}", quoted(&dir));
-        log::say(&output)?;
+        log::write_stdout(&output)?;
         return Ok(());
     };
     let [cert, key] = ["pem", "key"].map(|kind| dir.join(format!("{}.{kind}", subject.stem())));
@@ -117,7 +117,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     list_file(&mut output, &key, "private key");
     save(&issued, &cert, &key)?;
     output.push_str(&next(&subject, &dir.join(CA_CERT), &cert, &key));
-    log::say(&output)?;
+    log::write_stdout(&output)?;
     Ok(())
 }
 
@@ -128,7 +128,8 @@ fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
     let host = names.iter().map(Name::to_string).find(|name| !name.contains('*'));
     let host = host.or_else(|| names.first().map(|name| name.to_string().replace('*', "pico")));
     let host = host.unwrap_or_else(|| "localhost".into());
-    let [clients, agents] = [8001, 8002].map(|port| format!("https://{}", written(&host, port)));
+    let [clients, agents] =
+        [8001, 8002].map(|port| format!("https://{}", format_host_port(&host, port)));
     let agent = format!(
         "pico agent http my-endpoint 3000 --connect.url {agents} \\\n    --connect.tls.root-cas \
          {ca}"
@@ -174,7 +175,7 @@ fn authority(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
         save(&issued, &cert, &key)?;
         return Ok(authority);
     }
-    let read = |file: &Path| fs::read_to_string(file).map_err(|error| about(file, &error));
+    let read = |file: &Path| fs::read_to_string(file).map_err(|error| file_error(file, &error));
     Authority::read(&read(&cert)?, &read(&key)?, now()).map_err(|wrong| {
         let (file, why) = match wrong {
             InvalidFile::Cert(why) => (&cert, why),
@@ -185,11 +186,11 @@ fn authority(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
 }
 
 fn save(issued: &Issued, cert: &Path, key: &Path) -> io::Result<()> {
-    write(key, &issued.key, true).map_err(|error| about(key, &error))?;
-    write(cert, &issued.cert, false).map_err(|error| about(cert, &error))
+    write(key, &issued.key, true).map_err(|error| file_error(key, &error))?;
+    write(cert, &issued.cert, false).map_err(|error| file_error(cert, &error))
 }
 
-fn about(file: &Path, error: &io::Error) -> io::Error {
+fn file_error(file: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", file.display()))
 }
 

@@ -28,7 +28,8 @@ struct Page {
 /// Formats the output of `pico status nodes`.
 pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
     let heads = &["NODE", "STATE", "ADDRESS", "VERSION", "ENDPOINTS>", "RTT>", "LINKS", "AGE>"];
-    let table = Table::new(heads).sparing(&["VERSION", "RTT", "LINKS", "AGE", "ADDRESS"]);
+    let table =
+        Table::new(heads).with_optional_columns(&["VERSION", "RTT", "LINKS", "AGE", "ADDRESS"]);
     list(fetch, limit, width, table, |table, found: Nodes| {
         for node in found.nodes {
             let Links { up, dialing, avoided } = node.links;
@@ -79,7 +80,8 @@ pub(super) fn endpoint(fetch: Fetch<'_>, width: Width) -> io::Result<String> {
 
 /// Formats the output of `pico status revocations`.
 pub(super) fn revocations(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
-    let table = Table::new(&["TYPE", "NAME", "REVOKED", "UNTIL"]).sparing(&["REVOKED"]);
+    let table =
+        Table::new(&["TYPE", "NAME", "REVOKED", "UNTIL"]).with_optional_columns(&["REVOKED"]);
     list(fetch, limit, width, table, |table, found: Revocations| {
         for one in found.revocations {
             let date = |seconds| Clock::utc(u64::from(seconds)).unwrap_or_default();
@@ -94,24 +96,30 @@ pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Resul
     let heads =
         &["ENDPOINT", "TUNNEL", "AGENT", "SOFTWARE", "FROM", "SUBJECT", "CALLS>", "RTT>", "AGE>"];
     let spare = &["SOFTWARE", "TUNNEL", "RTT", "SUBJECT", "FROM", "AGENT"];
-    list(fetch, limit, width, Table::new(heads).sparing(spare), |table, found: Tunnels| {
-        for tunnel in found.tunnels {
-            let paused = if tunnel.paused == Some(true) { " (paused)" } else { "" };
-            let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
-            table.row([
-                tunnel.endpoint + &shortcut.unwrap_or_default() + paused,
-                tunnel.id,
-                tunnel.agent.id,
-                tunnel.agent.software,
-                tunnel.peer,
-                tunnel.subject.unwrap_or_default(),
-                tunnel.calls.to_string(),
-                tunnel.rtt_ms.map(millis).unwrap_or_default(),
-                span(tunnel.age_seconds),
-            ]);
-        }
-        Page { total: found.total, next: found.next, complete: found.complete }
-    })
+    list(
+        fetch,
+        limit,
+        width,
+        Table::new(heads).with_optional_columns(spare),
+        |table, found: Tunnels| {
+            for tunnel in found.tunnels {
+                let paused = if tunnel.paused == Some(true) { " (paused)" } else { "" };
+                let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
+                table.row([
+                    tunnel.endpoint + &shortcut.unwrap_or_default() + paused,
+                    tunnel.id,
+                    tunnel.agent.id,
+                    tunnel.agent.software,
+                    tunnel.peer,
+                    tunnel.subject.unwrap_or_default(),
+                    tunnel.calls.to_string(),
+                    tunnel.rtt_ms.map(millis).unwrap_or_default(),
+                    span(tunnel.age_seconds),
+                ]);
+            }
+            Page { total: found.total, next: found.next, complete: found.complete }
+        },
+    )
 }
 
 /// Fetches pages until the list ends or `limit` rows are reached, and formats them as one table.

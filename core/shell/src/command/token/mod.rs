@@ -5,7 +5,7 @@ mod show;
 use super::Failure;
 use crate::auth::token::{self, ADMIN, PORTS};
 use crate::clock::Clock;
-use crate::config::{Refusal, keys_of, positive};
+use crate::config::{Refusal, positive, read_key_file};
 use crate::log;
 use crate::platform::Platform;
 use crate::process;
@@ -119,7 +119,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
         }
     }
     let file = matches.get_one::<PathBuf>(KEYS_FILE).cloned().unwrap_or_default();
-    let keys = keys_of("--keys-file", &file).map_err(Refusal)?;
+    let keys = read_key_file("--keys-file", &file).map_err(Refusal)?;
     let Some(key) = keys.first() else { return Ok(()) };
     let lifetime = matches.get_one::<Duration>(LIFETIME).map_or(0, Duration::as_secs);
     let id = process::random()?;
@@ -140,7 +140,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
         let why = "too many endpoints to fit in a token; use a pattern such as 'team-*'";
         return Err(Refusal(why.into()).into());
     }
-    log::say(&token)?;
+    log::write_stdout(&token)?;
     Ok(())
 }
 

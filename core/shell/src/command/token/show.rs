@@ -4,10 +4,10 @@ use super::{FILE, KEYS_FILE, RULES_FILE, now};
 use crate::auth::{self, Claims, date, token};
 use crate::clock::Clock;
 use crate::command::Failure;
-use crate::config::{Refusal, keys_of, secret_line};
+use crate::config::{Refusal, read_key_file, read_secret_line};
 use crate::log;
 use crate::platform::Platform;
-use crate::table::shown;
+use crate::table::sanitize;
 use clap::ArgMatches;
 use pico_core::auth::EndpointPattern;
 use serde_json::Value;
@@ -19,7 +19,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let file = matches.get_one::<PathBuf>(FILE).cloned().unwrap_or_default();
     let text = read(&file)?;
     let keys_file = matches.get_one::<PathBuf>(KEYS_FILE);
-    let keys = keys_file.map(|file| keys_of("--keys-file", file)).transpose().map_err(Refusal)?;
+    let keys =
+        keys_file.map(|file| read_key_file("--keys-file", file)).transpose().map_err(Refusal)?;
     let text = text.trim();
     let claims = token::claims(text).ok_or_else(|| {
         let why = "expected one JSON Web Token (JWT): three parts separated by dots";
@@ -30,25 +31,25 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let found = auth::explain::<P>(rules, text, now());
         let found = found.map_err(|why| Refusal(format!("--rules-file: {why}")))?;
         let taken = by_rules(&mut output, &found);
-        log::say(&output)?;
+        log::write_stdout(&output)?;
         let why = "the token is not valid: no rule accepts it";
         return if taken { Ok(()) } else { Err(io::Error::other(why).into()) };
     }
     let Some(keys) = keys else {
-        log::say(&output)?;
+        log::write_stdout(&output)?;
         return Ok(());
     };
     let signer = token::signer(&keys, text);
     let flaw = match signer {
         None => Some("it was not signed with any key in --keys-file".into()),
-        Some(_) => token::flaw(&claims, now()),
+        Some(_) => token::rejection_reason(&claims, now()),
     };
     if let (Some(number), None) = (signer, &flaw) {
         let over = date(&claims, "exp").is_some_and(|expires| expires <= now());
         let yes = if over { "expired, but within the allowed clock skew" } else { "yes" };
         row(&mut output, "Valid", &format!("{yes}, signed with key {} in the file", number + 1));
     }
-    log::say(&output)?;
+    log::write_stdout(&output)?;
     match flaw {
         None => Ok(()),
         Some(why) => Err(io::Error::other(format!("the token is not valid: {why}")).into()),
@@ -57,7 +58,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// Appends the result of each rule for the token's issuer. Returns whether any rule accepts the
 /// token.
-fn by_rules(output: &mut String, found: &[auth::Explained]) -> bool {
+fn by_rules(output: &mut String, found: &[auth::RuleVerdict]) -> bool {
     for (name, found) in found {
         let made = match found {
             Ok(grant) if grant.endpoints.is_empty() => "yes, but for no endpoints".into(),
@@ -77,7 +78,7 @@ fn by_rules(output: &mut String, found: &[auth::Explained]) -> bool {
 
 fn read(file: &Path) -> Result<String, Failure> {
     if file.as_os_str() != "-" {
-        return Ok(secret_line("FILE", file).map_err(Refusal)?);
+        return Ok(read_secret_line("FILE", file).map_err(Refusal)?);
     }
     let mut text = String::new();
     io::stdin().lock().take(STDIN_MAX).read_to_string(&mut text)?;
@@ -105,7 +106,7 @@ fn format_claims(claims: &Claims) -> String {
 }
 
 fn row(output: &mut String, label: &str, value: &str) {
-    let _ = writeln!(output, "{:<10} {}", shown(label), shown(value));
+    let _ = writeln!(output, "{:<10} {}", sanitize(label), sanitize(value));
 }
 
 /// Formats a time claim (`exp`, `iat` or `nbf`) in UTC. Returns `None` for other claims.

@@ -3,7 +3,7 @@
 use crate::config::tls::file;
 use crate::config::value::networks;
 use crate::config::yaml::Entry;
-use crate::endpoints::{add_method, path, unrestricted, users_in};
+use crate::endpoints::{add_method, path, read_users_file, unrestricted};
 use http::Method;
 use ipnet::IpNet;
 use pico_core::auth::EndpointPattern;
@@ -64,7 +64,7 @@ impl ServiceAccess {
             return Ok(None);
         }
         if let Some(file) = self.users_file.as_ref().filter(|file| !known.contains_key(*file)) {
-            let users = users_in(file).map_err(|why| format!("users-file: {why}"))?;
+            let users = read_users_file(file).map_err(|why| format!("users-file: {why}"))?;
             known.insert(file.clone(), users);
         }
         let users = self.users_file.as_ref().and_then(|file| known.get(file)).cloned();

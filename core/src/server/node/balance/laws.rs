@@ -144,7 +144,7 @@ fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
             );
             looked = Some(now);
             assert!(well > 0, "rebalancing needs a healthy peer");
-            asked.retain(|(at, _): &(Instant, u64)| *at + MOVES_WITHIN > now);
+            asked.retain(|(at, _): &(Instant, u64)| *at + MOVE_TIMEOUT > now);
             let moving: u64 = asked.iter().map(|(_, count)| count).sum();
             let most = (surplus.share + permille(surplus.share, threshold)).max(settings.least);
             assert!(count + moving + most <= node.balance.own, "seed {seed}: {surplus:?}");

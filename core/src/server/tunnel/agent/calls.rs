@@ -25,7 +25,7 @@ impl AgentConnection {
     ) {
         let now = self.clock.advance(now);
         if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &mut self.registration) {
-            if matches!(word, Word::Request { .. }) && registration.called(now) {
+            if matches!(word, Word::Request { .. }) && registration.record_call(now) {
                 self.actions.push_back(Action::Silent);
                 return self.bounce(call, Reason::NotMine);
             }
@@ -45,7 +45,8 @@ impl AgentConnection {
             };
             let mut word = Some(word);
             if let Some(until) = until {
-                word = word.and_then(|word| self.streams.wait(call, word, until, tunnel.most()));
+                word =
+                    word.and_then(|word| self.streams.wait(call, word, until, tunnel.max_calls()));
             }
             if let Some(input) = word.and_then(|word| self.streams.caller_event(call, word, tunnel))
             {
