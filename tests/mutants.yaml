@@ -870,12 +870,12 @@
   replace: mix(head.boot.0 ^ mix(head.incarnation))
   killed-by: { tests: [gossip::cluster] }
 - name: who-only-says-where-it-is-gets-many-datagrams
-  file: core/src/gossip/hear.rs
+  file: core/src/gossip/dispatch.rs
   find: reply.left = 0;
   replace: ""
   killed-by: { tests: [gossip::hostile] }
 - name: another-cluster-is-listened-to
-  file: core/src/gossip/hear.rs
+  file: core/src/gossip/dispatch.rs
   find: if envelope.cluster != self.settings.cluster =>
   replace: if envelope.cluster.is_empty() =>
   killed-by: { tests: [gossip::said] }
@@ -910,12 +910,12 @@
   replace: if head.head <= mine {
   killed-by: { tests: [gossip::said] }
 - name: a-generation-that-no-clock-says-is-believed
-  file: core/src/gossip/hear.rs
+  file: core/src/gossip/dispatch.rs
   find: Message::Member(member) if member.generation > self.max_generation() => {
   replace: Message::Member(member) if member.generation == u64::MAX => {
   killed-by: { tests: [gossip::hostile] }
 - name: a-name-is-taken-for-ever
-  file: core/src/gossip/hear.rs
+  file: core/src/gossip/dispatch.rs
   find: self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up);
   replace: self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up.min(1));
   killed-by: { tests: [gossip::hostile] }

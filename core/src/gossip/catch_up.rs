@@ -6,7 +6,7 @@
 //! no ready member is found, as when all nodes start at once.
 
 use super::consult::SyncPurpose;
-use super::hear::{PacketBuilder, Source};
+use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine};
 use super::wire::{Message, Messages};
 use crate::id::Boot;

@@ -1,7 +1,7 @@
 //! Anti-entropy: nodes periodically compare their state in pairs, to recover lost updates.
 
 use super::consult::SyncPurpose;
-use super::hear::{PacketBuilder, Source};
+use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Key, Machine};
 use super::member::State;
 use super::spread::HEADS_PER_MESSAGE;

@@ -1,7 +1,7 @@
 //! Sync requests: gossip over TCP, for payloads too large for a datagram and for members that UDP
 //! does not reach.
 
-use super::hear::{PacketBuilder, Source};
+use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine, Missed};
 use super::wire::{self, Message};
 use crate::id::{AskId, Boot};

@@ -2,7 +2,7 @@
 
 use super::catch_up::Stage;
 use super::consult::SyncPurpose;
-use super::hear::{PacketBuilder, Source};
+use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine};
 use super::member::{Member, State};
 use super::members::random_index;

@@ -1,7 +1,7 @@
 //! The gossip state machine of one node.
 
 use super::directory::{Op, Own, Replica, RingLimits};
-use super::hear::GENERATION_MAX;
+use super::dispatch::GENERATION_MAX;
 use super::join::{JOIN_RETRY, Join};
 use super::member::{Member, NOTE_BYTES_MAX, NOTES_MAX, State};
 use super::members::Members;

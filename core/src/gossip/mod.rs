@@ -10,17 +10,17 @@
 //! identified by its *instance ID* ([`Boot`](crate::id::Boot)), which changes at every restart. The
 //! *head* of a log is the sequence number of its last op.
 //!
-//! [`Machine`] is the gossip state machine of one node. Its implementation is split by task: `hear`
-//! (message dispatch), `probe` (failure detection), `states` (suspicion and refutation), `spread`
-//! (dissemination), `compare` (anti-entropy), `replicas` and `snapshots` (log replication), and
-//! `join` (joining and leaving).
+//! [`Machine`] is the gossip state machine of one node. Its implementation is split by task:
+//! `dispatch` (incoming and outgoing packets), `probe` (failure detection), `states` (suspicion and
+//! refutation), `spread` (dissemination), `compare` (anti-entropy), `replicas` and `snapshots` (log
+//! replication), and `join` (joining and leaving).
 
 mod catch_up;
 mod compare;
 mod consult;
 pub mod directory;
+mod dispatch;
 mod fields;
-mod hear;
 mod held;
 mod join;
 mod keys;
@@ -42,7 +42,7 @@ mod table;
 mod view;
 pub mod wire;
 
-pub use hear::{GENERATION_MAX, QUIET};
+pub use dispatch::{GENERATION_MAX, QUIET};
 pub use held::Held;
 pub use keys::{KEYS_MAX, Key, NoKey, Ring};
 pub use machine::{Action, CONSULT_MAX, Counts, HEALTH_MAX, Input, Machine, Missed};

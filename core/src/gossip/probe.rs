@@ -1,6 +1,6 @@
 //! Failure detection by direct and indirect probes (SWIM, section 4.1; Lifeguard, section IV-A).
 
-use super::hear::Source;
+use super::dispatch::Source;
 use super::machine::{Key, Machine};
 use super::members::{Known, random_index};
 use super::settings::Pace;

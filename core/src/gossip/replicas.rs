@@ -2,7 +2,7 @@
 //! this node's own changes.
 
 use super::directory::{FetchLimits, Op, Replica, RingLimits};
-use super::hear::{PacketBuilder, Source};
+use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine};
 use super::snapshots::Fetching;
 use super::table::Table;

@@ -3,7 +3,7 @@
 
 use super::consult::SyncPurpose;
 use super::directory::{Fetch, FetchLimits, Page, Step};
-use super::hear::PacketBuilder;
+use super::dispatch::PacketBuilder;
 use super::machine::Machine;
 use super::wire::Message;
 use crate::id::{AskId, Boot};

@@ -1,7 +1,7 @@
 //! Dissemination: periodic gossip rounds, and eager pushes of new endpoint log entries (ops).
 
 use super::directory::Op;
-use super::hear::PacketBuilder;
+use super::dispatch::PacketBuilder;
 use super::machine::{Key, Machine};
 use super::wire::{Head, Message, Scope};
 use crate::id::Boot;

@@ -1,6 +1,6 @@
 //! Member state transitions: suspicion, refutation and declaring a member dead (SWIM, section 4.2).
 
-use super::hear::{PacketBuilder, Source};
+use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, HEALTH_MAX, Key, Machine};
 use super::member::{Member, State};
 use super::members::random_index;

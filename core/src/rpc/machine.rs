@@ -4,7 +4,7 @@ use super::flow::initial_windows;
 use super::frame::{Kind, Reader, URLS_MAX};
 use super::heartbeat::Heartbeat;
 use super::hello::{self, Settings};
-use super::say::STOP_SENDING;
+use super::outgoing::STOP_SENDING;
 use super::send::Sender;
 use super::stream::{Stage, Stream, Tail, Window};
 use super::{Action, Identity, Input, Reset, Role, Word, block};

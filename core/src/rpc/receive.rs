@@ -2,7 +2,7 @@
 
 use super::frame::{Header, Kind, State};
 use super::machine::{ConnectionState, Drain, Machine};
-use super::say::{STOP_SENDING, stage_after};
+use super::outgoing::{STOP_SENDING, stage_after};
 use super::stream::{Stage, Stream};
 use super::{Action, Reset, Word, block, hello};
 use crate::auth::Token;

@@ -4,13 +4,13 @@
 //! cluster and the demo run it on real sockets, and the simulator runs it on simulated ones.
 
 mod relay;
-mod stand;
+mod runner;
 
 use pico_core::Instant;
 use pico_core::host::{Action, App, Event, Held, Input, Io, Raw};
 use pico_core::id::ConnId;
 use relay::{Key, Kind};
-pub(crate) use stand::BalancerThread;
+pub(crate) use runner::BalancerThread;
 use std::net::SocketAddr;
 use std::time::Duration;
 

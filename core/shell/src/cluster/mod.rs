@@ -1,8 +1,8 @@
 //! `pico cluster`: a local test cluster behind a load balancer. Each node is a separate process, so
 //! killing a node is a real crash.
 
+mod commands;
 mod node;
-mod words;
 
 use crate::balancer::BalancerThread;
 use crate::command::{Failure, server};
@@ -10,13 +10,13 @@ use crate::config::{CLUSTER_KEYS, Cluster, Logs, Refusal};
 use crate::platform::Platform;
 use crate::table::{Table, width};
 use crate::{listen, log, process};
+use commands::{Command, HELP};
 use node::Node;
 use std::io::{self, BufRead as _, IsTerminal as _};
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
-use words::{Command, HELP};
 
 /// Defines `pico cluster` and its flags.
 pub(crate) fn command() -> clap::Command {

@@ -5,10 +5,10 @@ pub mod agent;
 mod cert;
 mod completions;
 mod config;
-mod drawn_name;
 mod man;
 mod merged_notes;
 mod pause;
+mod random_name;
 mod revoke;
 pub mod server;
 mod status;
@@ -120,7 +120,7 @@ fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refus
     let loaded = settings::Agent::load(matches, name == "start");
     let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
     let named = word("addr").map(|addr| {
-        let endpoint = word("endpoint").cloned().map_or_else(|| drawn_name::generate(token), Ok);
+        let endpoint = word("endpoint").cloned().map_or_else(|| random_name::generate(token), Ok);
         settings::listener(&endpoint.map_err(|why| Refusal(why.to_string()))?, addr)
     });
     let named = named.transpose();

@@ -1,19 +1,19 @@
 //! Agent configuration.
 
 mod access;
+mod http_version;
 mod keys;
-mod spoken;
 
 use access::ServiceAccess;
+use http_version::HttpVersion;
 pub(crate) use keys::KEYS;
-use spoken::HttpVersion;
 
 use super::address::service;
 use super::layers::ListenerItem;
-use super::near::unknown;
 use super::proxy::{ProxyChoice, ProxyUrl};
 use super::secret;
 use super::server::{FIELDS_MAX, HEAD_MAX};
+use super::suggest::unknown;
 use super::tls::{file, name};
 use super::value::flag;
 use super::yaml::{Entry, LISTENERS};

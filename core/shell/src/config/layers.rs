@@ -2,7 +2,7 @@
 //! value.
 
 use super::key::{CONFIG, Key, Keys, variable};
-use super::near::{has_prefix, unknown};
+use super::suggest::{has_prefix, unknown};
 use super::text::trim_value;
 use super::yaml::{self, Entry};
 use super::{ConfigErrors, Refusal, UNAVAILABLE};

@@ -1,7 +1,7 @@
 //! Parsing of YAML files that contain a list of rules, such as the endpoints file.
 
-use super::near::{nearest, unknown};
-use super::{flaw, yaml};
+use super::suggest::{nearest, unknown};
+use super::{yaml, yaml_errors};
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, de};
 use serde_json::Value;
@@ -121,7 +121,7 @@ fn describe(error: &Error) -> String {
     } else if let Error::Message { msg, .. } = error {
         msg.clone()
     } else {
-        let why = flaw::describe(error);
+        let why = yaml_errors::describe(error);
         let dashless = why.contains("did not find expected '-'");
         if dashless { "expected a dash at the start of the next rule".into() } else { why }
     }

@@ -1,6 +1,6 @@
 //! Logging configuration: levels and format.
 
-use super::near::nearest;
+use super::suggest::nearest;
 
 /// Logging configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -10,22 +10,22 @@ mod auth;
 #[cfg(unix)]
 mod cluster;
 mod cluster_keys;
-mod flaw;
 mod key;
 mod kind;
 mod layers;
 mod list;
 mod logs;
-mod near;
 mod no_proxy;
 mod proxy;
 mod reference;
 mod secret;
 mod server;
+mod suggest;
 mod text;
 mod tls;
 mod value;
 mod yaml;
+mod yaml_errors;
 
 pub(crate) use address::split_tls;
 pub use agent::Agent;

@@ -1,6 +1,6 @@
 //! Parses a YAML configuration file into dotted keys with their line and column.
 
-use super::{flaw, text};
+use super::{text, yaml_errors};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::budget::Budget;
 use serde_saphyr::{DuplicateKeyPolicy, Location, Options, Spanned};
@@ -73,8 +73,8 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
             let line = source.lines().nth(usize::try_from(at.0 - 1).unwrap_or(usize::MAX));
             (
                 at,
-                flaw::quoting_hint(line.unwrap_or_default())
-                    .unwrap_or_else(|| flaw::describe(&error)),
+                yaml_errors::quoting_hint(line.unwrap_or_default())
+                    .unwrap_or_else(|| yaml_errors::describe(&error)),
             )
         })?;
     let mut reader = Reader { source, env, document: Document::default(), item: false };
