@@ -266,7 +266,7 @@ fn add_user(users: &mut Users, line: &str) -> Result<(), &'static str> {
         ),
         Some(_) if line.contains(char::is_control) => Err("the line contains a control character"),
         Some(_) if users.len() >= USERS_MAX => Err("expected at most 1000 users"),
-        Some(_) if !users.add(line) => Err("expected at most 255 bytes"),
+        Some(_) if !users.add(line) => Err("expected at most 255 bytes for NAME:PASSWORD"),
         Some(_) => Ok(()),
     }
 }

@@ -7,6 +7,7 @@ use crate::call::text;
 use crate::endpoints::{Access, EndpointRule, Refused, Users, basic_challenge, basic_credentials};
 use crate::head::{Fields, RequestHead};
 use crate::http1::rules;
+use crate::reason::Reason;
 use crate::rpc::Word;
 use crate::server::{address, answer};
 use crate::varint::wide;
@@ -62,7 +63,12 @@ impl Agent {
         let Some(call) = self.calls.get_mut(id) else { return };
         let request = call.replay.as_ref().map(|replay| &replay.head);
         let request_id = request.and_then(|head| head.fields.get("x-request-id")).map(text);
-        let (mut head, bytes) = answer::error_response(reason, &request_id.unwrap_or_default());
+        let request_id = request_id.unwrap_or_default();
+        let (mut head, bytes) = if reason == Reason::Unauthenticated {
+            answer::error_with_message(reason, &answer::PASSWORD_REQUIRED, &request_id)
+        } else {
+            answer::error_response(reason, &request_id)
+        };
         if let Some((name, value)) = hint {
             head.fields.set(name.as_bytes(), value.as_bytes());
         }

@@ -10,12 +10,25 @@ use http::StatusCode;
 
 /// Builds the error response for `reason`, with a JSON body (see `spec/errors.md`).
 pub(crate) fn error_response(reason: Reason, request_id: &str) -> Reply {
-    error_with_message(reason, &reason, request_id)
+    error_with_message(reason, message(&reason), request_id)
 }
+
+/// Returns the default error message for `reason`. The message for a 401 mentions only tokens,
+/// because callers that check a password use [`PASSWORD_REQUIRED`] instead.
+pub(super) fn message(reason: &Reason) -> &dyn Display {
+    if *reason == Reason::Unauthenticated { &TOKEN_REQUIRED } else { reason }
+}
+
+/// The error message for a missing or rejected token. It does not reveal why a token was rejected.
+const TOKEN_REQUIRED: &str = "a valid bearer token is required";
+
+/// The error message for missing or wrong HTTP Basic credentials.
+pub(crate) const PASSWORD_REQUIRED: &str =
+    "a valid username and password are required (HTTP Basic authentication)";
 
 /// Builds the error response for `reason` with a custom message. The message is not escaped, so it
 /// must be valid inside a JSON string.
-pub(super) fn error_with_message(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
+pub(crate) fn error_with_message(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
     let codes = reason.told();
     let code = codes.code;
     let body =

@@ -142,8 +142,11 @@ fn what_is_wrong_is_one_line_without_a_secret(on: &'static Runtime) {
         (&["create", "a", "--keys-file", "short"], "short:1: expected 32 bytes"),
         (&["create", "a", "--keys-file", KEY], "expected a file name"),
         (&["create", "a", "--keys-file", "keys", "--lifetime", "0"], "greater than zero"),
-        (&["create", "a", "--keys-file", "keys", "--lifetime", "90"], "90s"),
-        (&["create", "a", "--keys-file", "keys", "--port", "8002"], "upstream, proxy, admin"),
+        (&["create", "a", "--keys-file", "keys", "--lifetime", "90"], "90d or 90h"),
+        (
+            &["create", "a", "--keys-file", "keys", "--port", "8002"],
+            "': expected one of upstream, proxy, admin",
+        ),
         (&["create", "a", "--keys-file", "keys", "--port", "admin"], "remove the ENDPOINT"),
         (&[&["create", "--keys-file", "keys"], &many[..]].concat(), "too many endpoints"),
         (&["show", token], "expected a file name"),

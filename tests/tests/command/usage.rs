@@ -104,7 +104,10 @@ fn what_is_wrong_with_a_key_is_one_line_that_does_not_show_it(on: &'static Runti
         (&["--cluster.keys", SHORT], format!("--cluster.keys: {expected}")),
         (&["--cluster.keys", &format!("{KEY},{SHORT}")], format!("--cluster.keys: {expected}")),
         (&["--config", yaml], format!("{yaml}:4:7: cluster.keys: {expected}")),
-        (&["--cluster.keys-file", keys], format!("cluster.keys-file: {keys}:4: {expected}")),
+        (
+            &["--cluster.keys-file", keys],
+            format!("cluster.keys-file: {keys}:4: {expected}; generate a key with pico keygen"),
+        ),
         (
             &["--cluster.keys-file", none],
             format!("cluster.keys-file: no key found in {none}; generate one with pico keygen"),

@@ -59,8 +59,9 @@ fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
     let issuer = &*remote.url;
     let at = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
     let found = serde_json::from_slice(&get::<P>(&at, remote)?);
-    let found: Value =
-        found.map_err(|_| format!("{at}: the OIDC discovery document is not valid JSON"))?;
+    let found: Value = found.map_err(|_| {
+        format!("{at}: the OIDC discovery document is not valid JSON; check the rule's issuer")
+    })?;
     let text = |name| found.get(name).and_then(Value::as_str);
     if text("issuer") != Some(issuer) {
         return Err(format!(

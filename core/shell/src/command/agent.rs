@@ -57,7 +57,7 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
         Ended::Drained => Ok(()),
         Ended::Refused => {
             let why =
-                "the server permanently refused every endpoint; check the token and endpoint names";
+                "the server permanently refused every endpoint; see the reason reported above";
             Err(Failure::Runtime(io::Error::other(why)))
         }
     }

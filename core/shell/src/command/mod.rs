@@ -268,11 +268,23 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
     }
     let text = error.to_string();
     let lines = text.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
-    let words: Vec<_> = lines
+    let lines = lines
         .filter(|line| !line.is_empty() && !line.starts_with("For more information"))
-        .map(|line| line.trim_start_matches("error: "))
-        .collect();
-    Refusal(words.join("; ").replace(":;", ":"))
+        .map(|line| line.trim_start_matches("error: "));
+    let mut message = String::new();
+    for line in lines {
+        let values = line.strip_prefix("[possible values: ").and_then(|v| v.strip_suffix(']'));
+        if let Some(values) = values {
+            message.push_str(": expected one of ");
+            message.push_str(values);
+            continue;
+        }
+        if !message.is_empty() {
+            message.push_str(if message.ends_with(':') { " " } else { "; " });
+        }
+        message.push_str(line);
+    }
+    Refusal(message)
 }
 
 /// Suggests replacements for the unknown flag `flag`: the subcommand's flags that end in the same

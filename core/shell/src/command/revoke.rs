@@ -4,7 +4,7 @@ use super::Failure;
 use super::admin::{self, Session};
 use crate::admin::json::{Ended, Endpoint};
 use crate::clock::Clock;
-use crate::config::{Refusal, positive};
+use crate::config::{Refusal, long_duration};
 use crate::log;
 use crate::platform::Platform;
 use clap::builder::NonEmptyStringValueParser;
@@ -125,7 +125,7 @@ fn encoded(matches: &ArgMatches) -> String {
 }
 
 fn parse_lifetime(text: &str) -> Result<Duration, String> {
-    positive(text)
+    long_duration(text)
 }
 
 const NAME: &str = "name";

@@ -26,7 +26,16 @@ pub(crate) fn parse_key_file(file: &Path, text: &str) -> Result<Vec<Key>, String
         if line.is_empty() {
             continue;
         }
-        found.push(Key::parse(line).map_err(|error| format!("{shown}:{number}: {error}"))?);
+        found.push(Key::parse(line).map_err(|error| {
+            if line.starts_with(secret::TOKEN) {
+                format!(
+                    "{shown}:{number}: this is a token, not a key; use the file of keys that \
+                     signed the token, or generate a key with pico keygen"
+                )
+            } else {
+                format!("{shown}:{number}: {error}; generate a key with pico keygen")
+            }
+        })?);
     }
     if found.is_empty() {
         return Err(format!("no key found in {shown}; generate one with pico keygen"));

@@ -42,7 +42,7 @@ pub(crate) use reference::reference;
 pub(crate) use secret::{read_secret_line, token as read_token_file};
 pub use server::Server;
 pub(crate) use text::decode;
-pub(crate) use value::{count, networks, positive, size};
+pub(crate) use value::{count, long_duration, networks, positive, size};
 
 pub(crate) use agent::KEYS as AGENT_KEYS;
 #[cfg(unix)]

@@ -42,4 +42,4 @@ pub(crate) fn token(name: &str, file: &Path) -> Result<String, String> {
 /// Maximum number of bytes read from a secret file.
 const FILE_MAX: u64 = 64 * 1024;
 /// The prefix of a JWT, whose header is a JSON object encoded in base64.
-const TOKEN: &str = "eyJ";
+pub(super) const TOKEN: &str = "eyJ";

@@ -60,6 +60,15 @@ pub(crate) fn positive(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Parses a duration greater than zero that is typically days long, such as a token's lifetime.
+/// Only the units that the error message suggests differ from [`positive`].
+pub(crate) fn long_duration(text: &str) -> Result<Duration, String> {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) && text.bytes().any(|byte| byte != b'0') {
+        return Err(format!("expected a duration with a unit, such as {text}d or {text}h"));
+    }
+    positive(text)
+}
+
 /// Parses a timeout: a duration greater than zero, or `off`.
 pub(super) fn timeout(text: &str) -> Result<Duration, String> {
     if text.eq_ignore_ascii_case("off") { Ok(FOREVER) } else { positive(text).map_err(or_off) }

@@ -182,7 +182,7 @@ impl ClientTls {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         if let (Some(pem), Some(file)) = (more, &self.root_cas) {
             if pem.certificates.is_empty() {
-                return Err(file_error(ROOT_CAS, file, "the file contains no certificate"));
+                return Err(file_error(ROOT_CAS, file, pair::NO_CA));
             }
             for certificate in pem.certificates {
                 let unusable = "the file contains a certificate that cannot be used as a CA";
@@ -205,7 +205,7 @@ fn identity(
     let keys = cert.keys.into_iter().chain(key.into_iter().flat_map(|pem| pem.keys));
     let mut why = pair::NO_KEY;
     if cert.certificates.is_empty() {
-        return Err("the file contains no certificate");
+        return Err(pair::NO_CERTIFICATE);
     }
     let mut fitting = None;
     for key in keys {

@@ -131,7 +131,7 @@ impl Files {
                 }
             };
             if name == KEY && pem.keys.is_empty() {
-                take(Err("the file contains no private key"));
+                take(Err(pair::NOT_A_KEY));
             }
             for key in pem.keys {
                 take(pair::key(key, &provider).map(|key| keys.push(key)));
@@ -139,7 +139,7 @@ impl Files {
             match name {
                 CERT => chains.push((file, pem.certificates)),
                 CLIENT_CA if pem.certificates.is_empty() => {
-                    take(Err("the file contains no certificate"));
+                    take(Err(pair::NO_CA));
                 }
                 CLIENT_CA => {
                     for certificate in pem.certificates {
@@ -149,7 +149,9 @@ impl Files {
                         ));
                     }
                 }
-                CRL if pem.revoked.is_empty() => take(Err("the file contains no X509 CRL")),
+                CRL if pem.revoked.is_empty() => {
+                    take(Err("the file contains no X509 CRL: expected a PEM revocation list"));
+                }
                 _ => revoked.extend(pem.revoked),
             }
         }

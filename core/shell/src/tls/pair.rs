@@ -23,7 +23,7 @@ impl Pair {
         chain: &[CertificateDer<'static>],
         keys: &[Arc<dyn SigningKey>],
     ) -> Result<Self, &'static str> {
-        let first = chain.first().ok_or("the file contains no certificate")?;
+        let first = chain.first().ok_or(NO_CERTIFICATE)?;
         let first = EndEntityCert::try_from(first).map_err(|_| UNKNOWN)?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
         let expiry = chain.iter().filter_map(certificate_expiry).min().ok_or(UNKNOWN)?;
@@ -80,6 +80,15 @@ pub(crate) fn certificate_expiry(certificate: &CertificateDer<'static>) -> Optio
     }
 }
 
+/// The error message for a `cert` file without a certificate.
+pub(super) const NO_CERTIFICATE: &str = "the file contains no certificate: set tls.cert to the \
+    PEM file with BEGIN CERTIFICATE, and check that tls.cert and tls.key are not swapped";
+/// The error message for a `key` file without a private key.
+pub(super) const NOT_A_KEY: &str = "the file contains no private key: set tls.key to the PEM file \
+    with BEGIN PRIVATE KEY, and check that tls.cert and tls.key are not swapped";
+/// The error message for a file of trusted CAs without a certificate.
+pub(super) const NO_CA: &str =
+    "the file contains no certificate: use the CA's certificate (such as ca.pem), not its key";
 /// The error message for a certificate without any private key.
 pub(super) const NO_KEY: &str =
     "the private key is missing: set tls.key, or add the key to this file";

@@ -11,10 +11,12 @@ use crate::note::Note;
 use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, endpoint_among};
+use crate::server::answer;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt::Display;
 use core::net::IpAddr;
 
 /// The result of checking a client's request head against the endpoint rules.
@@ -141,6 +143,15 @@ impl Credentials {
 }
 
 impl Refusal {
+    /// Returns the message for the error response. A 401 names the kind of credentials to present.
+    pub(in crate::server) fn message(&self) -> &dyn Display {
+        // The only 401 with a header of its own is the HTTP Basic challenge.
+        if self.reason == Reason::Unauthenticated && self.hint.is_some() {
+            return &answer::PASSWORD_REQUIRED;
+        }
+        answer::message(&self.reason)
+    }
+
     /// Adds the refusal's extra header, if any, to the error response.
     pub(in crate::server) fn hint(&self, fields: &mut Fields) {
         if let Some((name, value)) = &self.hint {

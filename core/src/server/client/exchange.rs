@@ -393,7 +393,7 @@ impl Exchange {
             self.refused_by(client, || rule);
         }
         let Some(call) = &self.call else { return };
-        let mut reply = error_reply(self.grpc, refusal.reason, &refusal.reason, &call.record.id);
+        let mut reply = error_reply(self.grpc, refusal.reason, refusal.message(), &call.record.id);
         refusal.hint(&mut reply.0.fields);
         self.answer(client, reply, Some(refusal.reason));
         client.actions.extend(refusal.note(endpoint).map(Action::note));
@@ -401,7 +401,7 @@ impl Exchange {
 
     /// Sends an error response, or aborts the response if it has already started.
     fn refuse(&mut self, client: &mut Client, reason: Reason) {
-        self.refuse_with(client, reason, &reason);
+        self.refuse_with(client, reason, answer::message(&reason));
     }
 
     /// Refuses the request with a custom error message, or aborts the response if it has already

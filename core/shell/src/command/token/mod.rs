@@ -5,7 +5,7 @@ mod show;
 use super::Failure;
 use crate::auth::token::{self, ADMIN, PORTS};
 use crate::clock::Clock;
-use crate::config::{Refusal, positive, read_key_file};
+use crate::config::{Refusal, long_duration, read_key_file};
 use crate::log;
 use crate::platform::Platform;
 use crate::process;
@@ -150,7 +150,7 @@ fn pattern(text: &str) -> Result<EndpointPattern, &'static str> {
 }
 
 fn lifetime(text: &str) -> Result<Duration, String> {
-    let span = positive(text)?;
+    let span = long_duration(text)?;
     if span.as_secs() == 0 { Err("expected at least 1s".into()) } else { Ok(span) }
 }
 
