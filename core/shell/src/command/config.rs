@@ -85,9 +85,9 @@ fn show(matches: &ArgMatches) -> Result<String, Refusal> {
         found.ok_or_else(|| Refusal("expected a command; see pico config show --help".into()))?;
     let settings = kind.settings(matches, false)?;
     if matches.get_flag(JSON) {
-        let all = settings.into_iter().map(
-            |Setting { key, value, from }| json!({ "key": key, "value": value, "from": from }),
-        );
+        let all = settings.iter().map(|Setting { key, value, from }| {
+            json!({ "key": key, "value": json_value(value), "from": from })
+        });
         return Ok(serde_json::Value::Array(all.collect()).to_string());
     }
     let mut table = Table::new(&["KEY", "VALUE", "FROM"]);
@@ -95,6 +95,19 @@ fn show(matches: &ArgMatches) -> Result<String, Refusal> {
         table.row([key, value, from]);
     }
     Ok(table.text(None))
+}
+
+/// Returns a setting's value for `--json`, in which the descriptions of computed defaults keep the
+/// wording of release 0.1.1.
+fn json_value(value: &str) -> &str {
+    match value {
+        "(5s to connect, 10s for the handshake)" => "(5s to dial, 10s to shake hands)",
+        "(the https_proxy environment variable)" => "(what https_proxy says)",
+        "(the port of proxy.bind-addr)" => "(that of proxy.bind-addr)",
+        "(the bound address)" => "(as bound)",
+        "(pico- and a random suffix)" => "(pico- and 8 digits)",
+        other => other,
+    }
 }
 
 fn kind(name: &str) -> Option<Kind> {

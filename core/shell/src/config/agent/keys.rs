@@ -93,7 +93,7 @@ const SERVER: &[Key<Agent>] = &[
     Key {
         name: "connect.timeout",
         value: "DURATION",
-        default: "(5s to dial, 10s to shake hands)",
+        default: "(5s to connect, 10s for the handshake)",
         help: "Timeout for connecting to one server address and, separately, for the handshake",
         set: |a, text| {
             let found = positive(text)?;
@@ -104,7 +104,7 @@ const SERVER: &[Key<Agent>] = &[
     Key {
         name: proxy::KEY,
         value: "URL",
-        default: "(what https_proxy says)",
+        default: "(the https_proxy environment variable)",
         help: "HTTP proxy through which to connect to the server, or off. Overrides the \
                https_proxy environment variable",
         set: |a, text| ProxyUrl::parse(text).map(|found| a.proxy_url = found),

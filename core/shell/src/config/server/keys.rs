@@ -88,7 +88,7 @@ const PROXY: &[Key<Server>] = &[
     Key {
         name: "proxy.redirect-port",
         value: "NUMBER",
-        default: "(that of proxy.bind-addr)",
+        default: "(the port of proxy.bind-addr)",
         help: "HTTPS port to use in redirects, if the public port differs from the port in \
                proxy.bind-addr",
         set: |s, text| {
@@ -377,7 +377,7 @@ const GOSSIP: &[Key<Server>] = &[
     Key {
         name: "gossip.advertise-addr",
         value: "HOST:PORT",
-        default: "(as bound)",
+        default: "(the bound address)",
         help: "Address at which other nodes reach the gossip port, if it differs from \
                gossip.bind-addr. Must be an IP address, not a host name",
         set: |s, text| reachable(text).map(|found| s.gossip_advertised = Some(found)),
@@ -389,7 +389,7 @@ const CLUSTER: &[Key<Server>] = &[
     Key {
         name: "cluster.node-id",
         value: "NAME",
-        default: "(pico- and 8 digits)",
+        default: "(pico- and a random suffix)",
         help: "Unique ID of this node, at most 64 characters. Generated randomly if not set",
         set: |s, text| {
             s.node.node_id = name(text)?;
