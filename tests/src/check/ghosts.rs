@@ -104,7 +104,7 @@ mod tests {
             state,
             addr: ([10, 0, 0, 1], 8004).into(),
             versions: (1, 1),
-            id: NodeId::parse(b"the node ID is valid").expect("a name"),
+            id: NodeId::parse(b"seven").expect("the node ID is valid"),
             notes: Vec::new(),
         }
     }

@@ -144,7 +144,7 @@ mod tests {
             keys: gossip::Ring::default(),
             boot: Boot(99),
             generation: 1,
-            id: NodeId::parse(b"the node ID is valid").expect("a fine name"),
+            id: NodeId::parse(b"stranger").expect("the node ID is valid"),
             addr: gossip_addr(98),
             notes: Vec::new(),
             pace: gossip::Pace::default(),
