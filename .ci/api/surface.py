@@ -30,6 +30,9 @@ class Surface:
         # Lists that must not grow, such as the fields of a struct literal or a function's bounds.
         self.demands: dict[str, set[str]] = {}
         self.paths: set[str] = set()
+        # Implementations that come from a blanket `impl`. Their associated types are generic, and
+        # cannot be compared with concrete ones.
+        self._blankets: set[str] = set()
         self._crates = crates
         self._items = {
             self._definition(crate, number): (crate, doc["index"][number])
@@ -51,11 +54,13 @@ class Surface:
 
     def breaks(self, new: "Surface") -> list[str]:
         """Returns the differences that stop a program written for this API from compiling."""
-        found = [f"removed or changed: {offer}" for offer in self.offers - new.offers]
+        found = [
+            f"removed or changed: {offer}"
+            for offer in self.offers - new.offers
+            if offer.partition(": type ")[0] not in new._blankets
+        ]
         for what, before in self.demands.items():
-            if what not in new.demands:
-                found.append(f"no longer available: {what}")
-            elif added := new.demands[what] - before:
+            if added := new.demands.get(what, before) - before:
                 found.append(f"added to {what}: {', '.join(sorted(added))}")
         return sorted(found)
 
@@ -103,6 +108,7 @@ class Surface:
             case "enum":
                 variants = self._children(crate, inner["variants"])
                 if is_exhaustive:
+                    self.offers.add(f"exhaustive match on {name}")
                     self.demands[f"the exhaustive variants of {name}"] = {
                         variant["name"] for variant in variants
                     }
@@ -116,6 +122,10 @@ class Surface:
                 }
                 if inner["header"]["is_const"]:
                     self.offers.add(f"{name}: const")
+            case "assoc_const" if item["name"] == "ALL" and "array" in inner["type"]:
+                # The list of an enum's variants grows with the enum, which is checked separately.
+                element = self._type(crate, inner["type"]["array"]["type"])
+                self.offers.add(f"{name}: [{element}; _]")
             case "constant" | "assoc_const" | "static" | "type_alias":
                 self.offers.add(f"{name}: {self._type(crate, inner['type'])}")
             case "assoc_type":
@@ -138,6 +148,7 @@ class Surface:
             self.offers.add(f"{name}.{field['name']}: {written}")
         has_private = None in numbers if isinstance(body, list) else body["has_stripped_fields"]
         if is_exhaustive and not has_private:
+            self.offers.add(f"literal and exhaustive pattern of {name}")
             self.demands[f"the exhaustive fields of {name}"] = {
                 f"({form})", *(field["name"] for field in fields)
             }
@@ -173,8 +184,11 @@ class Surface:
             return
         header = f"impl {self._path(crate, impl['trait'])} for {self._type(crate, impl['for'])}"
         self.offers.add(header)
+        if impl["blanket_impl"]:
+            self._blankets.add(header)
+            return
         for member in members:
-            if (associated := member["inner"].get("assoc_type")) and not impl["blanket_impl"]:
+            if associated := member["inner"].get("assoc_type"):
                 written = self._type(crate, associated["type"])
                 self.offers.add(f"{header}: type {member['name']} = {written}")
 

@@ -20,6 +20,7 @@ BREAKING = [
     ("pub struct S { pub a: u8 }", "pub struct S { pub a: Option<u8> }"),
     ("pub struct S(pub u8);", "#[non_exhaustive] pub struct S(pub u8);"),
     ("pub enum E { A }", "pub enum E { A, B }"),
+    ("pub enum E { A }", "#[non_exhaustive] pub enum E { A }"),
     ("pub enum E { A }", "pub enum E { A, #[doc(hidden)] B }"),
     ("pub enum E { A { x: u8 } }", "pub enum E { A { x: u8, y: u8 } }"),
     ("#[non_exhaustive] pub enum E { A, B }", "#[non_exhaustive] pub enum E { A }"),
@@ -45,8 +46,9 @@ COMPATIBLE = [
     ("pub mod b { pub struct S; }", "pub mod a { pub struct S; } pub mod b { pub use super::a::*; }"),
     ("pub struct S;", "mod private { pub struct S; } pub use private::S;"),
     (
-        "pub trait T {} pub struct S; impl T for S {}",
-        "pub trait T {} pub trait U {} impl<X: U> T for X {} pub struct S; impl U for S {}",
+        "pub trait T { type A; } pub struct S; impl T for S { type A = S; }",
+        """pub trait T { type A; } pub struct S;
+           pub trait U {} impl U for S {} impl<X: U> T for X { type A = X; }""",
     ),
 ]
 
