@@ -104,6 +104,13 @@ impl PendingHandshakes {
         let suppressed = self.throttle.tell(now, REPORT_INTERVAL)?;
         Some(Note::Untrusted { peer: channel.peer(), why, suppressed })
     }
+
+    /// Records a failed Noise handshake. Returns `None` if it should not be logged, or else the
+    /// number of failures suppressed since the last report.
+    #[deprecated(note = "use `distrust`, which also builds the event")]
+    pub fn tell(&mut self, now: Instant) -> Option<u64> {
+        self.throttle.tell(now, REPORT_INTERVAL)
+    }
 }
 
 /// The timeout for an inbound Noise handshake.

@@ -95,8 +95,8 @@ impl Noise {
     }
 
     /// Returns the bytes waiting for the socket. See [`Session::outbox`].
-    pub fn outbox(&self) -> &Outbox {
-        Session::outbox(self)
+    pub const fn outbox(&self) -> &Outbox {
+        &self.outbox
     }
 
     /// Reports bytes written to the socket. See [`Session::sent`].

@@ -14,7 +14,7 @@ mod values;
 
 use bell::Bell;
 use mine::Mine;
-use pico_core::host::{Address, Port};
+use pico_core::host::{Address, Host, Port};
 use pico_core::id::WorkerId;
 use pico_shell::wire::Wires;
 use pico_shell::{Clock, Driver, Platform as _, Post, Wiring, listen};
@@ -25,6 +25,19 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Arc;
 use std::thread;
+
+/// These implementations exist in 0.1.0. `.ci/run api` cannot protect them while the last release
+/// lacks them, or has them only through a blanket implementation.
+const _: () = {
+    const fn is_sync<T: Sync>() {}
+    const fn is_host<T: Host<Letter = L>, L>() {}
+    is_sync::<pico_core::Outbox>();
+    is_sync::<pico_core::agent::Agent>();
+    is_sync::<pico_core::server::Node>();
+    is_sync::<pico_core::server::Worker>();
+    is_host::<pico_shell::balancer::Balancer, ()>();
+    is_host::<pico_shell::bench::Load, pico_shell::bench::Word>();
+};
 
 proptest! {
     #[test]
