@@ -200,7 +200,7 @@ impl Reader {
                 Ok(State::Length(length))
             }
             None if self.requests => Ok(State::End),
-            None => Err("a response delimited only by connection close".into()),
+            None => Err(CLOSE_DELIMITED.into()),
         }
     }
 
@@ -267,3 +267,6 @@ pub fn chunk(bytes: &[u8]) -> Vec<u8> {
     chunk.extend_from_slice(b"\r\n");
     chunk
 }
+
+/// The error for a response without `Content-Length` or chunked framing.
+pub(crate) const CLOSE_DELIMITED: &str = "a response delimited only by connection close";

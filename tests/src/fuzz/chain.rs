@@ -2,7 +2,7 @@
 //! agent, without network faults.
 
 use super::http1_text;
-use crate::actors::wire::{Event, Reader};
+use crate::actors::wire::{CLOSE_DELIMITED, Event, Reader};
 use crate::chain::{Answer, Chain, Played, Say, Speech, Transcript};
 use crate::choices::Choices;
 use crate::model::http::{Field, carried, requests};
@@ -142,7 +142,7 @@ fn compare(sent: &[u8], answers: &[Answer], played: &Played) -> Result<(), Strin
                         Some(Verdict::Complete(_) | Verdict::Ambiguous) | None => break,
                     }
                 }
-                Some(Event::Bad(why)) if why.contains("ends with") => return Ok(()),
+                Some(Event::Bad(why)) if why == CLOSE_DELIMITED => return Ok(()),
                 Some(Event::Bad(why)) => return Err(format!("the client got invalid HTTP: {why}")),
                 None => return Ok(()),
             }
@@ -164,7 +164,7 @@ fn classify(answer: &Answer, bodiless: bool) -> Verdict {
             Some(Event::Head(_)) => {}
             Some(Event::Body(bytes)) => body.extend_from_slice(&bytes),
             Some(Event::End(_)) => return Verdict::Complete(body),
-            Some(Event::Bad(why)) if why.contains("ends with") && finishes => {
+            Some(Event::Bad(why)) if why == CLOSE_DELIMITED && finishes => {
                 return Verdict::Complete(reader.rest().to_vec());
             }
             Some(Event::Bad(_)) => return Verdict::Ambiguous,

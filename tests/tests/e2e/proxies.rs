@@ -101,7 +101,7 @@ fn a_server_whose_name_the_proxy_alone_knows_is_reached_by_tls(on: &'static Runt
     let url = format!("http://me:s%65cret@{}", proxy.address);
     let args = ["--connect.url", "https://pico.test", "--connect.tls.root-cas", &roots];
     let mut agent = agent(on, &service.target(), &args, &[("HTTPS_PROXY", &url)]);
-    let said = format!("http://{}, as HTTPS_PROXY says", proxy.address);
+    let said = format!("http://{} (from HTTPS_PROXY)", proxy.address);
     wait_for(&mut agent, &["Proxy", &said]);
     wait_for(&mut agent, &["Status", "online"]);
     assert_eq!(server.client().call("GET", "/", "a", "").text(), "behind");

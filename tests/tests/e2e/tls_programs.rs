@@ -160,7 +160,7 @@ fn nginx_stands_in_front_and_behind(on: &'static Runtime) {
     around(on, "nginx", &["-e", "stderr", "-c"], |rig, port| {
         let (folder, both, ca) = (rig.folder.display(), rig.file("both.pem"), rig.file("ca.pem"));
         format!(
-            "daemon off; master_process off; pid {folder}/pid; error_log stderr error;
+            "daemon off; master_process off; user root; pid {folder}/pid; error_log stderr error;
              events {{ worker_connections 64; }}
              http {{
                  access_log off; client_body_temp_path {folder}/1; proxy_temp_path {folder}/2;
