@@ -174,6 +174,6 @@ impl Agent {
     }
 }
 
-/// The maximum number of times that the retry delay quadruples while the proxy keeps rejecting the
-/// credentials.
+/// Caps the exponential backoff while an outbound HTTP proxy rejects the credentials: the retry
+/// delay is multiplied by four at most this many times.
 const REFUSALS_MAX: u32 = 3;

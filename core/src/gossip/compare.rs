@@ -61,7 +61,8 @@ impl Machine {
     }
 
     /// Handles a peer's anti-entropy digest. If it differs from this node's digest, replies with
-    /// the positions of the endpoint logs, so that the peer can find the difference.
+    /// the latest sequence number known for each node's log of endpoint changes, so that the peer
+    /// can find what it lacks.
     pub(super) fn handle_digest(&mut self, from: Source, hash: u64, reply: &mut PacketBuilder) {
         if hash == self.digest() {
             return self.replicas.settle(from.boot);

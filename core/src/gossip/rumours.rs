@@ -121,8 +121,8 @@ impl Rumours {
 const DEATH_RUMOR_TTL: Duration = Duration::from_secs(5);
 /// The maximum number of queued rumors.
 pub(super) const RUMOURS_MAX: usize = 16_384;
-/// The number of queued updates that may be skipped as too large before a datagram counts as full.
-/// This avoids scanning the whole queue for each datagram.
+/// While filling a datagram, stop after this many queued updates did not fit into the remaining
+/// space. This avoids scanning the whole queue for each datagram.
 const MISSES_MAX: u32 = 8;
 /// The size in bytes of the smallest membership update: a `Standing` message with a small
 /// incarnation number.

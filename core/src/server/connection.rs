@@ -199,7 +199,8 @@ pub(super) enum Action {
     Ask(Place, CallId, Word),
     /// Send a stream event of a call to the caller.
     Answer(CallId, Word),
-    /// A call to this target has ended, so the target's load decreases.
+    /// A proxied call has ended, so the load balancer counts one call fewer in flight at this
+    /// target.
     Leave(Place),
     /// The agent at this target cannot reach its service. Prefer other targets for a while.
     Avoid(Place),

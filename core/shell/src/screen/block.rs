@@ -358,7 +358,7 @@ const FIXED_WIDTH: usize = 50;
 const SIZE_MIN_WIDTH: usize = 72;
 /// Minimum width of the path column.
 const PATH_MIN_WIDTH: usize = 8;
-/// Width reserved within a request line for the response size or failure reason.
+/// Width of the column for the response size or failure reason in the terminal's request list.
 const RESULT_WIDTH: usize = 10;
 /// Maximum number of distinct reasons for offline listeners that the status block shows.
 const REASONS_MAX: usize = 2;

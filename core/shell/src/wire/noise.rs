@@ -356,7 +356,8 @@ fn builder<'a>(cluster: &'a Cluster, key: &'a Key, seed: Seed) -> Builder<'a> {
     builder.prologue(&cluster.prologue).and_then(|one| one.psk(0, key.bytes())).expect(VALID_PARAMS)
 }
 
-/// The panic message for building a Noise handshake, which cannot fail because of any input.
+/// The `expect` message for creating a Noise handshake. The parameters are constants, so no input
+/// can make that fail.
 const VALID_PARAMS: &str = "the Noise handshake parameters are valid";
 
 /// Provides snow's default cryptographic primitives with an RNG derived from a seed.

@@ -24,7 +24,8 @@ pub(super) struct Balance {
     tunnels: Vec<u64>,
     /// Recent batches of upstreams that were asked to move and may still be moving.
     leaving: VecDeque<MoveRequest>,
-    /// The lowest number of upstreams that this node has held since it exceeded its fair share.
+    /// The low-water mark of this node's upstream count since it exceeded its fair share. A new low
+    /// shows that asking agents to move has an effect.
     fewest: u64,
     /// The number of agents asked to move without lowering the upstream count of this node. If
     /// agents keep reconnecting to this node, asking more of them is pointless.

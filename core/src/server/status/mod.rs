@@ -42,7 +42,7 @@ pub enum Query {
     Gossip,
     /// List the active revocations.
     Revocations(Paging),
-    /// Apply this revocation.
+    /// Revoke the tokens that this value describes, on this node and through gossip on all others.
     Revoke(Revocation),
 }
 

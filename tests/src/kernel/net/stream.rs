@@ -403,7 +403,9 @@ impl Net {
         self.reset(now, Socket { way: socket.way.other(), ..socket }, cause, events);
     }
 
-    /// Retransmits unacknowledged data. A peer that is reachable again responds with a reset.
+    /// Simulates a TCP retransmission to a peer that has lost its end of the connection. If the
+    /// peer's host is reachable again, it responds with RST; otherwise the retransmission backs
+    /// off.
     pub(in crate::kernel) fn retry(
         &mut self,
         now: Instant,

@@ -69,7 +69,7 @@ pub struct Call {
     due: [Option<Reset>; 2],
     /// Whether the call has ended, from the view of each side.
     pub over: [bool; 2],
-    /// For each side, the opaque tag that its application has attached to the call.
+    /// The tags by which the two applications identify this call, one for each end of the tunnel.
     tags: [Option<u64>; 2],
     /// Whether the call was reported to the caller as not started, which guarantees that no part of
     /// it reaches the callee.

@@ -53,7 +53,8 @@ impl Node {
         true
     }
 
-    /// Asserts that the rebalancer's counts match the routes.
+    /// Asserts that the rebalancer's numbers of local and remote upstreams equal those in the
+    /// routing table.
     fn check(&self) {
         let all = |count: fn(&[Upstream]) -> u64| -> u64 {
             (0..20).map(|at| count(self.routes.get(&endpoint(at)))).sum()
