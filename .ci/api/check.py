@@ -12,7 +12,8 @@ import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from surface import Json, Surface
+from crates import Crates
+from surface import Surface
 
 ROOT = Path(__file__).resolve().parents[2]
 CRATES = ["pico_core", "pico_shell", "pico_runtime_tokio", "pico_runtime_async_std"]
@@ -21,7 +22,7 @@ CRATES = ["pico_core", "pico_shell", "pico_runtime_tokio", "pico_runtime_async_s
 RUSTDOC_FLAGS = ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
 
 
-def document(tree: Path) -> dict[str, Json]:
+def document(tree: Path) -> Crates:
     """Returns the rustdoc JSON of each library in the workspace at `tree`."""
     target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
     files = {crate: target / "unlinked/doc" / f"{crate}.json" for crate in CRATES}
@@ -36,7 +37,7 @@ def document(tree: Path) -> dict[str, Json]:
     packages = [f"--package={crate.replace('_', '-')}" for crate in CRATES]
     command = [str(ROOT / ".ci/unlinked"), "doc", "--quiet", "--locked", "--no-deps", "--lib"]
     subprocess.run([*command, *packages], cwd=tree, env=environment, check=True)
-    return {crate: json.loads(file.read_text()) for crate, file in files.items()}
+    return Crates({crate: json.loads(file.read_text()) for crate, file in files.items()})
 
 
 def main(commit: str) -> int:
