@@ -19,7 +19,11 @@ const IN_PROCESS: &str = "PICO_TEST_IN_PROCESS";
 /// namespaces are unavailable, `test` runs directly and relies on
 /// [`reserved_address`](super::reserved_address).
 pub fn isolated(test: impl FnOnce()) {
-    if env::var_os(IN_PROCESS).is_some() || !*HAS_NAMESPACES {
+    if env::var_os(IN_PROCESS).is_some() {
+        return test();
+    }
+    if !*HAS_NAMESPACES {
+        super::assert_not_promised("namespaces");
         return test();
     }
     let thread = thread::current();

@@ -251,9 +251,14 @@ pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
 /// Panics instead if `PICO_HAS` lists the prerequisite, so that a skipped test cannot be mistaken
 /// for a passed one. The CI scripts list every prerequisite that they detect.
 pub fn skip_without(what: &str) {
+    assert_not_promised(what);
+    println!("skipped: {what} is not available");
+}
+
+/// Panics if `PICO_HAS` lists the missing prerequisite `what`.
+fn assert_not_promised(what: &str) {
     let has = std::env::var("PICO_HAS").unwrap_or_default();
     assert!(!has.split(',').any(|it| it == what), "{what} is missing, but PICO_HAS lists it");
-    println!("skipped: {what} is not available");
 }
 
 /// Returns the path of a Python interpreter that has `package`, installing the package if

@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+pico_sim::on_each_pair!(requests_cross_encrypted_links);
+
 pico_sim::once!(
     an_agent_at_the_port_for_clients_is_told_so,
-    requests_cross_encrypted_links,
     a_node_with_another_key_does_not_join_and_says_why,
     a_node_without_keys_does_not_join_one_that_has_some,
     keys_are_rotated_and_no_request_is_lost,

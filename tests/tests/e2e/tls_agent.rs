@@ -11,8 +11,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 
+pico_sim::on_each_pair!(an_agent_reaches_its_server_and_a_service_by_tls);
+
 pico_sim::once!(
-    an_agent_reaches_its_server_and_a_service_by_tls,
     clients_and_agents_share_one_port,
     whom_an_agent_cannot_trust_is_said_with_the_reason,
     a_self_signed_certificate_is_taken_where_it_is_named_and_under_its_name,

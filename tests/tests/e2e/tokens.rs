@@ -11,6 +11,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+pico_sim::on_each_pair!(a_tunnel_ends_with_its_token_and_a_new_one_brings_it_back);
+
 pico_sim::once!(
     whoever_has_signed_it_a_token_says_whom_it_is_for_and_until_when,
     keys_are_fetched_and_rotate,
@@ -20,7 +22,6 @@ pico_sim::once!(
     it_is_told_what_each_rule_makes_of_a_token,
     where_nodes_have_no_keys_people_are_told_that_tokens_stop_nobody_there,
     an_agent_registers_what_its_token_covers,
-    a_tunnel_ends_with_its_token_and_a_new_one_brings_it_back,
     people_are_told_that_a_token_ends_until_there_is_a_fresh_one,
     a_key_that_is_taken_away_ends_what_it_has_opened,
     a_key_that_its_issuer_takes_back_does_so_too,

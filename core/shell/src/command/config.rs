@@ -129,3 +129,26 @@ Examples:
       Print the value and source of each key that the server would use
   pico config reference
       List every key with its environment variable, default and description";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_keeps_the_released_descriptions_of_defaults() {
+        let mut values = Vec::new();
+        for kind in Kind::ALL {
+            let matches = Command::new(SHOW).args(kind.arguments()).get_matches_from([SHOW]);
+            values.extend(kind.settings(&matches, false).unwrap().into_iter().map(|it| it.value));
+        }
+        for released in [
+            "(5s to dial, 10s to shake hands)",
+            "(what https_proxy says)",
+            "(that of proxy.bind-addr)",
+            "(as bound)",
+            "(pico- and 8 digits)",
+        ] {
+            assert!(values.iter().any(|value| json_value(value) == released), "{released}");
+        }
+    }
+}

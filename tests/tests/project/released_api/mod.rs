@@ -26,11 +26,15 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Arc;
 use std::thread;
 
-/// These implementations exist in 0.1.0. `.ci/run api` cannot protect them while the last release
+/// These items and implementations exist in 0.1.0. `.ci/run api` cannot protect them while the last release
 /// lacks them, or has them only through a blanket implementation.
 const _: () = {
     const fn is_sync<T: Sync>() {}
     const fn is_host<T: Host<Letter = L>, L>() {}
+    const fn outbox(noise: &pico_shell::wire::Noise) -> &pico_core::Outbox {
+        noise.outbox()
+    }
+    let _ = (outbox, pico_shell::wire::Trust::tell);
     is_sync::<pico_core::Outbox>();
     is_sync::<pico_core::agent::Agent>();
     is_sync::<pico_core::server::Node>();
