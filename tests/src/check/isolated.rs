@@ -176,6 +176,6 @@ mod tests {
         run.world.inject(gossip_addr(98), gossip_addr(0), &stranger());
         run.world.run(run.world.now() + Duration::from_millis(100), |_| false);
         let broken = checker.look(&run).expect_err("a node knows a member that was never started");
-        assert!(broken.detail.contains("nobody"), "{broken}");
+        assert!(broken.detail.contains("stranger"), "{broken}");
     }
 }
