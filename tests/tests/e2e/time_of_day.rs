@@ -12,7 +12,8 @@ pico_sim::once!(tokens_are_verified_anew_when_the_time_of_day_is_set);
 /// Builds an `LD_PRELOAD` library that shifts a process's wall clock. Returns `None` if compiling
 /// it fails, for example because there is no C compiler.
 fn library(folder: &Path) -> Option<PathBuf> {
-    let (to, from) = (folder.join("time_of_day.so"), "tests/e2e/time_of_day.c");
+    let from = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/time_of_day.c");
+    let to = folder.join("time_of_day.so");
     let compiler = env::var_os("CC").unwrap_or_else(|| "cc".into());
     let made = Command::new(compiler).args(["-shared", "-fPIC", from, "-o"]).arg(&to).status();
     made.is_ok_and(|status| status.success()).then_some(to)
