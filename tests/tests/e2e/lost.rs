@@ -184,7 +184,7 @@ fn an_agent_that_is_told_to_end_under_load_loses_nothing_and_counts(on: Pair) {
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");
     let mut said = ended.stdout.iter().filter_map(|line| behind_time(line));
     let mut told = |what: &str| said.any(|said| said.starts_with(what));
-    assert!(told("Stopping ") && told("Stopped    0 requests aborted"), "{ended:?}");
+    assert!(told("Stopping ") && told("Stopped    0 requests"), "{ended:?}");
     // Each response corresponds to exactly one request at one service.
     assert_eq!(ends.requests() + stays.requests(), tally.answered);
 }

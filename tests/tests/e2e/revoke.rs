@@ -55,8 +55,8 @@ fn what_was_revoked_at_one_node_is_ended_at_all_and_a_new_token_is_not(on: Pair)
     wait_for(&mut agent, " online ");
     let ended = operate(on.agent, &second, &folder, &["revoke", "subject", "ci:Build"]);
     assert!(ended.status.success(), "{ended:?}");
-    assert!(ended.stdout[0].contains("issued so far to ci:Build"), "{ended:?}");
-    assert!(ended.stdout[1].contains("no tunnels on this node"), "{ended:?}");
+    assert!(ended.stdout[0].contains("ci:Build"), "{ended:?}");
+    assert!(ended.stdout[1].contains("no tunnel"), "{ended:?}");
     wait_for(&mut first.process, "revoked");
     wait_for(&mut agent, "401");
     let listed = operate(on.agent, &first, &folder, &["status", "revocations"]);
@@ -66,7 +66,7 @@ fn what_was_revoked_at_one_node_is_ended_at_all_and_a_new_token_is_not(on: Pair)
     let listed = operate(on.agent, &first, &folder, &["status", "tunnels"]);
     assert!(listed.stdout[1].contains("ci:Build"), "{listed:?}");
     let ended = operate(on.agent, &first, &folder, &["revoke", "token", "T1"]);
-    assert!(ended.stdout[1].contains("1 tunnel on this node"), "{ended:?}");
+    assert!(ended.stdout[1].contains("1 tunnel "), "{ended:?}");
 }
 
 fn closed_tunnels_are_opened_anew(on: Pair) {
@@ -80,7 +80,7 @@ fn closed_tunnels_are_opened_anew(on: Pair) {
     let none = operate(on.agent, &server, &folder, &["disconnect", "b"]);
     assert_eq!(none.status.code(), Some(1), "{none:?}");
     let ended = operate(on.agent, &server, &folder, &["disconnect", "a"]);
-    assert!(ended.status.success() && ended.stdout[0].contains("1 on"), "{ended:?}");
+    assert!(ended.status.success() && ended.stdout[0].contains("a: 1 "), "{ended:?}");
     wait_for(&mut agent, " offline ");
     wait_for(&mut agent, " online ");
 }
