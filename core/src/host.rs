@@ -12,7 +12,6 @@ use crate::id::{AskId, ConnId};
 use crate::machine::Machine;
 use crate::note::{Note, ProxyError, TlsError};
 use crate::outbox::Outbox;
-use crate::prefetch::CACHED;
 use crate::wall::Wall;
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -58,11 +57,9 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         None
     }
 
-    /// Prefetches the state of `conn` into the CPU cache. Called by
-    /// [`prefetch::ahead`](crate::prefetch::ahead) shortly before the connection is processed.
-    ///
-    /// `depth` is the number of pointers to follow from the connection's table entry. At 0, the
-    /// entry itself is prefetched.
+    /// Does nothing, and is never called.
+    #[doc(hidden)]
+    #[deprecated(note = "prefetch hints have no effect")]
     fn prefetch(&self, _conn: ConnId, _depth: usize) {}
 }
 
@@ -315,7 +312,7 @@ pub(crate) fn retract_finish<L>(
 /// Processing starts once the connections' state fills the CPU cache, unless so many actions are
 /// queued that the linear scan in [`close`] would be slow.
 pub(crate) const fn should_process_early(fed: usize, actions: usize) -> bool {
-    fed >= CACHED && actions < 32 * CACHED
+    fed >= BATCH && actions < 32 * BATCH
 }
 
 /// Identifies one of a node's listening ports.
@@ -393,6 +390,11 @@ pub enum Fault {
     #[error("I/O error")]
     Other,
 }
+
+/// The number of connections that hosts and drivers process in one batch. The state of this many
+/// connections fits in the CPU cache together with their kernel state.
+#[doc(hidden)]
+pub const BATCH: usize = 32;
 
 /// The maximum size of a datagram, in bytes. This size avoids IP fragmentation on any path, with
 /// room for packet headers and one or two layers of encapsulation.

@@ -1,7 +1,6 @@
 //! Identifiers for connections, streams, lookups, workers and node instances. An ID is never
 //! reused.
 
-use crate::prefetch::{self, Prefetch};
 
 /// Identifies a connection within one host (a worker or an agent).
 ///
@@ -127,25 +126,6 @@ impl<T> ConnMap<T> {
         match self.list_mut(id.side).get_mut(index(id.slot)) {
             Some(Some((held, value))) if held.serial == id.serial => Some(value),
             Some(_) | None => None,
-        }
-    }
-
-    /// Prefetches the map entry of the connection `id` into the CPU cache.
-    #[inline]
-    pub fn prefetch_slot(&self, id: ConnId) {
-        self.slot(id).into_iter().for_each(prefetch::value);
-    }
-
-    /// Prefetches a connection's state into the CPU cache. `depth` is the number of pointers to
-    /// follow from its map entry.
-    #[inline]
-    pub(crate) fn prefetch(&self, id: ConnId, depth: usize)
-    where
-        T: Prefetch,
-    {
-        match depth.checked_sub(1) {
-            None => self.prefetch_slot(id),
-            Some(depth) => self.get(id).into_iter().for_each(|value| value.prefetch(depth)),
         }
     }
 

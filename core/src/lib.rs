@@ -301,6 +301,7 @@ extern crate alloc;
 pub mod agent;
 pub mod auth;
 mod call;
+mod compat;
 pub mod endpoints;
 pub mod gossip;
 pub mod head;
@@ -312,7 +313,6 @@ pub mod limits;
 pub mod machine;
 pub mod note;
 pub mod outbox;
-pub mod prefetch;
 pub mod quotas;
 pub mod reason;
 pub mod routing;
@@ -329,6 +329,8 @@ mod varint;
 pub mod wall;
 pub mod ws;
 
+#[doc(hidden)]
+pub use compat::prefetch;
 pub use limits::Limits;
 pub use machine::{Machine, Turn, settle};
 pub use outbox::Outbox;

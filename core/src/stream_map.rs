@@ -1,7 +1,6 @@
 //! A map from stream IDs to per-stream state, for one tunnel.
 
 use crate::id::StreamId;
-use crate::prefetch;
 use crate::varint::narrow;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -97,16 +96,6 @@ impl<T> StreamMap<T> {
 impl<T> Default for StreamMap<T> {
     fn default() -> Self {
         Self::new()
-    }
-}
-
-impl<T> StreamMap<Box<T>> {
-    /// Prefetches the entry two positions after the stream `id` into the CPU cache. It is likely to
-    /// be needed soon, because responses mostly arrive in stream order.
-    pub(crate) fn prefetch_after(&self, id: StreamId) {
-        if let Some((_, Some(later))) = self.index_of(id).and_then(|at| self.entries.get(at + 2)) {
-            prefetch::value(&**later);
-        }
     }
 }
 

@@ -28,10 +28,6 @@ pub(crate) enum Token {
 }
 
 impl Token {
-    /// Returns the connection ID if this is a `Read` token.
-    pub(crate) const fn read(&self) -> Option<ConnId> {
-        if let Self::Read(conn) = self { Some(*conn) } else { None }
-    }
 }
 
 /// The list of ready event sources, and the waker of the task that polls them.

@@ -13,7 +13,6 @@ use crate::http2;
 use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::machine::Machine as _;
 use crate::note::Note;
-use crate::prefetch::{self, Prefetch};
 use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
 use crate::varint::{narrow, wide};
@@ -158,12 +157,6 @@ impl Calls {
         Some(call)
     }
 
-    /// Prefetches a call's state into the CPU cache. `depth` is the number of pointers to follow
-    /// from the call's table entry.
-    pub(super) fn prefetch(&self, id: CallId, depth: usize) {
-        self.calls.prefetch(id.0, depth);
-    }
-
     /// Returns the call, if it is still in flight.
     pub(super) fn get_mut(&mut self, id: CallId) -> Option<&mut Call> {
         self.calls.get_mut(id.0).map(|call| &mut **call)
@@ -182,16 +175,6 @@ impl Call {
     /// Returns `true` if the request and the response are both complete.
     pub(super) fn is_over(&self) -> bool {
         self.response == Response::Ended && self.request_complete
-    }
-}
-
-impl Prefetch for Call {
-    #[inline]
-    fn prefetch(&self, depth: usize) {
-        if let Some(replay) = &self.replay {
-            replay.head.fields.prefetch(depth);
-        }
-        self.record.as_deref().filter(|_| depth == 0).into_iter().for_each(prefetch::value);
     }
 }
 

@@ -8,7 +8,6 @@ use crate::host::{Action, Event, Fault, Interest, Wire};
 use crate::id::ConnId;
 use crate::machine::Machine as _;
 use crate::outbox::Outbox;
-use crate::prefetch::Prefetch;
 use crate::rpc::Word;
 use crate::time::Instant;
 use crate::{http1, http2, tunnel};
@@ -211,11 +210,6 @@ impl Conn {
         }
     }
 
-    /// Returns the current call, if this is an HTTP/1 service connection.
-    pub(super) fn call(&self) -> Option<CallId> {
-        if let Kind::Service(service) = &self.kind { service.call } else { None }
-    }
-
     /// Returns the HTTP/1 state, if this is an HTTP/1 service connection.
     pub(super) fn service_mut(&mut self) -> Option<&mut ServiceConnection> {
         if let Kind::Service(service) = &mut self.kind { Some(service) } else { None }
@@ -234,17 +228,6 @@ impl Conn {
     /// Returns the tunnel state machine, if this connection is an open tunnel.
     pub(super) fn tunnel_mut(&mut self) -> Option<&mut tunnel::Machine<CallId>> {
         self.uplink_mut().and_then(Uplink::tunnel_mut)
-    }
-}
-
-impl Prefetch for Conn {
-    #[inline]
-    fn prefetch(&self, depth: usize) {
-        // Prefetch only HTTP/1 connections. Tunnels and HTTP/2 connections carry many calls each,
-        // so they stay in the CPU cache.
-        if let Kind::Service(service) = &self.kind {
-            service.prefetch(depth);
-        }
     }
 }
 

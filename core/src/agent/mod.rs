@@ -12,7 +12,7 @@
 //! for it.
 //!
 //! Handling an input only feeds it to the connection's state machine. The resulting actions are
-//! collected when the agent is polled, or once a [full batch](crate::prefetch::CACHED) of
+//! collected when the agent is polled, or once a full batch of
 //! connections has received input, so that several calls share frames and writes.
 
 mod access;
@@ -438,17 +438,5 @@ impl Host for Agent {
 
     fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
         self.conns.get(conn)?.uplink()?.stage.min_rtt()
-    }
-
-    #[inline]
-    fn prefetch(&self, conn: ConnId, depth: usize) {
-        self.conns.prefetch(conn, depth);
-        // A prefetch at a smaller depth has already loaded the connection into the CPU cache, so
-        // reading its call ID is cheap.
-        if depth > 1
-            && let Some(call) = self.conns.get(conn).and_then(Conn::call)
-        {
-            self.calls.prefetch(call, depth - 1);
-        }
     }
 }

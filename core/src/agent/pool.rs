@@ -17,7 +17,6 @@ use crate::head::{Fields, elements};
 use crate::http1::client;
 use crate::id::ConnId;
 use crate::limits::Limits;
-use crate::prefetch;
 use crate::time::Instant;
 use alloc::collections::VecDeque;
 use core::time::Duration;
@@ -119,9 +118,6 @@ impl Agent {
 
     /// Sends a call on an idle connection. Returns `false` if no suitable connection exists.
     pub(super) fn reuse(&mut self, service: NameId, id: CallId) -> bool {
-        if let Some(pool) = self.pools.get(&service) {
-            prefetch::ahead(self, pool.idle.iter().rev().map(|idle| idle.conn));
-        }
         let Some(call) = self.calls.get_mut(id) else { return false };
         let Some(pool) = self.pools.get_mut(&service) else { return false };
         let Some(listener) = self.listeners.get_mut(call.listener) else { return false };

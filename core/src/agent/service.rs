@@ -12,7 +12,6 @@ use crate::http1::{Cause, Defect, client, rules};
 use crate::id::ConnId;
 use crate::machine::Machine as _;
 use crate::note::Note;
-use crate::prefetch::Prefetch;
 use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
 use crate::time::Instant;
@@ -95,13 +94,6 @@ impl ServiceConnection {
             Word::Request { .. } | Word::Response { .. } => return,
         };
         http.handle(now, input);
-    }
-}
-
-impl Prefetch for ServiceConnection {
-    #[inline]
-    fn prefetch(&self, depth: usize) {
-        self.http.prefetch(depth);
     }
 }
 

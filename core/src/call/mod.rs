@@ -17,7 +17,6 @@ pub(crate) use record::{Outcome, Record, path, text};
 use crate::head::RequestHead;
 use crate::http1::framing;
 use crate::id::Boot;
-use crate::prefetch::Prefetch;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Place, Tried};
 use crate::rpc::{Reset, Word};
@@ -441,15 +440,6 @@ impl Call {
     /// Returns `true` if the connection was upgraded, so that each direction closes independently.
     fn is_upgraded(&self) -> bool {
         self.upgrade && self.record.status == 101
-    }
-}
-
-impl Prefetch for Call {
-    #[inline]
-    fn prefetch(&self, depth: usize) {
-        if let Some((_, head)) = &self.retry_request {
-            head.fields.prefetch(depth);
-        }
     }
 }
 

@@ -1,7 +1,6 @@
 //! A list of HTTP header or trailer fields.
 
 use super::{KnownName, elements};
-use crate::prefetch::{self, Prefetch};
 use crate::short_bytes::ExtendShort as _;
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
@@ -281,15 +280,6 @@ impl Fields {
     /// Returns the bytes at `span` in the buffer.
     pub(crate) fn at(&self, span: Span) -> &[u8] {
         slice(&self.shared.text, span)
-    }
-}
-
-impl Prefetch for Fields {
-    #[inline]
-    fn prefetch(&self, depth: usize) {
-        if depth == 0 {
-            prefetch::value(&*self.shared);
-        }
     }
 }
 

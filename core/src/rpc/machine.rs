@@ -194,12 +194,6 @@ impl<T: Copy> Machine<T> {
         self.actions.pop_front()
     }
 
-    /// Returns the call tag of the queued action at position `others`, if that action is a stream
-    /// event. The owner of this state machine uses the tag to prefetch the call's state.
-    pub(crate) fn peek_call(&self, others: usize) -> Option<T> {
-        if let Action::Said { tag, .. } = self.actions.get(others)? { *tag } else { None }
-    }
-
     /// Removes a queued [`Action::Closed`] ahead of the other actions, and returns its reason.
     pub(crate) fn take_closed(&mut self) -> Option<Reason> {
         let Some(&Action::Closed(reason)) = self.actions.back() else { return None };

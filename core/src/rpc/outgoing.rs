@@ -49,7 +49,6 @@ impl<T: Copy> Machine<T> {
     }
 
     fn send_response(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
-        self.streams.prefetch_after(id);
         let Some(stream) = self.streams.get_mut(id) else { return };
         assert!(stream.outbound == Stage::Head, "only an unanswered inbound call takes a response");
         let stage = stage_after(head, end).expect("an interim response must not end a call");

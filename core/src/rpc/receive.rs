@@ -148,7 +148,6 @@ impl<T: Copy> Machine<T> {
     }
 
     fn response(&mut self, id: StreamId, payload: &[u8], end: bool) -> Result<(), Reason> {
-        self.streams.prefetch_after(id);
         let fields_max = self.ours.fields;
         let Some(stream) = self.find(id)? else { return Ok(()) };
         if stream.inbound != Stage::Head {

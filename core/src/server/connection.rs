@@ -19,7 +19,6 @@ use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
 use crate::note::{Note, Why};
 use crate::outbox::Outbox;
-use crate::prefetch::Prefetch;
 use crate::quotas::{Claim, Quota};
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Place};
@@ -74,13 +73,6 @@ pub(super) trait Connection {
 
     /// Returns the minimum round-trip time, if the connection is a tunnel that has measured it.
     fn min_rtt(&self) -> Option<Duration> {
-        None
-    }
-
-    /// Looks ahead in a tunnel's action queue, skipping `others` actions, and returns the call that
-    /// the next stream event belongs to. The worker uses this to prefetch the caller's connection
-    /// into the CPU cache.
-    fn peek_call(&self, _others: usize) -> Option<CallId> {
         None
     }
 
@@ -453,16 +445,5 @@ impl Entry {
         let connection = self.connection();
         interest.tell(conn, connection.outbox(), self.room(), actions);
         self.interest = interest;
-    }
-}
-
-impl Prefetch for Entry {
-    #[inline]
-    fn prefetch(&self, depth: usize) {
-        // Prefetch only HTTP/1 clients. Other kinds of connection carry many calls each, so they
-        // are already in the CPU cache.
-        if let Kind::Http1(client) = &self.kind {
-            client.prefetch(depth);
-        }
     }
 }

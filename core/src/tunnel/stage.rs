@@ -129,12 +129,6 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         if let Self::Open(tunnel) = self { tunnel.rpc.calls_accepted() } else { 0 }
     }
 
-    /// Returns the call tag of the tunnel's queued action at position `others`, if that action is a
-    /// stream event. The tunnel's owner uses the tag to prefetch the call's state.
-    pub(crate) fn peek_call(&self, others: usize) -> Option<T> {
-        if let Self::Open(tunnel) = self { tunnel.rpc.peek_call(others) } else { None }
-    }
-
     /// Returns `true` if the handshake has succeeded and the stage is not yet `Closed`.
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self, Self::Open(_))

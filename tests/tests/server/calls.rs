@@ -8,7 +8,7 @@ use pico_core::host::{Input, Port};
 use pico_core::http2::PREFACE;
 use pico_core::id::StreamId;
 use pico_core::note::Note;
-use pico_core::prefetch::CACHED;
+use pico_core::host::BATCH;
 use pico_core::rpc::{Reset, Word};
 use pico_core::{Limits, Machine as _, Reason};
 use std::time::Duration;
@@ -350,7 +350,7 @@ fn a_call_that_crosses_the_end_of_its_tunnel_goes_elsewhere() {
 fn however_many_calls_come_in_the_turn_in_which_a_tunnel_ends_none_has_started_there() {
     let mut rig = Rig::new(1);
     let [lost, mut other] = [(); 2].map(|()| Agent::online(&mut rig, 0, "a"));
-    let clients = [(); 3 * CACHED].map(|()| rig.accept(0, Port::Proxy));
+    let clients = [(); 3 * BATCH].map(|()| rig.accept(0, Port::Proxy));
     rig.lose_behind(&clients, POST.as_bytes(), lost.at);
     for _ in clients {
         let (stream, _) = other.called(&mut rig);
@@ -367,7 +367,7 @@ fn raw_bytes_that_are_cut_in_the_turn_of_their_end_get_no_fin_however_many_other
     let (stream, _) = agent.called(&mut rig);
     agent.interim(&mut rig, stream, 101, &[("Upgrade", "x")]);
     assert_eq!(status(&mut rig, client), 101);
-    let others = [(); CACHED].map(|()| rig.accept(0, Port::Proxy));
+    let others = [(); BATCH].map(|()| rig.accept(0, Port::Proxy));
 
     rig.deaf.insert(0);
     agent.say(&mut rig, stream, data(b"last", true));

@@ -8,11 +8,11 @@ use super::Sockets;
 use crate::platform::{Platform, READ_MAX};
 use crate::ready::Token;
 use crate::wire::{Event, Stop};
-use pico_core::host::{Fault, Host, Input};
+use pico_core::host::{BATCH, Fault, Host, Input};
 use pico_core::id::ConnId;
-use pico_core::{Outbox, prefetch};
+use pico_core::Outbox;
 use std::collections::VecDeque;
-use std::{iter, mem};
+use std::mem;
 
 /// The state of a read burst: the reads that the driver performs before it switches to writing. An
 /// event loop turn that transfers large bodies alternates between reading and writing several
@@ -37,7 +37,6 @@ impl<P: Platform, L> Sockets<P, L> {
             && let Some(&Token::Read(conn)) = self.todo.front()
             && self.connections.get(conn).is_none_or(|connection| !connection.in_batch)
         {
-            self.prefetch(host, self.todo.iter().map_while(Token::read));
             self.todo.pop_front();
             if self.burst.bytes >= BURST && self.defer(conn) {
                 continue;
@@ -102,13 +101,6 @@ impl<P: Platform, L> Sockets<P, L> {
         true
     }
 
-    /// Prefetches the state of the next connections into the CPU cache, so that the memory loads
-    /// overlap with the system call for the current connection.
-    fn prefetch(&self, host: &impl Host, upcoming: impl Iterator<Item = ConnId> + Clone) {
-        upcoming.clone().nth(1).into_iter().for_each(|next| self.connections.prefetch_slot(next));
-        prefetch::ahead(host, upcoming);
-    }
-
     fn read(&mut self, conn: ConnId, room: usize) -> Result<Input<L>, Stop> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
         let open = connection.channel.is_open();
@@ -170,7 +162,6 @@ impl<P: Platform, L> Sockets<P, L> {
         while self.batch.len() < BATCH
             && let Some(conn) = self.unwritten.pop_front()
         {
-            self.prefetch(host, iter::once(conn).chain(self.unwritten.iter().copied()));
             if let Some(count) = self.write(conn, host) {
                 self.inputs.push_back(Input::Sent { conn, count });
                 self.batch.push(conn);
@@ -244,8 +235,6 @@ impl<P: Platform, L> Sockets<P, L> {
 /// in the CPU cache when it is written. A smaller value would make each write too small to be
 /// efficient.
 pub(super) const BURST: usize = 512 * 1024;
-/// Maximum number of sockets in one read or write batch.
-const BATCH: usize = prefetch::CACHED;
 /// The number of TLS handshake steps (reads that advance a handshake) per event loop turn, after
 /// which new handshakes wait. A step takes up to 1 ms, during which the worker serves no other
 /// connection.

@@ -17,7 +17,6 @@ use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::http1::framing::Body;
 use crate::limits::Limits;
 use crate::outbox::{Outbox, unpin};
-use crate::prefetch::Prefetch;
 use crate::reason::Reason;
 use crate::time::Instant;
 use alloc::boxed::Box;
@@ -301,13 +300,6 @@ impl Machine {
             held.taken = held.taken.saturating_add(count);
         }
         moved
-    }
-}
-
-impl Prefetch for Machine {
-    #[inline]
-    fn prefetch(&self, depth: usize) {
-        self.conn.actions.prefetch(depth);
     }
 }
 

@@ -16,7 +16,6 @@ use super::head::HeadProgress;
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::limits::Limits;
 use crate::outbox::{Outbox, unpin};
-use crate::prefetch::Prefetch;
 use crate::reason::Reason;
 use crate::time::Instant;
 use crate::wall::Wall;
@@ -344,13 +343,6 @@ impl crate::Machine for Machine {
 
     fn deadline(&self) -> Option<Instant> {
         self.conn.timers.deadline()
-    }
-}
-
-impl Prefetch for Machine {
-    #[inline]
-    fn prefetch(&self, depth: usize) {
-        self.conn.actions.prefetch(depth);
     }
 }
 

@@ -12,7 +12,6 @@ use crate::http1::{rules, server::Request};
 use crate::http2;
 use crate::machine::next_action;
 use crate::note::Note;
-use crate::prefetch::Prefetch;
 use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
@@ -467,13 +466,6 @@ impl Exchange {
         if client.settings.log_requests {
             client.actions.push_back(Action::note(Note::Request(call.record.note(now))));
         }
-    }
-}
-
-impl Prefetch for Exchange {
-    #[inline]
-    fn prefetch(&self, depth: usize) {
-        self.call.prefetch(depth);
     }
 }
 

@@ -12,7 +12,6 @@ use crate::http1::server as http1;
 use crate::http2::PREFACE;
 use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
-use crate::prefetch::Prefetch;
 use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::rpc::Word;
@@ -362,16 +361,6 @@ impl Connection for Http1Connection {
 
     fn calls_in_flight(&self) -> usize {
         usize::from(self.exchange.is_open())
-    }
-}
-
-impl Prefetch for Http1Connection {
-    #[inline]
-    fn prefetch(&self, depth: usize) {
-        self.http.prefetch(depth);
-        self.exchange.prefetch(depth);
-        self.client.call_actions.prefetch(depth);
-        self.client.actions.prefetch(depth);
     }
 }
 

@@ -336,10 +336,6 @@ impl Connection for AgentConnection {
         self.stage.min_rtt()
     }
 
-    fn peek_call(&self, others: usize) -> Option<CallId> {
-        self.stage.peek_call(others)
-    }
-
     fn role(&self) -> Role {
         Role::Agent
     }

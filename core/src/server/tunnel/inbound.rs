@@ -383,9 +383,6 @@ impl Connection for InboundLink {
 
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         let now = self.clock.advance(now);
-        if matches!(word, Word::Response { .. }) {
-            self.calls.prefetch_after(StreamId(serial));
-        }
         let full = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_full());
         self.with_call(StreamId(serial), |call, call_actions| {
             call.on_callee_event(now, word, full, call_actions);

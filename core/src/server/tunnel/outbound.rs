@@ -338,10 +338,6 @@ impl Connection for OutboundLink {
         self.stage.min_rtt()
     }
 
-    fn peek_call(&self, others: usize) -> Option<CallId> {
-        self.stage.peek_call(others)
-    }
-
     fn role(&self) -> Role {
         Role::OutboundLink
     }

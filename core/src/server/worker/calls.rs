@@ -7,7 +7,6 @@ use crate::host::{Action, Address};
 use crate::http1::rules;
 use crate::id::ConnId;
 use crate::outbox::unpin;
-use crate::prefetch;
 use crate::reason::Reason;
 use crate::routing::{self, Failure, PeerHealth, Place, Tried, Upstream, choose, choose_sticky};
 use crate::rpc::{Reset, Word};
@@ -167,17 +166,6 @@ impl Worker {
         } else if matches!(word, Word::Request { .. }) {
             let reset = Reset { reason: Reason::UpstreamLost, started: false };
             self.send_to_caller(call, Word::Reset(reset));
-        }
-    }
-
-    /// Prefetches into the CPU cache the connections that will receive a tunnel's next responses.
-    /// Runs on each response head, and examines every second queued event, because most responses
-    /// consist of a head and one body chunk. The connection `caller` is being served, so it is
-    /// already cached.
-    pub(super) fn prefetch_callers(&self, tunnel: ConnId, caller: ConnId, word: &Word) {
-        if let (Word::Response { .. }, Some(tunnel)) = (word, self.conns.get(tunnel)) {
-            let calls = (1..).step_by(2).map_while(|others| tunnel.connection().peek_call(others));
-            prefetch::ahead(self, calls.map(|call| call.conn).take_while(|conn| *conn != caller));
         }
     }
 

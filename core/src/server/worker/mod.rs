@@ -251,10 +251,7 @@ impl Worker {
             connection::Action::Charge(serial, address) => self.charge(conn, serial, address),
             connection::Action::Claim(endpoint, claims) => self.claim(conn, endpoint, claims),
             connection::Action::Ask(place, call, word) => self.send_to_callee(place, call, word),
-            connection::Action::Answer(call, word) => {
-                self.prefetch_callers(conn, call.conn, &word);
-                self.send_to_caller(call, word);
-            }
+            connection::Action::Answer(call, word) => self.send_to_caller(call, word),
             connection::Action::Leave(place) => self.loads.end(place),
             connection::Action::Avoid(place) => self.loads.avoid(self.clock.now(), place),
             connection::Action::Busy(place) => {
@@ -477,10 +474,5 @@ impl Host for Worker {
 
     fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
         self.conns.get(conn)?.connection().min_rtt()
-    }
-
-    #[inline]
-    fn prefetch(&self, conn: ConnId, depth: usize) {
-        self.conns.prefetch(conn, depth);
     }
 }
