@@ -450,13 +450,13 @@
   killed-by: { tests: [server::calls] }
 - name: a-letter-to-another-worker-is-lost
   file: core/src/server/worker/calls.rs
-  find: "self.actions.push_back(Action::Letter { to: Address::Worker(worker), letter });"
-  replace: let _ = (worker, letter);
+  find: "self.actions.push_back(message.send(worker));"
+  replace: let _ = (worker, message);
   killed-by: { tests: [server::calls] }
 - name: an-answer-from-another-worker-is-lost
   file: core/src/server/worker/mod.rs
-  find: "Letter::Answer { call, word } => self.callee_event(call, word),"
-  replace: "Letter::Answer { .. } => {}"
+  find: "ToWorker::CalleeEvent { call, word } => self.callee_event(call, word),"
+  replace: "ToWorker::CalleeEvent { .. } => {}"
   killed-by: { tests: [server::calls] }
 - name: a-call-to-a-tunnel-that-is-gone-is-not-answered
   file: core/src/server/worker/calls.rs
@@ -495,7 +495,7 @@
   killed-by: { tests: [server::drain] }
 - name: a-drain-never-ends
   file: core/src/server/worker/drain.rs
-  find: self.send_to_node(Letter::Quiet(self.id));
+  find: self.send_to_node(ToNode::Idle(self.id));
   replace: ""
   killed-by: { tests: [server::drain] }
 - name: a-drain-has-no-patience-to-end
@@ -624,7 +624,7 @@
   killed-by: { tests: [server::quotas] }
 - name: workers-count-each-for-themselves
   file: core/src/server/worker/quotas.rs
-  find: self.send_to_node(Letter::Usage(Usage::Spent(updates)));
+  find: self.send_to_node(ToNode::Usage(Usage::Spent(updates)));
   replace: drop(updates);
   killed-by: { tests: [server::quotas] }
 
@@ -688,7 +688,7 @@
   killed-by: { tests: [server::links_lost] }
 - name: the-node-does-not-hear-that-a-link-was-lost
   file: core/src/server/worker/links.rs
-  find: self.send_to_node(Letter::LinkLost(boot));
+  find: self.send_to_node(ToNode::LinkLost(boot));
   replace: ""
   killed-by: { tests: [server::links_lost] }
 - name: a-node-that-failed-is-not-avoided

@@ -11,8 +11,9 @@ use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::http1::client;
 use pico_core::id::{ConnId, ConnIds, Side, StreamId, WorkerId};
+use pico_core::internal::server::{Message, Node, Worker};
 use pico_core::rpc::{self, Word};
-use pico_core::server::{Letter, Node, Settings, Worker};
+use pico_core::server::Settings;
 use pico_core::{Instant, Limits, Machine as _, Seed, tunnel, ws};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -75,7 +76,7 @@ impl Stage {
         stage
     }
 
-    fn tell(&mut self, input: Input<Letter>) {
+    fn tell(&mut self, input: Input<Message>) {
         self.worker.handle(NOW, input);
         self.settle();
     }

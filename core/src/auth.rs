@@ -2,7 +2,7 @@
 //!
 //! Verifying a token's signature requires keys and cryptography, which no state machine in this
 //! crate has. A worker sends the token to the process's verifier in a
-//! [`Letter`](crate::server::Letter) and authorizes the request with the [`Grant`] that the
+//! message and authorizes the request with the [`Grant`] that the
 //! verifier returns.
 
 mod revocation;

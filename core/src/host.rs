@@ -276,9 +276,9 @@ impl Interest {
     }
 }
 
-/// Deprecated name of [`Interest`].
-#[deprecated(note = "renamed to `Interest`")]
-pub type Told = Interest;
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use crate::compat::aliases::ToldInterest as Told;
 
 /// Queues [`Action::Close`] for a connection. `cut` indicates that unsent data is being discarded.
 ///

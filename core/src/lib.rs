@@ -309,6 +309,8 @@ pub mod host;
 pub mod http1;
 pub mod http2;
 pub mod id;
+#[doc(hidden)]
+pub mod internal;
 pub mod limits;
 pub mod machine;
 pub mod note;

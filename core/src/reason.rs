@@ -198,9 +198,9 @@ impl Codes {
     }
 }
 
-/// Deprecated alias of [`Codes`].
-#[deprecated(note = "renamed to `Codes`")]
-pub type Told = Codes;
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use crate::compat::aliases::ToldCodes as Told;
 
 impl Reason {
     /// All reasons, indexed by RPC code.

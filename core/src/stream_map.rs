@@ -2,7 +2,6 @@
 
 use crate::id::StreamId;
 use crate::varint::narrow;
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 /// A map stored as a vector sorted by stream ID.

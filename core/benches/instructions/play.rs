@@ -14,10 +14,11 @@ use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern};
 use pico_core::host::{Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker, Worker};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Place, Routes, Upstream};
 use pico_core::rpc::Identity;
-use pico_core::server::{Letter, Settings, Worker};
+use pico_core::server::Settings;
 use pico_core::{Instant, Seed, Wall};
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -241,13 +242,13 @@ impl Setup {
             self.nodes[at].queues.events.push_back(Input::Connected { conn, peer });
         }
         while let Some(letter) = self.nodes[at].queues.letters.pop_front() {
-            if let Letter::Changed(change) = letter {
+            if let Message::Node(ToNode::Changed(change)) = letter {
                 self.spread(&change);
-            } else if let Letter::Verify { port, token, .. } = letter {
+            } else if let Message::Verifier(ToVerifier::Verify { port, token, .. }) = letter {
                 let endpoints = vec![EndpointPattern::parse("*").expect("valid endpoint pattern")];
                 let lasts = Duration::from_hours(1);
                 let found = Ok(Arc::new(Grant { endpoints, lasts, ..Grant::default() }));
-                let verified = Letter::Verified { port, token, found };
+                let verified = Message::Worker(ToWorker::Verified { port, token, found });
                 self.nodes[at].queues.events.push_back(Input::Letter(verified));
             }
         }
@@ -307,7 +308,10 @@ impl Setup {
             let place = if at == last { upstream.place } else { Place::Node(boot(last)) };
             routes.apply(&Change::Put(endpoint.clone(), Upstream { place, ..*upstream }));
             let peers = if at == last { Arc::default() } else { Arc::clone(&self.peers) };
-            let letters = [Letter::Peers(peers), Letter::Routes(Arc::new(routes.clone()))];
+            let letters = [
+                Message::Worker(ToWorker::Peers(peers)),
+                Message::Worker(ToWorker::Routes(Arc::new(routes.clone()))),
+            ];
             node.queues.events.extend(letters.map(Input::Letter));
         }
     }

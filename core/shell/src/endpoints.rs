@@ -8,10 +8,9 @@ use crate::reload::{Change, Reloaded, read};
 use http::Method;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern, Users};
-use pico_core::host::Address;
 use pico_core::id::WorkerId;
+use pico_core::internal::server::{Message, ToWorker};
 use pico_core::routing::{EndpointId, Hosts};
-use pico_core::server::Letter;
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 use std::fmt;
@@ -47,11 +46,11 @@ impl EndpointsFile {
 
     /// Reloads the file if it changed and sends the new rules to all workers. Returns whether the
     /// file is invalid.
-    pub(crate) fn reload_if_changed(&self, post: &Post<Letter>, workers: u16) -> bool {
+    pub(crate) fn reload_if_changed(&self, post: &Post<Message>, workers: u16) -> bool {
         match self.0.reload_if_changed() {
             Some(Change::Applied) => {
                 for worker in (0..workers).map(WorkerId) {
-                    post.send(Address::Worker(worker), Letter::Endpoints(self.rules()));
+                    post.to_worker(worker, ToWorker::Endpoints(self.rules()));
                 }
                 log::endpoints_reloaded();
             }

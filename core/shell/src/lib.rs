@@ -8,6 +8,7 @@ pub mod auth;
 mod client;
 #[cfg(unix)]
 mod cluster;
+mod compat;
 mod connection;
 mod connection_balancer;
 mod datagrams;
@@ -39,6 +40,12 @@ pub mod log;
 pub mod platform;
 pub mod tls;
 pub mod wire;
+
+/// Items for Pico's own crates. They are not part of the stable API and can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::auth::verifier::Verifier;
+}
 
 pub use clock::Clock;
 pub use command::main;

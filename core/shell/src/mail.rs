@@ -4,7 +4,11 @@ use crate::clock::Clock;
 use crate::connection_balancer::{BalancerHandle, ConnectionBalancer};
 use crate::ready::{Ready, Token};
 use pico_core::host::Address;
+use pico_core::id::WorkerId;
+use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker};
+use std::fmt::Debug;
 use std::mem;
+use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
@@ -17,6 +21,16 @@ use std::task::Waker;
 pub struct Post<L> {
     mailboxes: Arc<Vec<Mailbox<L>>>,
     balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
+    /// If set, receives the messages from [`Self::send`] instead of `mailboxes`.
+    forward: Option<Arc<dyn Forward<L>>>,
+}
+
+/// A destination for messages that has a different message type.
+pub(crate) trait Forward<L>: Debug + Send + Sync + RefUnwindSafe {
+    /// Converts and delivers a message.
+    fn send(&self, to: Address, letter: L);
+    /// Aborts all state machines.
+    fn cut(&self);
 }
 
 #[derive(Debug)]
@@ -42,7 +56,13 @@ impl<L> Post<L> {
         Self {
             mailboxes: Arc::new((0..mailboxes).map(|_| Mailbox::new()).collect()),
             balancer: None,
+            forward: None,
         }
+    }
+
+    /// Creates a handle that passes all messages to `forward`.
+    pub(crate) fn forwarding(forward: impl Forward<L> + 'static) -> Self {
+        Self { mailboxes: Arc::default(), balancer: None, forward: Some(Arc::new(forward)) }
     }
 
     /// Adds a connection balancer for workers that share their ports and may each hold
@@ -67,7 +87,10 @@ impl<L> Post<L> {
 
     /// Delivers one message to the mailbox at `to`.
     pub fn send(&self, to: Address, letter: L) {
-        self.deliver(mailbox_index(to), &mut vec![letter]);
+        match &self.forward {
+            Some(forward) => forward.send(to, letter),
+            None => self.deliver(mailbox_index(to), &mut vec![letter]),
+        }
     }
 
     /// Delivers a copy of the message to every worker.
@@ -90,6 +113,7 @@ impl<L> Post<L> {
     /// killed, and buffered output is discarded.
     #[doc(alias = "abort")]
     pub fn cut(&self) {
+        self.forward.iter().for_each(|forward| forward.cut());
         for mailbox in self.mailboxes.iter() {
             let mut state = mailbox.lock();
             state.aborted = true;
@@ -109,9 +133,24 @@ impl<L> Post<L> {
     }
 }
 
+impl Post<Message> {
+    pub(crate) fn to_node(&self, message: ToNode) {
+        self.send(Address::Node, Message::Node(message));
+    }
+
+    pub(crate) fn to_worker(&self, worker: WorkerId, message: ToWorker) {
+        self.send(Address::Worker(worker), Message::Worker(message));
+    }
+
+    pub(crate) fn to_verifier(&self, message: ToVerifier) {
+        self.send(Address::Verifier, Message::Verifier(message));
+    }
+}
+
 impl<L> Clone for Post<L> {
     fn clone(&self) -> Self {
-        Self { mailboxes: Arc::clone(&self.mailboxes), balancer: self.balancer.clone() }
+        let (balancer, forward) = (self.balancer.clone(), self.forward.clone());
+        Self { mailboxes: Arc::clone(&self.mailboxes), balancer, forward }
     }
 }
 

@@ -27,8 +27,7 @@ pub(crate) enum Token {
     Mail,
 }
 
-impl Token {
-}
+impl Token {}
 
 /// The list of ready event sources, and the waker of the task that polls them.
 #[derive(Debug, Default)]

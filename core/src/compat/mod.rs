@@ -2,4 +2,8 @@
 //!
 //! Nothing else in this crate uses them. Each item is re-exported at its released path.
 
+pub(crate) mod aliases;
+pub(crate) mod letter;
 pub mod prefetch;
+pub(crate) mod server;
+mod translate;

@@ -14,8 +14,10 @@ pub(crate) use choose::choose_sticky;
 pub use choose::{Failure, Loads, Tried, choose};
 pub use endpoint::{EndpointId, HEADER, endpoint_among, endpoint_of};
 pub use hosts::{HostError, Hosts};
-pub use peers::PeerHealth as Standing;
 pub use peers::{Peer, PeerHealth, Peers};
 pub use public_url::PublicUrl;
 pub use routes::{Change, Place, Routes, Upstream};
 pub(crate) use shortcuts::EXACT_WEIGHT_MAX;
+
+#[doc(hidden)]
+pub use crate::compat::aliases::Standing;

@@ -4,7 +4,7 @@ use super::access::Access;
 use super::admin::AdminConnection;
 use super::answer::Reply;
 use super::client::{http1::Http1Connection, http2::Http2Connection};
-use super::letter::{CallId, PendingCall};
+use super::message::{CallId, PendingCall};
 use super::status::{Format, Query};
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;

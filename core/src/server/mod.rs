@@ -5,7 +5,7 @@
 //! tunnel in one of three ways:
 //!
 //! - by a move in memory, if the same worker owns the tunnel;
-//! - as a message ([`Letter`]), if another worker of the node owns it;
+//! - as a message, if another worker of the node owns it;
 //! - over a link (`spec/link.md`), if another node owns it.
 //!
 //! The [`Node`] is the control plane. It collects the upstreams that workers and other nodes
@@ -18,25 +18,27 @@ pub(crate) mod answer;
 mod client;
 mod connection;
 mod counts;
-mod letter;
-mod node;
+pub(crate) mod message;
+pub(crate) mod node;
 mod settings;
 pub mod status;
 mod tally;
 mod tunnel;
-mod worker;
+pub(crate) mod worker;
 
 pub use counts::Counts;
-pub use letter::{CallId, Letter, PendingCall};
-pub use node::{Membership, Node};
+pub use message::{CallId, PendingCall};
+pub use node::Membership;
 pub(crate) use settings::address;
 pub use settings::{Rebalance, Settings};
 pub use tally::{
     ByReason, Calls, Histogram, LinkState, LinkTally, PortTally, Ports, Relayed, Requests,
     Statuses, Tally, Tunnels,
 };
-pub use worker::Worker;
 
-/// The former name of [`PendingCall`].
-#[deprecated(note = "renamed to `PendingCall`")]
-pub type Sought = PendingCall;
+pub use crate::compat::letter::Letter;
+pub use crate::compat::server::{Node, Worker};
+
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use crate::compat::aliases::Sought;

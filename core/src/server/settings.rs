@@ -45,7 +45,7 @@ pub struct Settings {
     /// [`Port::Admin`].
     pub tokens: Vec<Port>,
     /// The initial endpoint rules for the proxy port.
-    /// [`Letter::Endpoints`](super::Letter::Endpoints) replaces them at run time.
+    /// A message to the workers replaces them at run time.
     pub endpoints: Arc<EndpointRules>,
     /// Quotas and rate limits per address, token and endpoint.
     pub quotas: Quotas,

@@ -9,12 +9,12 @@ pub(crate) mod stage;
 
 pub use handshake::{ClientHandshake, HandshakeEvent, Refusal};
 
-/// A deprecated alias of [`ClientHandshake`].
-#[deprecated(note = "renamed to `ClientHandshake`")]
-pub type Shake = ClientHandshake;
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use crate::compat::aliases::Shake;
 
 #[doc(hidden)]
-pub use HandshakeEvent as Shaken;
+pub use crate::compat::aliases::Shaken;
 
 use self::send_budget::{BUDGET_MIN, SendBudget};
 use crate::host::Event;

@@ -13,8 +13,9 @@ use core::time::Duration;
 use pico_core::agent::{self, Agent, HostHeader};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
+use pico_core::internal::server::{Node, Worker};
 use pico_core::rpc::Identity;
-use pico_core::server::{Node, Settings, Worker};
+use pico_core::server::Settings;
 use pico_core::{Instant, Limits};
 use std::sync::Arc;
 

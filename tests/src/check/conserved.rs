@@ -3,7 +3,7 @@
 use super::{Broken, Invariant, Judge};
 use crate::case::Role;
 use crate::run::{Life, Run};
-use pico_core::server::Worker;
+use pico_core::internal::server::Worker;
 
 /// Checks that each worker's request counters add up.
 #[derive(Debug, Default)]

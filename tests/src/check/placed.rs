@@ -6,7 +6,7 @@ use crate::case::Role;
 use crate::explain::words;
 use crate::kernel::SeatId;
 use crate::run::{Life, Moment, Run};
-use pico_core::server::Worker;
+use pico_core::internal::server::Worker;
 use std::collections::BTreeSet;
 
 /// Compares each request's endpoint with the service that received it.

@@ -3,8 +3,9 @@
 use bytes::BytesMut;
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::server::{Message, Node, ToNode, Worker};
 use pico_core::routing::{Change, Place, Upstream};
-use pico_core::server::{Letter, Node, Settings, Worker};
+use pico_core::server::Settings;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -100,7 +101,7 @@ impl Server {
 
     /// Starts a graceful shutdown.
     pub fn drain(&mut self, now: Instant) {
-        self.node.handle(now, Input::Letter(Letter::Drain));
+        self.node.handle(now, Input::Letter(Message::Node(ToNode::Drain)));
         self.settle(now);
     }
 
@@ -119,7 +120,7 @@ impl Server {
         &self.worker
     }
 
-    fn input(&mut self, now: Instant, input: Input<Letter>) {
+    fn input(&mut self, now: Instant, input: Input<Message>) {
         self.worker.handle(now, input);
         self.settle(now);
     }
@@ -139,52 +140,18 @@ impl Server {
         }
     }
 
-    fn act(&mut self, now: Instant, action: Action<Letter>) {
+    fn act(&mut self, now: Instant, action: Action<Message>) {
         match action {
             Action::Letter { to: Address::Node, letter } => {
-                match &letter {
-                    Letter::Changed(Change::Put(_, Upstream { place, .. })) => {
-                        self.serving.extend(tunnel(*place));
+                if let Message::Node(ToNode::Changed(change)) = &letter {
+                    match change {
+                        Change::Put(_, Upstream { place, .. }) => {
+                            self.serving.extend(tunnel(*place));
+                        }
+                        Change::Remove(_, place) => {
+                            self.serving.retain(|conn| Some(*conn) != tunnel(*place));
+                        }
                     }
-                    Letter::Changed(Change::Remove(_, place)) => {
-                        self.serving.retain(|conn| Some(*conn) != tunnel(*place));
-                    }
-                    Letter::Ask { .. }
-                    | Letter::Relay { .. }
-                    | Letter::Answer { .. }
-                    | Letter::Seek(_)
-                    | Letter::Sought(_)
-                    | Letter::Routes(_)
-                    | Letter::Peers(_)
-                    | Letter::LinkLost(_)
-                    | Letter::CertificateEnds(..)
-                    | Letter::UnusableFiles(_)
-                    | Letter::Busy(_)
-                    | Letter::Verify { .. }
-                    | Letter::Verified { .. }
-                    | Letter::VerifyAgain
-                    | Letter::Revoked(_)
-                    | Letter::Revocations(_)
-                    | Letter::Disconnect(_)
-                    | Letter::Endpoints(_)
-                    | Letter::Usage(_)
-                    | Letter::Ruling(_)
-                    | Letter::Asked { .. }
-                    | Letter::Consulted { .. }
-                    | Letter::Inquire(_)
-                    | Letter::Reported(..)
-                    | Letter::Ready(_)
-                    | Letter::Shortcut { .. }
-                    | Letter::OfferShortcut { .. }
-                    | Letter::Shed(_)
-                    | Letter::Suspect(_)
-                    | Letter::Trust(_)
-                    | Letter::Drain
-                    | Letter::Draining(_)
-                    | Letter::Quiet(_)
-                    | Letter::Part
-                    | Letter::Parted(_)
-                    | Letter::Left => {}
                 }
                 self.node.handle(now, Input::Letter(letter));
             }

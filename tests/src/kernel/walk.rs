@@ -8,6 +8,7 @@ use core::fmt::Debug;
 use core::hash::Hasher;
 use core::net::{IpAddr, SocketAddr};
 use pico_core::host::{Action, Input};
+use pico_core::internal::server::Message;
 use pico_core::rpc::Word;
 use pico_core::server::Letter;
 
@@ -128,9 +129,13 @@ pub(super) fn action<L: Debug + 'static>(hash: &mut Hash, action: &Action<L>) {
     }
 }
 
-/// Hashes a message by its `Debug` output, except for large and frequent message types.
+/// Hashes a message by its `Debug` output, except for large and frequent message types. A node's
+/// message is hashed in its released form, so that renaming a variant does not change traces.
 fn letter<L: Debug + 'static>(hash: &mut Hash, letter: &L) {
-    match (letter as &dyn Any).downcast_ref::<Letter>() {
+    let message = (letter as &dyn Any).downcast_ref::<Message>();
+    let released = message.cloned().and_then(Letter::from_message);
+    let letter = released.as_ref().map_or(letter as &dyn Debug, |released| released);
+    match &released {
         Some(Letter::Ask { to, call, word: Word::Data { bytes, end } }) => {
             add(hash, 41, (to, call.worker, call.conn, call.serial, end));
             hash.bytes(bytes);
@@ -142,13 +147,13 @@ fn letter<L: Debug + 'static>(hash: &mut Hash, letter: &L) {
         Some(Letter::Routes(routes)) => add(hash, 43, routes.len()),
         Some(Letter::Answer { word: Word::Reset(reset), .. }) => {
             sometimes!(NotStarted if !reset.started);
-            hash.shown(letter);
+            hash.shown(&letter);
         }
         Some(Letter::Ask { word: Word::Request { .. }, .. } | Letter::Relay { .. }) => {
             sometimes!(AcrossWorkers);
-            hash.shown(letter);
+            hash.shown(&letter);
         }
-        Some(_) | None => hash.shown(letter),
+        Some(_) | None => hash.shown(&letter),
     }
 }
 

@@ -7,7 +7,7 @@ use core::any::Any;
 use core::fmt::Debug;
 use pico_core::host::{Action, Host, Input};
 use pico_core::id::ConnId;
-use pico_core::server::Letter;
+use pico_core::internal::server::{Message, ToWorker};
 use pico_core::{Instant, Limits, Outbox};
 
 /// Runs the simulated peer of every tunnel, makes the `chosen` peer perform an operation, and
@@ -105,8 +105,8 @@ pub(super) fn sum_action<L: Debug + 'static>(action: &Action<L>, sum: &mut Hash)
 /// Adds a message to the trace hash. For a routing table, which is large and mostly empty, only the
 /// length is hashed.
 fn sum_letter<L: Debug + 'static>(letter: &L, sum: &mut Hash) {
-    match (letter as &dyn Any).downcast_ref::<Letter>() {
-        Some(Letter::Routes(routes)) => sum.number(routes.len() as u64),
+    match (letter as &dyn Any).downcast_ref::<Message>() {
+        Some(Message::Worker(ToWorker::Routes(routes))) => sum.number(routes.len() as u64),
         Some(_) | None => sum.shown(letter),
     }
 }

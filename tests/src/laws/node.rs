@@ -12,13 +12,14 @@ use core::time::Duration;
 use http::Method;
 use pico_core::auth::Revocation;
 use pico_core::gossip::directory::{Replica, weight_of};
-use pico_core::gossip::wire::{Envelope, Message, open};
+use pico_core::gossip::wire::{Envelope, Message as GossipMessage, open};
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Port};
 use pico_core::id::{AskId, Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::server::{Message, Node as Machine, ToNode, ToVerifier, ToWorker};
 use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
-use pico_core::server::{CallId, Letter, Membership, Node as Machine, PendingCall, Settings};
+use pico_core::server::{CallId, Membership, PendingCall, Settings};
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -66,8 +67,8 @@ impl Node {
         self.consults.get(which.checked_rem(self.consults.len())?).copied()
     }
 
-    fn letter(letter: Letter) -> Event<Self> {
-        Event::Input(Input::Letter(letter))
+    fn message(message: ToNode) -> Event<Self> {
+        Event::Input(Input::Letter(Message::Node(message)))
     }
 
     fn dialed(&mut self, there: bool) -> Option<Event<Self>> {
@@ -86,13 +87,13 @@ impl Node {
         let endpoint: EndpointId = name.parse().expect("a valid name");
         self.tunnels.push((endpoint.clone(), place));
         let upstream = Upstream { place, weight: 1 };
-        Self::letter(Letter::Changed(Change::Put(endpoint, upstream)))
+        Self::message(ToNode::Changed(Change::Put(endpoint, upstream)))
     }
 
     fn remove_tunnel(&mut self, which: usize) -> Option<Event<Self>> {
         let at = which.checked_rem(self.tunnels.len())?;
         let (endpoint, place) = self.tunnels.remove(at);
-        Some(Self::letter(Letter::Changed(Change::Remove(endpoint, place))))
+        Some(Self::message(ToNode::Changed(Change::Remove(endpoint, place))))
     }
 
     fn seek(&mut self, name: &'static str) -> Event<Self> {
@@ -102,7 +103,7 @@ impl Node {
         let call = CallId { worker: WorkerId(1), conn, serial: self.serial };
         let head = RequestHead::new(Method::GET, b"/", Fields::new());
         let endpoint = name.parse().expect("a valid name");
-        Self::letter(Letter::Seek(Box::new(PendingCall {
+        Self::message(ToNode::FindUpstream(Box::new(PendingCall {
             call,
             endpoint,
             tried: None,
@@ -116,56 +117,28 @@ impl Node {
         let conn = self.ids.issue();
         self.open.insert(conn);
         let (worker, bytes) = (WorkerId(0), Bytes::copy_from_slice(bytes));
-        Self::letter(Letter::Asked { worker, conn, bytes })
+        Self::message(ToNode::SyncRequest { worker, conn, bytes })
     }
 
-    fn on_message(&mut self, to: Address, letter: Letter) {
+    fn on_message(&mut self, to: Address, letter: Message) {
         match letter {
-            Letter::Consulted { to: conn, bytes } => {
+            Message::Worker(ToWorker::SyncResponse { to: conn, bytes }) => {
                 assert!(self.open.remove(&conn), "an unknown or duplicate sync response");
                 if !bytes.is_empty() {
                     read(&bytes);
                 }
             }
-            Letter::Sought(sought) => {
+            Message::Worker(ToWorker::RetryRouting(sought)) => {
                 assert_eq!(to, Address::Worker(sought.call.worker), "returned to the wrong worker");
                 assert!(self.sought.remove(&sought.call.serial), "a call was returned twice");
             }
-            Letter::Peers(peers) => self.peers = peers.keys().copied().collect(),
-            Letter::Routes(routes) => self.routes = Some(routes),
-            Letter::Shed(_)
-            | Letter::Suspect(_)
-            | Letter::Trust(_)
-            | Letter::Reported(..)
-            | Letter::LinkLost(_)
-            | Letter::Ready(_)
-            | Letter::Drain
-            | Letter::Part
-            | Letter::Disconnect(_)
-            | Letter::Revoked(_)
-            | Letter::Ruling(_)
-            | Letter::Busy(_)
-            | Letter::Left => {}
-            Letter::Revocations(all) => self.revoked = all,
-            Letter::Ask { .. }
-            | Letter::Relay { .. }
-            | Letter::CertificateEnds(..)
-            | Letter::UnusableFiles(_)
-            | Letter::Verify { .. }
-            | Letter::Verified { .. }
-            | Letter::VerifyAgain
-            | Letter::Endpoints(_)
-            | Letter::Usage(_)
-            | Letter::Answer { .. }
-            | Letter::Seek(_)
-            | Letter::Inquire(_)
-            | Letter::Shortcut { .. }
-            | Letter::OfferShortcut { .. }
-            | Letter::Changed(_)
-            | Letter::Asked { .. }
-            | Letter::Draining(_)
-            | Letter::Quiet(_)
-            | Letter::Parted(_) => panic!("unexpected {letter:?} from a node"),
+            Message::Worker(ToWorker::Peers(peers)) => self.peers = peers.keys().copied().collect(),
+            Message::Worker(ToWorker::Routes(routes)) => self.routes = Some(routes),
+            Message::Verifier(ToVerifier::Revocations(all)) => self.revoked = all,
+            Message::Worker(_) => assert!(matches!(to, Address::Worker(_))),
+            Message::Node(_) | Message::Verifier(_) | _ => {
+                panic!("unexpected {letter:?} from a node")
+            }
         }
     }
 
@@ -181,7 +154,7 @@ impl Node {
 }
 
 /// Parses a gossip packet that the node sent, and asserts that it is valid.
-fn read(bytes: &[u8]) -> Vec<Message> {
+fn read(bytes: &[u8]) -> Vec<GossipMessage> {
     let (envelope, messages) = open(bytes).expect("the sent packet parses");
     assert_eq!(envelope, Envelope { cluster: CLUSTER, from: ME });
     messages.map(|message| message.expect("every sent message parses")).collect()
@@ -247,7 +220,7 @@ impl Subject for Node {
         let join = choices.pick(&seeds).iter().map(|(host, port)| ((*host).to_owned(), *port));
         let membership = Membership { gossip, join: join.collect(), abort: choices.chance(1, 4) };
         let seed = Seed::from_u64(u64::from(choices.byte()));
-        let machine = Machine::among(now, WORKERS, settings, membership, &seed);
+        let machine = Machine::clustered(now, WORKERS, settings, membership, &seed);
         let world = Self {
             dialing: Vec::new(),
             consults: Vec::new(),
@@ -283,7 +256,7 @@ impl Subject for Node {
                 at.and_then(|at| self.pings.remove(at)).map(|(seq, boot, from)| {
                     let boot = if boot == Boot(0) { Boot(2) } else { boot };
                     let mut bytes = packet(boot, messages);
-                    Message::Ack { seq }.put(&mut bytes);
+                    GossipMessage::Ack { seq }.put(&mut bytes);
                     Event::Input(Input::Datagram { from, bytes })
                 })
             }
@@ -312,23 +285,23 @@ impl Subject for Node {
             Step::Asked(bytes) => Some(self.sync_request(bytes)),
             Step::Came(name) => Some(self.add_tunnel(name)),
             Step::Went(which) => self.remove_tunnel(*which),
-            Step::LinkLost(boot) => Some(Self::letter(Letter::LinkLost(*boot))),
+            Step::LinkLost(boot) => Some(Self::message(ToNode::LinkLost(*boot))),
             Step::Seek(name) => Some(self.seek(name)),
-            Step::Drain => Some(Self::letter(Letter::Drain)),
-            Step::Draining(calls) => Some(Self::letter(Letter::Draining(*calls))),
-            Step::Quiet(worker) => Some(Self::letter(Letter::Quiet(*worker))),
-            Step::Parted(cut) => Some(Self::letter(Letter::Parted(*cut))),
+            Step::Drain => Some(Self::message(ToNode::Drain)),
+            Step::Draining(calls) => Some(Self::message(ToNode::Draining(*calls))),
+            Step::Quiet(worker) => Some(Self::message(ToNode::Idle(*worker))),
+            Step::Parted(cut) => Some(Self::message(ToNode::Closed(*cut))),
             Step::Sleep(span) => Some(Event::Sleep(*span)),
         };
         event.into_iter().collect()
     }
 
-    fn observe(&mut self, action: Action<Letter>, seen: &mut Seen) {
+    fn observe(&mut self, action: Action<Message>, seen: &mut Seen) {
         match &action {
             Action::Write(_) | Action::Read(_) | Action::Finish(_) => seen.exact(&action),
             // Record only the routing table's length, because `check` verifies its contents after
             // each step.
-            Action::Letter { to, letter: Letter::Routes(routes) } => {
+            Action::Letter { to, letter: Message::Worker(ToWorker::Routes(routes)) } => {
                 seen.event("actions", &(to, "routes", routes.len()));
             }
             Action::Datagram { to, bytes } => seen.packet("actions", to, bytes),
@@ -350,7 +323,7 @@ impl Subject for Node {
             Action::Datagram { to, bytes } => {
                 assert!(bytes.len() <= DATAGRAM_MAX, "{} bytes", bytes.len());
                 for message in read(&bytes) {
-                    if let Message::Ping { seq, target } = message {
+                    if let GossipMessage::Ping { seq, target } = message {
                         self.pings.push_back((seq, target, to));
                     }
                 }

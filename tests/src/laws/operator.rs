@@ -5,12 +5,13 @@ use crate::choices::Choices;
 use pico_core::Reason;
 use pico_core::gossip::State;
 use pico_core::id::{AskId, Boot, WorkerId};
+use pico_core::internal::server::{ToWorker, Worker as Machine};
 use pico_core::rpc::Identity;
+use pico_core::server::LinkState;
 use pico_core::server::status::{
     EndpointReport, EndpointRow, Inquiry, Listing, NodePart, NodeRow, Numbers, Paging, Part, Query,
     TunnelRow, WorkerPart,
 };
-use pico_core::server::{Letter, LinkState, Worker as Machine};
 use std::time::Duration;
 
 /// The kind of reply that the worker gets to a status query.
@@ -39,7 +40,7 @@ pub(super) fn draw_reply(choices: &mut Choices) -> Said {
 }
 
 /// Builds the message that carries a reply to `inquiry`.
-pub(super) fn reply(inquiry: &Inquiry, said: Said, other: WorkerId, node: Boot) -> Letter {
+pub(super) fn reply(inquiry: &Inquiry, said: Said, other: WorkerId, node: Boot) -> ToWorker {
     let part = match said {
         Said::Worker => Part::Worker(other, worker_part(&inquiry.query, other, node)),
         Said::Node(workers) => Part::Node(node_part(&inquiry.query, node), workers),
@@ -47,11 +48,11 @@ pub(super) fn reply(inquiry: &Inquiry, said: Said, other: WorkerId, node: Boot) 
         Said::Other => Part::Other(404, "{}\n".into()),
         Said::Refused => Part::Refused(Reason::UnknownNode),
     };
-    Letter::Reported(inquiry.ask, Box::new(part))
+    ToWorker::StatusPart(inquiry.ask, Box::new(part))
 }
 
 /// Builds a status query that the other worker sends on behalf of its own operator.
-pub(super) fn inquiry(which: usize, serial: u64, by: WorkerId) -> Letter {
+pub(super) fn inquiry(which: usize, serial: u64, by: WorkerId) -> ToWorker {
     let after = Some("a:0:1".to_owned());
     let queries = [
         Query::Metrics,
@@ -61,7 +62,7 @@ pub(super) fn inquiry(which: usize, serial: u64, by: WorkerId) -> Letter {
         Query::Gossip,
     ];
     let query = queries[which % queries.len()].clone();
-    Letter::Inquire(Box::new(Inquiry { by, ask: AskId(serial), query, node: None }))
+    ToWorker::StatusQuery(Box::new(Inquiry { by, ask: AskId(serial), query, node: None }))
 }
 
 fn worker_part(query: &Query, other: WorkerId, node: Boot) -> WorkerPart {

@@ -15,10 +15,11 @@ use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName, 
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker, Worker as Machine};
 use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Place, Routes};
 use pico_core::rpc::{Role, Word};
 use pico_core::server::status::{self, Inquiry};
-use pico_core::server::{CallId, Letter, PendingCall, Settings, Worker as Machine};
+use pico_core::server::{CallId, PendingCall, Settings};
 use pico_core::{Instant, Limits, Outbox, Reason, Seed};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -135,8 +136,8 @@ impl Worker {
         Some(Event::Input(Input::Connected { conn, peer: ADDRESS }))
     }
 
-    fn letter(letter: Letter) -> Event<Self> {
-        Event::Input(Input::Letter(letter))
+    fn message(message: ToWorker) -> Event<Self> {
+        Event::Input(Input::Letter(Message::Worker(message)))
     }
 
     fn send_event(&mut self, which: usize, act: &Act) -> Option<Event<Self>> {
@@ -147,9 +148,9 @@ impl Worker {
         if matches!(word, Word::Reset(_)) {
             self.calls.remove(&id);
         }
-        Some(Self::letter(match to {
-            Some(to) => Letter::Ask { to, call: id, word },
-            None => Letter::Answer { call: id, word },
+        Some(Self::message(match to {
+            Some(to) => ToWorker::CallerEvent { to, call: id, word },
+            None => ToWorker::CalleeEvent { call: id, word },
         }))
     }
 
@@ -160,15 +161,20 @@ impl Worker {
         let out = if end { Out::Ended } else { Out::Body };
         self.calls.insert(call, (Some(to), Call { out, credit: 0, unconsumed: 0, sent: 0 }));
         let head = RequestHead::new(Method::POST, b"/call", Fields::new());
-        Some(Self::letter(Letter::Ask { to, call, word: Word::Request { head, end } }))
+        Some(Self::message(ToWorker::CallerEvent { to, call, word: Word::Request { head, end } }))
     }
 
-    fn on_message(&mut self, letter: Letter, seen: &mut Seen) {
-        if let Letter::Ask { call, word, .. } | Letter::Answer { call, word } = &letter {
+    fn on_message(&mut self, letter: Message, seen: &mut Seen) {
+        if let Message::Worker(
+            ToWorker::CallerEvent { call, word, .. } | ToWorker::CalleeEvent { call, word },
+        ) = &letter
+        {
             self.track_event(*call, word);
         }
-        if let Letter::Ask { call, word: Word::Data { bytes, end }, .. }
-        | Letter::Answer { call, word: Word::Data { bytes, end } } = &letter
+        if let Message::Worker(
+            ToWorker::CallerEvent { call, word: Word::Data { bytes, end }, .. }
+            | ToWorker::CalleeEvent { call, word: Word::Data { bytes, end } },
+        ) = &letter
             && !self.half_closed
             && !self.linked
         {
@@ -177,43 +183,13 @@ impl Worker {
         }
         seen.exact(&letter);
         match letter {
-            Letter::Seek(sought) => self.sought.push(*sought),
-            Letter::Inquire(inquiry) => self.inquiries.push(*inquiry),
-            Letter::Changed(change) => self.routes.apply(&change),
-            Letter::Verify { port, token, .. } => self.unverified.push((port, token)),
-            Letter::Ask { .. }
-            | Letter::Relay { .. }
-            | Letter::Answer { .. }
-            | Letter::LinkLost(_)
-            | Letter::Asked { .. }
-            | Letter::Reported(..)
-            | Letter::Draining(_)
-            | Letter::Quiet(_)
-            | Letter::Parted(_)
-            | Letter::Usage(_)
-            | Letter::Busy(_)
-            | Letter::Shortcut { .. }
-            | Letter::OfferShortcut { .. }
-            | Letter::Suspect(_)
-            | Letter::Trust(_) => {}
-            Letter::Sought(_)
-            | Letter::CertificateEnds(..)
-            | Letter::UnusableFiles(_)
-            | Letter::Verified { .. }
-            | Letter::VerifyAgain
-            | Letter::Revoked(_)
-            | Letter::Revocations(_)
-            | Letter::Disconnect(_)
-            | Letter::Endpoints(_)
-            | Letter::Ruling(_)
-            | Letter::Routes(_)
-            | Letter::Peers(_)
-            | Letter::Consulted { .. }
-            | Letter::Ready(_)
-            | Letter::Shed(_)
-            | Letter::Drain
-            | Letter::Part
-            | Letter::Left => panic!("unexpected {letter:?} from a worker"),
+            Message::Node(ToNode::FindUpstream(sought)) => self.sought.push(*sought),
+            Message::Node(ToNode::StatusQuery(inquiry)) => self.inquiries.push(*inquiry),
+            Message::Node(ToNode::Changed(change)) => self.routes.apply(&change),
+            Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
+                self.unverified.push((port, token));
+            }
+            Message::Node(_) | Message::Worker(_) | Message::Verifier(_) | _ => {}
         }
     }
 
@@ -303,7 +279,7 @@ impl Subject for Worker {
             Step::Peers(some) => {
                 let peer = Peer { id: "n2".into(), addr: ADDRESS, standing: PeerHealth::Alive };
                 let peers: Peers = some.then_some((NODE, peer)).into_iter().collect();
-                Some(Self::letter(Letter::Peers(Arc::new(peers))))
+                Some(Self::message(ToWorker::Peers(Arc::new(peers))))
             }
             Step::Bytes(at, bytes) => self.conn(*at).map(|c| Event::Bytes(c.id, bytes.clone())),
             Step::Eof(at) => {
@@ -333,36 +309,37 @@ impl Subject for Worker {
                     let place = Place::Tunnel { worker: OTHER, conn: self.other_tunnel };
                     routes.apply(&Change::Put("a".parse().expect("a valid name"), serving(place)));
                 }
-                Some(Self::letter(Letter::Routes(Arc::new(routes))))
+                Some(Self::message(ToWorker::Routes(Arc::new(routes))))
             }
-            Step::Sought => {
-                self.sought.pop().map(|sought| Self::letter(Letter::Sought(Box::new(sought))))
-            }
+            Step::Sought => self
+                .sought
+                .pop()
+                .map(|sought| Self::message(ToWorker::RetryRouting(Box::new(sought)))),
             Step::Verified(valid) => (!self.unverified.is_empty()).then(|| {
                 let (port, token) = self.unverified.remove(0);
                 let found =
                     if *valid { Ok(Arc::new(grant())) } else { Err(Reason::Unauthenticated) };
-                Self::letter(Letter::Verified { port, token, found })
+                Self::message(ToWorker::Verified { port, token, found })
             }),
             Step::Call(at, end) => self.call(*at, *end),
             Step::Say(at, act) => self.send_event(*at, act),
             Step::Question(at, what) => Some(self.status_request(*at, *what)),
             Step::Inquire(which) => {
                 self.serial += 1;
-                Some(Self::letter(operator::inquiry(*which, self.serial, OTHER)))
+                Some(Self::message(operator::inquiry(*which, self.serial, OTHER)))
             }
             Step::Report(at, said) => at
                 .checked_rem(self.inquiries.len())
-                .map(|at| Self::letter(operator::reply(&self.inquiries[at], *said, OTHER, NODE))),
-            Step::Node(said) => Some(Self::letter(match said {
-                Said::Ready(ready) => Letter::Ready(*ready),
-                Said::Shed(count) => Letter::Shed(*count),
-                Said::Drain => Letter::Drain,
-                Said::Part => Letter::Part,
-                Said::Left => Letter::Left,
-                Said::VerifyAgain => Letter::VerifyAgain,
-                Said::Disconnect => Letter::Disconnect("a".parse().expect("a valid name")),
-                Said::Revoked => Letter::Revoked(Revocation {
+                .map(|at| Self::message(operator::reply(&self.inquiries[at], *said, OTHER, NODE))),
+            Step::Node(said) => Some(Self::message(match said {
+                Said::Ready(ready) => ToWorker::Ready(*ready),
+                Said::Shed(count) => ToWorker::Shed(*count),
+                Said::Drain => ToWorker::Drain,
+                Said::Part => ToWorker::CloseAll,
+                Said::Left => ToWorker::Stop,
+                Said::VerifyAgain => ToWorker::VerifyAgain,
+                Said::Disconnect => ToWorker::Disconnect("a".parse().expect("a valid name")),
+                Said::Revoked => ToWorker::Revoked(Revocation {
                     of: Revoked::Endpoint,
                     name: RevokedName::new("a"),
                     at: u32::MAX,
@@ -374,7 +351,7 @@ impl Subject for Worker {
         events
     }
 
-    fn observe(&mut self, action: Action<Letter>, seen: &mut Seen) {
+    fn observe(&mut self, action: Action<Message>, seen: &mut Seen) {
         match action {
             Action::Letter { to, letter } => {
                 assert_ne!(to, Address::Worker(ME), "a worker sent a message to itself");

@@ -7,7 +7,7 @@ use crate::gossip;
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::agent;
-use pico_core::server::Letter;
+use pico_core::internal::server::{Message, ToNode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
@@ -309,7 +309,7 @@ impl Run {
                 self.world.tell(seat, gossip::Order::Drain);
                 self.world.tell(seat, gossip::Order::Leave);
             }
-            Role::Node => self.world.tell::<Letter>(seat, Letter::Drain),
+            Role::Node => self.world.tell(seat, Message::Node(ToNode::Drain)),
             Role::Agent => self.world.tell(seat, agent::Letter::Drain),
             Role::Service | Role::Balancer | Role::Client | Role::Operator => {
                 return self.execute(member, Order::Crash { back, renamed: false });

@@ -39,7 +39,7 @@ use intrude::Intruder;
 use pico_core::agent::Agent;
 use pico_core::gossip;
 use pico_core::id::ConnId;
-use pico_core::server::Node;
+use pico_core::internal::server::Node;
 use pico_core::{Instant, Seed};
 use pico_shell::tls::TlsPort;
 use std::collections::BTreeMap;

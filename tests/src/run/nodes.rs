@@ -10,7 +10,8 @@ use pico_core::Seed;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
-use pico_core::server::{Membership, Node, Settings, Worker};
+use pico_core::internal::server::{Node, Worker};
+use pico_core::server::{Membership, Settings};
 use std::sync::Arc;
 
 /// The host name that resolves to all nodes, used when nodes join by DNS.
@@ -49,7 +50,7 @@ impl Run {
             abort: false,
         });
         let make = |seed: &Seed, now| match among {
-            Some(among) => Node::among(now, workers, Arc::clone(&settings), among, seed),
+            Some(among) => Node::clustered(now, workers, Arc::clone(&settings), among, seed),
             None => Node::new(now, workers, Arc::clone(&settings)),
         };
         let mut seats = vec![self.world.seat(place, name, make)];

@@ -9,8 +9,9 @@ use pico_core::agent;
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::gossip::Key;
 use pico_core::host::{Address, Port};
-use pico_core::server::Letter;
-use pico_shell::auth::{AuthPort, Verifier, sign};
+use pico_core::internal::server::{Message, ToNode};
+use pico_shell::auth::{AuthPort, sign};
+use pico_shell::internal::Verifier;
 use serde_json::json;
 
 /// A record of one revocation of an agent's tokens.
@@ -148,7 +149,7 @@ impl Run {
             .map(|time| u32::try_from(time).expect("the Unix time fits in a u32 until 2106"));
         let name = RevokedName::new(&member.name());
         let revocation = Revocation { of: Revoked::Subject, name, at: at_unix, until };
-        self.world.tell::<Letter>(node, Letter::Revoked(revocation));
+        self.world.tell(node, Message::Node(ToNode::Revoked(revocation)));
         let (from, heal) = (self.world.now(), at(self.case.heal));
         let until = back.map_or(heal, |back| (from + back.0).min(heal));
         self.revocations.push(Ended { who: member, at: from, until });

@@ -5,7 +5,8 @@
 use crate::kit::{Agent, Rig};
 use pico_core::host::{self, Port};
 use pico_core::id::Boot;
-use pico_core::server::{Letter, Settings};
+use pico_core::internal::server::{Message, ToWorker};
+use pico_core::server::Settings;
 use pico_sim::scrape::{self, Family};
 use pico_sim::table;
 use serde_json::{Map, Value, json};
@@ -22,7 +23,7 @@ fn rig() -> Rig {
         rig.ask(0, &format!("GET /p HTTP/1.1\r\n{fields}"));
     }
     agent.called(&mut rig);
-    let ends = Letter::CertificateEnds(Port::Proxy, 1_900_000_000);
+    let ends = Message::Worker(ToWorker::CertificateExpiry(Port::Proxy, 1_900_000_000));
     rig.input(0, host::Input::Letter(ends));
     rig
 }

@@ -4,11 +4,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::{Agent, At, Rig, data};
+use pico_core::host::BATCH;
 use pico_core::host::{Input, Port};
 use pico_core::http2::PREFACE;
 use pico_core::id::StreamId;
 use pico_core::note::Note;
-use pico_core::host::BATCH;
 use pico_core::rpc::{Reset, Word};
 use pico_core::{Limits, Machine as _, Reason};
 use std::time::Duration;

@@ -8,12 +8,13 @@
 )]
 
 use bytes::BytesMut;
-use pico_core::gossip::wire::{Envelope, Message};
+use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
 use pico_core::gossip::{self, Member, NodeId, Pace, State};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
 use pico_core::id::{AskId, Boot, ConnId};
+use pico_core::internal::server::{Message, Node, ToNode, ToWorker};
 use pico_core::note::{Gone, Missing, Note};
-use pico_core::server::{Letter, Membership, Node, Settings};
+use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ impl Rig {
         let join = join.iter().map(|host| ((*host).to_owned(), 8004)).collect();
         let membership = Membership { gossip, join, abort };
         let settings = Arc::new(Settings { boot: Boot(1), ..Settings::default() });
-        let node = Node::among(now, 1, settings, membership, &Seed::from_u64(1));
+        let node = Node::clustered(now, 1, settings, membership, &Seed::from_u64(1));
         let mut rig = Self {
             node,
             now,
@@ -72,7 +73,10 @@ impl Rig {
                 Action::Dial { conn, to, .. } => self.dialed.push((conn, to)),
                 Action::Datagram { to, .. } => self.sent.push(to),
                 Action::Note(note) => self.notes.push((self.now, note)),
-                Action::Letter { to: Address::Worker(_), letter: Letter::Part } => {
+                Action::Letter {
+                    to: Address::Worker(_),
+                    letter: Message::Worker(ToWorker::CloseAll),
+                } => {
                     self.parted = true;
                 }
                 _ => {}
@@ -80,7 +84,7 @@ impl Rig {
         }
     }
 
-    fn hear(&mut self, input: Input<Letter>) {
+    fn hear(&mut self, input: Input<Message>) {
         self.node.handle(self.now, input);
         self.drain();
     }
@@ -236,7 +240,7 @@ fn a_node_that_has_restarted_has_not_left() {
         };
         let mut bytes = BytesMut::new();
         Envelope { cluster: "pico", from: Boot(boot) }.put(&mut bytes);
-        Message::Member(member).put(&mut bytes);
+        GossipMessage::Member(member).put(&mut bytes);
         rig.hear(Input::Datagram { from: at("10.0.0.5"), bytes });
     }
     let five = || "five".to_owned();
@@ -263,7 +267,7 @@ fn a_node_that_is_to_end_without_others_ends() {
 fn a_node_that_is_told_to_stop_before_it_is_ready_does_not_say_that_it_is() {
     let mut rig = Rig::new(&["name"], false);
     rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
-    rig.node.handle(rig.now, Input::Letter(Letter::Drain));
+    rig.node.handle(rig.now, Input::Letter(Message::Node(ToNode::Drain)));
     rig.pass(Pace::default().catch_up);
     let ready = |note: &Note| matches!(note, Note::Joined { .. });
     assert!(!rig.notes.iter().any(|(_, note)| ready(note)), "{:?}", rig.notes);

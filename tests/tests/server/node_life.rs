@@ -4,38 +4,42 @@ use core::time::Duration;
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Input};
 use pico_core::id::{Boot, ConnIds, Side, WorkerId};
+use pico_core::internal::server::{Message, Node, ToNode};
 use pico_core::note::{Gone, Note};
 use pico_core::routing::{Change, Place, Upstream};
-use pico_core::server::{Letter, Membership, Node, Settings};
+use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::case::{Case, Fault, Load, Shape, Span, Traffic};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 use std::sync::Arc;
 
-fn drain(node: &mut Node) -> Vec<Action<Letter>> {
+fn drain(node: &mut Node) -> Vec<Action<Message>> {
     std::iter::from_fn(|| node.poll()).collect()
 }
 
-fn tell(node: &mut Node, letter: Letter) -> Vec<Action<Letter>> {
+fn tell(node: &mut Node, letter: Message) -> Vec<Action<Message>> {
     node.handle(Instant::ZERO, Input::Letter(letter));
     drain(node)
 }
 
-fn a_tunnel() -> Letter {
+fn a_tunnel() -> Message {
     let place = Place::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
-    Letter::Changed(Change::Put("web".parse().expect("a name"), Upstream { place, weight: 1 }))
+    Message::Node(ToNode::Changed(Change::Put(
+        "web".parse().expect("a name"),
+        Upstream { place, weight: 1 },
+    )))
 }
 
 #[test]
 fn behind_its_last_word_a_node_says_nothing() {
     let mut node = Node::new(Instant::ZERO, 1, Arc::new(Settings::default()));
     drain(&mut node);
-    tell(&mut node, Letter::Drain);
-    tell(&mut node, Letter::Quiet(WorkerId(0)));
+    tell(&mut node, Message::Node(ToNode::Drain));
+    tell(&mut node, Message::Node(ToNode::Idle(WorkerId(0))));
     // A route change that is still unpublished at shutdown must not be published after `Done`.
     node.handle(Instant::ZERO, Input::Letter(a_tunnel()));
-    let last = tell(&mut node, Letter::Parted(0));
+    let last = tell(&mut node, Message::Node(ToNode::Closed(0)));
     assert!(matches!(last.last(), Some(Action::Done)), "{last:?}");
     assert!(tell(&mut node, a_tunnel()).is_empty());
     assert_eq!(node.deadline(), None);
@@ -57,7 +61,7 @@ fn what_is_due_is_done_by_a_tick() {
     let settings = Arc::new(Settings { boot: Boot(1), ..Settings::default() });
     let membership = Membership { gossip, join, abort: false };
     let mut now = Instant::ZERO;
-    let mut node = Node::among(now, 1, settings, membership, &Seed::from_u64(1));
+    let mut node = Node::clustered(now, 1, settings, membership, &Seed::from_u64(1));
     for _ in 0..100 {
         node.tick(now);
         let due = node.deadline().expect("names are looked up again and again");

@@ -1,7 +1,7 @@
 //! A node with more than its share of tunnels asks some agents to move to other nodes.
 
+use pico_core::internal::server::Node;
 use pico_core::note::Note;
-use pico_core::server::Node;
 use pico_sim::case::{Case, Role};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;

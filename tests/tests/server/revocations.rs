@@ -2,7 +2,8 @@
 
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::host::{Action, Address, Input, Port};
-use pico_core::server::{Letter, Node, Settings};
+use pico_core::internal::server::{Message, Node, ToNode, ToVerifier};
+use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Wall};
 use std::sync::Arc;
 
@@ -18,18 +19,20 @@ fn told(tokens: Vec<Port>) -> Vec<usize> {
     let mut told = Vec::new();
     for input in [
         Input::Wall(Wall::from_unix(10)),
-        Input::Letter(Letter::Revoked(ended(10))),
-        Input::Letter(Letter::Revoked(ended(20))),
-        Input::Letter(Letter::Revoked(ended(20))),
-        Input::Letter(Letter::Revoked(ended(30))),
+        Input::Letter(Message::Node(ToNode::Revoked(ended(10)))),
+        Input::Letter(Message::Node(ToNode::Revoked(ended(20)))),
+        Input::Letter(Message::Node(ToNode::Revoked(ended(20)))),
+        Input::Letter(Message::Node(ToNode::Revoked(ended(30)))),
         // The clock jumps past all expiry times. An expired revocation is not added again.
         Input::Wall(Wall::from_unix(40)),
-        Input::Letter(Letter::Revoked(ended(30))),
-        Input::Letter(Letter::Revoked(ended(50))),
+        Input::Letter(Message::Node(ToNode::Revoked(ended(30)))),
+        Input::Letter(Message::Node(ToNode::Revoked(ended(50)))),
     ] {
         node.handle(Instant::ZERO, input);
         while let Some(action) = node.poll() {
-            if let Action::Letter { to, letter: Letter::Revocations(all) } = action {
+            if let Action::Letter { to, letter: Message::Verifier(ToVerifier::Revocations(all)) } =
+                action
+            {
                 assert_eq!(to, Address::Verifier);
                 told.push(all.len());
             }
@@ -49,16 +52,19 @@ fn when_there_are_too_many_those_that_are_over_make_room() {
     let mut node = Node::new(Instant::ZERO, 1, Arc::new(settings));
     node.handle(Instant::ZERO, Input::Wall(Wall::from_unix(10)));
     let mut revoke = |until| {
-        node.handle(Instant::ZERO, Input::Letter(Letter::Revoked(ended(until))));
+        node.handle(Instant::ZERO, Input::Letter(Message::Node(ToNode::Revoked(ended(until)))));
     };
     (11..=4_106).for_each(&mut revoke);
     // The list is full, so this revocation is rejected. The next one fits, because ten entries have
     // expired by then.
     revoke(5_000);
     node.handle(Instant::ZERO, Input::Wall(Wall::from_unix(20)));
-    node.handle(Instant::ZERO, Input::Letter(Letter::Revoked(ended(5_000))));
+    node.handle(Instant::ZERO, Input::Letter(Message::Node(ToNode::Revoked(ended(5_000)))));
     let known = std::iter::from_fn(|| node.poll()).filter_map(|action| {
-        let Action::Letter { letter: Letter::Revocations(all), .. } = action else { return None };
+        let Action::Letter { letter: Message::Verifier(ToVerifier::Revocations(all)), .. } = action
+        else {
+            return None;
+        };
         Some(all.len())
     });
     assert_eq!(known.last(), Some(4_096 - 10 + 1));

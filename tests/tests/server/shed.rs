@@ -5,13 +5,13 @@
 use crate::kit::{Agent, Rig};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
+use pico_core::internal::server::{Message, ToWorker};
 use pico_core::rpc;
-use pico_core::server::Letter;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
 fn shed(rig: &mut Rig, agents: &mut [Agent], count: u64) -> usize {
-    rig.write_to(Address::Worker(WorkerId(0)), Letter::Shed(count));
+    rig.write_to(Address::Worker(WorkerId(0)), Message::Worker(ToWorker::Shed(count)));
     for agent in agents.iter_mut() {
         agent.pump(rig);
     }

@@ -8,9 +8,10 @@ use crate::kit::words::{GET, POST, called, status};
 use crate::kit::{Agent, At, Cluster, Rig, boot, data};
 use pico_core::host::{Address, Input, Port};
 use pico_core::id::WorkerId;
+use pico_core::internal::server::{Message, ToNode, ToWorker};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Failure, PeerHealth};
-use pico_core::server::{Letter, Settings};
+use pico_core::server::Settings;
 use pico_core::{Limits, Reason, rpc};
 use pico_sim::table;
 use std::time::Duration;
@@ -78,7 +79,7 @@ fn end_waits(c: &mut Cluster) -> Vec<Failure> {
     let mut failures = Vec::new();
     c.nodes[0].deaf.clear();
     for letter in std::mem::take(&mut c.nodes[0].unheard) {
-        if let Letter::Seek(call) = &letter {
+        if let Message::Node(ToNode::FindUpstream(call)) = &letter {
             failures.extend(call.tried.map(|tried| tried.failure));
         }
         c.nodes[0].write_to(Address::Node, letter);
@@ -349,7 +350,10 @@ fn an_operator_disconnects_one_that_is_being_left() {
     let shortcut = shortcut(&mut c, 0);
     let client = c.ask(0, 0, POST);
     c.agents[shortcut].1.tell(&mut c.nodes[0], rpc::Input::Drain);
-    c.nodes[0].write_to(Address::Worker(WorkerId(1)), Letter::Disconnect("a".parse().unwrap()));
+    c.nodes[0].write_to(
+        Address::Worker(WorkerId(1)),
+        Message::Worker(ToWorker::Disconnect("a".parse().unwrap())),
+    );
     assert_eq!(status(&mut c, client), 502);
 }
 

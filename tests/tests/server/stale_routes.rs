@@ -4,8 +4,8 @@ use crate::kit::words::{GET, POST, status};
 use crate::kit::{Agent, Cluster, Rig};
 use pico_core::Reason;
 use pico_core::host::Input;
+use pico_core::internal::server::{Message, ToNode, ToWorker};
 use pico_core::rpc::{Reset, Word};
-use pico_core::server::Letter;
 use std::time::Duration;
 
 #[test]
@@ -47,9 +47,11 @@ fn a_call_that_has_waited_for_news_does_not_go_back_to_who_has_refused_it() {
     let (stream, _) = agent.called(&mut rig);
     rig.deaf.insert(1);
     agent.say(&mut rig, stream, Word::Reset(Reset { reason: Reason::Paused, started: false }));
-    let Some(Letter::Seek(mut call)) = rig.unheard.pop() else { panic!("the node is asked") };
+    let Some(Message::Node(ToNode::FindUpstream(mut call))) = rig.unheard.pop() else {
+        panic!("the node is asked")
+    };
     // A control plane that was catching up with gossip returns the call with `tried` cleared.
     call.tried = None;
-    rig.input(0, Input::Letter(Letter::Sought(call)));
+    rig.input(0, Input::Letter(Message::Worker(ToWorker::RetryRouting(call))));
     assert!(rig.text(client).starts_with("HTTP/1.1 503 "));
 }

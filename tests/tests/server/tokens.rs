@@ -4,8 +4,9 @@ use crate::kit::{Agent, Rig, data};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
+use pico_core::internal::server::{Message, ToNode, ToWorker};
 use pico_core::rpc::Word;
-use pico_core::server::{Letter, Settings};
+use pico_core::server::Settings;
 use std::time::Duration;
 
 #[test]
@@ -34,11 +35,11 @@ fn a_call_outlives_its_token_and_no_revocation_of_it() {
         agent.respond(&mut rig, stream, &[], false);
         rig.pass(Duration::from_secs(10));
         rig.grant = None;
-        rig.write_to(Address::Worker(WorkerId(0)), Letter::VerifyAgain);
+        rig.write_to(Address::Worker(WorkerId(0)), Message::Worker(ToWorker::VerifyAgain));
         agent.say(&mut rig, stream, data(b"more", false));
         assert!(rig.text(client).contains("more"), "its token has ended, and it goes on");
         let revocation = Revocation { of, name: RevokedName::new(name), at: 1, until: u32::MAX };
-        rig.write_to(Address::Node, Letter::Revoked(revocation));
+        rig.write_to(Address::Node, Message::Node(ToNode::Revoked(revocation)));
         let words = agent.heard(&mut rig, stream);
         assert_eq!(words.iter().any(|word| matches!(word, Word::Reset(_))), cuts, "{of:?} {name}");
     }

@@ -12,8 +12,7 @@ use crate::tls::{Profile, ReloadedConfig};
 use http::Method;
 use pico_core::Instant;
 use pico_core::head::{Fields, RequestHead};
-use pico_core::host::Address;
-use pico_core::server::Letter;
+use pico_core::internal::server::{Message, ToVerifier};
 use serde_json::Value;
 use std::sync::Arc;
 use std::thread::Builder;
@@ -23,7 +22,7 @@ use std::time::Duration;
 pub(crate) type Fetch = Arc<dyn Fn(&Arc<Source>) + Send + Sync>;
 
 /// Returns a [`Fetch`] that runs in the background and notifies the verifier when it finishes.
-pub(crate) fn fetcher<P: Platform>(post: Post<Letter>) -> Fetch {
+pub(crate) fn fetcher<P: Platform>(post: Post<Message>) -> Fetch {
     Arc::new(move |source| {
         let Location::Url(remote) = source.at.clone() else { return };
         let (unfetched, source, post) = (source, Arc::clone(source), post.clone());
@@ -33,7 +32,7 @@ pub(crate) fn fetcher<P: Platform>(post: Post<Letter>) -> Fetch {
                 log::flush();
             }
             source.finish_fetch();
-            post.send(Address::Verifier, Letter::VerifyAgain);
+            post.to_verifier(ToVerifier::VerifyAgain);
         };
         // If the thread cannot be spawned, mark the fetch as finished so that it can be retried
         // later.

@@ -9,14 +9,16 @@ mod revocations;
 mod rules;
 mod source;
 pub(crate) mod token;
-mod verifier;
+pub(crate) mod verifier;
 
 pub(crate) use fetch::{Fetch, fetcher};
 pub(crate) use keys::Claims;
 pub(crate) use policy::{Refusal, date, token_expiry};
 pub(crate) use revocations::Saved;
 pub use token::sign;
-pub use verifier::{Timer, Verifier};
+pub use verifier::Timer;
+
+pub use crate::compat::verifier::Verifier;
 
 use crate::config::{decode, parse_key_file};
 use crate::log;
@@ -26,8 +28,8 @@ use crate::reload::{Change, Reloaded, read};
 use keys::KeySet;
 use pico_core::auth::Grant;
 use pico_core::gossip::Ring;
-use pico_core::host::{Address, Port};
-use pico_core::server::Letter;
+use pico_core::host::Port;
+use pico_core::internal::server::{Message, ToVerifier};
 use policy::Policy;
 use source::Source;
 use std::fmt;
@@ -134,9 +136,9 @@ pub(crate) fn explain<P: Platform>(
 
 /// Reloads the files of all ports and notifies the verifier of changes. Returns the number of
 /// invalid files.
-pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], post: &Post<Letter>) -> u64 {
+pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], post: &Post<Message>) -> u64 {
     if ports.iter().fold(false, |any, port| port.reload() | any) {
-        post.send(Address::Verifier, Letter::VerifyAgain);
+        post.to_verifier(ToVerifier::VerifyAgain);
     }
     ports.iter().map(|port| port.unusable()).sum()
 }

@@ -7,9 +7,9 @@ use super::{AuthPort, Fetch};
 use crate::log;
 use pico_core::Instant;
 use pico_core::auth::{Grant, Token};
-use pico_core::host::{Action, Address, App, Event, Input, Io, Port, Raw};
+use pico_core::host::{Action, App, Event, Input, Io, Port, Raw};
 use pico_core::id::{ConnId, WorkerId};
-use pico_core::server::Letter;
+use pico_core::internal::server::{Message, ToVerifier, ToWorker};
 use pico_core::throttle::Throttle;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -61,7 +61,7 @@ pub enum Timer {
 }
 
 impl Verifier {
-    /// Creates a verifier for `workers` workers. `fetch` must send [`Letter::VerifyAgain`] when a
+    /// Creates a verifier for `workers` workers. `fetch` must send `VerifyAgain` when a
     /// fetch finishes.
     pub(crate) fn new(
         now: Instant,
@@ -96,6 +96,30 @@ impl Verifier {
     /// Creates a verifier that neither fetches keys nor saves revocations.
     pub fn offline(now: Instant, ports: Vec<Arc<AuthPort>>, workers: u16) -> Self {
         Self::new(now, ports, workers, Arc::new(|_| ()), None)
+    }
+
+    fn receive(&mut self, message: ToVerifier) {
+        match message {
+            ToVerifier::Verify { worker, port, token, again } => {
+                let now = self.io.clock.now();
+                // When a worker asks to recheck a cached token (`again`), the token was valid under
+                // earlier keys. A missing key then means that the issuer withdrew it, so backdate
+                // the request to avoid a key fetch.
+                let presented = if again { Instant::ZERO } else { now };
+                let request = VerifyRequest { worker, port, token, presented };
+                self.verify(now + KEY_WAIT_TIMEOUT, request);
+            }
+            ToVerifier::VerifyAgain => self.changed(),
+            ToVerifier::Revocations(all) => {
+                self.revocations = Revocations::new(&all);
+                self.notify_workers();
+                if let Some(Err(why)) = self.saved.as_ref().map(|saved| saved.write(&all)) {
+                    log::revocations_unsaved(&why);
+                }
+            }
+            ToVerifier::Stop => self.io.actions.push_back(Action::Done),
+            _ => debug_assert!(false, "the verifier does not handle {message:?}"),
+        }
     }
 
     /// Verifies a token and replies to the worker. If a key fetch could change the result, the
@@ -139,11 +163,11 @@ impl Verifier {
             }
         }
         let found = found.map(Arc::new).map_err(|why| why.reason());
-        self.write(worker, Letter::Verified { port, token, found });
+        self.write(worker, ToWorker::Verified { port, token, found });
     }
 
-    fn write(&mut self, to: WorkerId, letter: Letter) {
-        self.io.actions.push_back(Action::Letter { to: Address::Worker(to), letter });
+    fn write(&mut self, to: WorkerId, message: ToWorker) {
+        self.io.actions.push_back(message.send(to));
     }
 
     /// Retries the waiting requests after a key fetch or a rule change.
@@ -159,7 +183,7 @@ impl Verifier {
     /// Notifies all workers that they must verify their cached tokens again.
     fn notify_workers(&mut self) {
         for worker in (0..self.workers).map(WorkerId) {
-            self.write(worker, Letter::VerifyAgain);
+            self.write(worker, ToWorker::VerifyAgain);
         }
     }
 
@@ -192,7 +216,7 @@ impl App for Verifier {
     type Machine = Raw;
     type Own = ();
     type Key = Timer;
-    type Letter = Letter;
+    type Letter = Message;
 
     fn io(&self) -> &Io<Self> {
         &self.io
@@ -202,7 +226,7 @@ impl App for Verifier {
         &mut self.io
     }
 
-    fn react(&mut self, input: Input<Letter>) {
+    fn react(&mut self, input: Input<Message>) {
         if let Input::Wall(wall) = input {
             let (now, wall) = (self.io.clock.now().since(Instant::ZERO).as_secs(), wall.as_unix());
             // If the wall clock jumped, earlier results used the wrong time and must be verified
@@ -217,23 +241,9 @@ impl App for Verifier {
             if jumps {
                 self.notify_workers();
             }
-        } else if let Input::Letter(Letter::Verify { worker, port, token, again }) = input {
-            let now = self.io.clock.now();
-            // When a worker asks to recheck a cached token (`again`), the token was valid under
-            // earlier keys. A missing key then means that the issuer withdrew it, so backdate the
-            // request to avoid a key fetch.
-            let presented = if again { Instant::ZERO } else { now };
-            self.verify(now + KEY_WAIT_TIMEOUT, VerifyRequest { worker, port, token, presented });
-        } else if let Input::Letter(Letter::VerifyAgain) = input {
-            self.changed();
-        } else if let Input::Letter(Letter::Revocations(all)) = input {
-            self.revocations = Revocations::new(&all);
-            self.notify_workers();
-            if let Some(Err(why)) = self.saved.as_ref().map(|saved| saved.write(&all)) {
-                log::revocations_unsaved(&why);
-            }
-        } else if let Input::Letter(Letter::Left) = input {
-            self.io.actions.push_back(Action::Done);
+        } else if let Input::Letter(message) = input {
+            let Message::Verifier(message) = message else { return message.misaddressed() };
+            self.receive(message);
         }
     }
 

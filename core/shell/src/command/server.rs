@@ -2,7 +2,8 @@
 
 use super::Failure;
 use crate::admin;
-use crate::auth::{self, Verifier, fetcher};
+use crate::auth::verifier::Verifier;
+use crate::auth::{self, fetcher};
 use crate::clock::Clock;
 use crate::config::{Refusal, Server};
 use crate::connection::fault;
@@ -20,8 +21,9 @@ use pico_core::Seed;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
 use pico_core::host::{Address, Fault, Port};
 use pico_core::id::{Boot, WorkerId};
+use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, Worker};
 use pico_core::note::Note;
-use pico_core::server::{Letter, Membership, Node, Worker};
+use pico_core::server::Membership;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::mpsc::Sender;
@@ -32,7 +34,7 @@ use std::time::Duration;
 pub struct Plan {
     server: Server,
     clock: Clock,
-    post: Post<Letter>,
+    post: Post<Message>,
     notes: Notes,
     seed: Seed,
     proxy: TcpListener,
@@ -183,9 +185,14 @@ impl Plan {
         ]
     }
 
-    /// Returns the node's mailboxes, which can be used to request a graceful shutdown.
-    #[doc(alias = "mailbox")]
-    pub fn post(&self) -> Post<Letter> {
+    /// Returns a function that starts a graceful shutdown of the running node.
+    pub fn drain(&self) -> impl Fn() + Send + 'static {
+        let post = self.post.clone();
+        move || post.to_node(ToNode::Drain)
+    }
+
+    /// Returns the node's mailboxes.
+    pub(crate) fn mailboxes(&self) -> Post<Message> {
         self.post.clone()
     }
 
@@ -203,18 +210,17 @@ impl Plan {
         let settings = Arc::new(self.server.node.clone());
         let membership = self.membership.clone();
         let (now, workers) = (self.clock.now(), self.server.workers);
-        let node = Node::among(now, workers, settings, membership, &self.seed.fork("node"));
+        let node = Node::clustered(now, workers, settings, membership, &self.seed.fork("node"));
         let datagrams = Some(self.gossip.1.try_clone()?);
         let node = (node, Wiring { datagrams, ..self.wiring(Address::Node)? });
         let verifier = self.verifier::<P>()?;
         for revocation in self.server.revocations.iter().flat_map(|(_, kept)| kept).cloned() {
-            self.post.send(Address::Node, Letter::Revoked(revocation));
+            self.post.to_node(ToNode::Revoked(revocation));
         }
         let first = self.wiring(Address::Worker(WorkerId(0)))?;
         let first = (self.worker(WorkerId(0))(), first);
         let _watch = self.watch(signals)?;
-        let (post, letters) = (self.post.clone(), self.post.clone());
-        let drain = signals.then_some(move || post.send(Address::Node, Letter::Drain));
+        let (post, drain) = (self.post.clone(), signals.then(|| self.drain()));
         // Drop these handles so that the ports close when the workers drop their copies during a
         // drain.
         let Self { gossip, proxy, redirect, upstream, admin, .. } = self;
@@ -232,7 +238,7 @@ impl Plan {
                 .await
         })??;
         threads.join()?;
-        letters.send(Address::Verifier, Letter::Left);
+        post.to_verifier(ToVerifier::Stop);
         verifier.join().map(|_| ())
     }
 
@@ -261,8 +267,8 @@ impl Plan {
                 endpoints.as_ref().is_some_and(|file| file.reload_if_changed(&to, workers));
             auth::reload_if_changed(&ports, &to) + u64::from(unusable)
         });
-        let watch = tls::watch(self.server.tls_ports.clone(), others, move |letter| {
-            post.send(Address::Worker(WorkerId(0)), letter);
+        let watch = tls::watch(self.server.tls_ports.clone(), others, move |message| {
+            post.to_worker(WorkerId(0), message);
         })?;
         #[cfg(unix)]
         if let Some(watch) = watch.clone().filter(|_| signals) {
@@ -282,7 +288,7 @@ impl Plan {
 
     /// Builds the sockets and transports for one state machine. Every worker listens on the proxy,
     /// upstream and gossip ports. Only the first worker listens on the admin port.
-    fn wiring(&self, me: Address) -> io::Result<Wiring<Letter>> {
+    fn wiring(&self, me: Address) -> io::Result<Wiring<Message>> {
         let mut ports = Vec::new();
         if let Address::Worker(worker) = me {
             ports.push((Port::Proxy, self.proxy.try_clone()?));

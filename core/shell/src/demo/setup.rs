@@ -11,9 +11,9 @@ use crate::process::MachineThread;
 use crate::wire::Wires;
 use crate::{Post, listen, log};
 use pico_core::agent::HostHeader;
-use pico_core::host::{Address, App, Port};
+use pico_core::host::{App, Port};
+use pico_core::internal::server::{Message, ToNode};
 use pico_core::note::Note;
-use pico_core::server::Letter;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(super) struct Node {
     pub(super) name: String,
     pub(super) backend: Backend,
     gossip: SocketAddr,
-    post: Post<Letter>,
+    post: Post<Message>,
 }
 
 /// A running agent.
@@ -113,7 +113,7 @@ impl Setup {
             agent.leave();
         }
         for node in &self.nodes {
-            node.post.send(Address::Node, Letter::Drain);
+            node.post.to_node(ToNode::Drain);
         }
         let mut result = Ok(());
         for service in self.services {
@@ -155,7 +155,7 @@ impl Node {
         let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
         let (proxy, upstream, admin, gossip) = (proxy?, upstream?, admin?, gossip?);
         let backend = Backend { proxy, upstream, admin };
-        let post = plan.post();
+        let post = plan.mailboxes();
         let thread = start(&format!("demo-{name}"), || Ok(plan.run::<P>(false)?))?;
         ready
             .recv_timeout(TIMEOUT)

@@ -8,9 +8,9 @@ use super::Sockets;
 use crate::platform::{Platform, READ_MAX};
 use crate::ready::Token;
 use crate::wire::{Event, Stop};
+use pico_core::Outbox;
 use pico_core::host::{BATCH, Fault, Host, Input};
 use pico_core::id::ConnId;
-use pico_core::Outbox;
 use std::collections::VecDeque;
 use std::mem;
 

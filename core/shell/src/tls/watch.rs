@@ -4,7 +4,7 @@ use super::TlsPort;
 use crate::clock::Clock;
 use crate::log;
 use crate::reload::{Change, POLL_INTERVAL};
-use pico_core::server::Letter;
+use pico_core::internal::server::ToWorker;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -21,7 +21,7 @@ use std::time::Duration;
 pub(crate) fn watch(
     ports: Vec<Arc<TlsPort>>,
     also: Option<impl Fn() -> u64 + Send + 'static>,
-    notify: impl Fn(Letter) + Send + 'static,
+    notify: impl Fn(ToWorker) + Send + 'static,
 ) -> io::Result<Option<Sender<()>>> {
     if ports.is_empty() && also.is_none() {
         return Ok(None);
@@ -41,14 +41,14 @@ pub(crate) fn watch(
                 }
                 let now = port.expiry().iter().map(|(_, at)| *at).min();
                 if let Some(at) = now.filter(|_| std::mem::replace(first, now) != now) {
-                    notify(Letter::CertificateEnds(port.port(), at));
+                    notify(ToWorker::CertificateExpiry(port.port(), at));
                 }
                 found += u64::from(port.is_unusable());
             }
             found += also.as_ref().map_or(0, |also| also());
             let before = std::mem::replace(&mut unusable, found);
             if found != before {
-                notify(Letter::UnusableFiles(found));
+                notify(ToWorker::UnusableFiles(found));
             }
             let today = now() / DAY;
             if warned_on.replace(today) != Some(today) {

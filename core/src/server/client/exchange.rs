@@ -19,7 +19,7 @@ use crate::rpc::{Reset, Word};
 use crate::server::admit::{CheckedRequest, Credentials, Refusal};
 use crate::server::answer::{self, Reply};
 use crate::server::connection::{Action, Admitted};
-use crate::server::letter::PendingCall;
+use crate::server::message::PendingCall;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::String;

@@ -13,7 +13,7 @@ use crate::head::RequestHead;
 use crate::id::{ConnId, WorkerId};
 use crate::server::admit::Admission;
 use crate::server::connection::{Action, Inactivity};
-use crate::server::letter::CallId;
+use crate::server::message::CallId;
 use crate::server::settings::Settings;
 use crate::time::{Instant, Monotonic};
 use alloc::boxed::Box;

@@ -5,7 +5,7 @@ use super::peer_request::{PeerRequest, Progress, Purpose};
 use super::seeds::Seeds;
 use crate::auth::Revocation;
 use crate::gossip::{self, Machine as Gossip, State};
-use crate::host::{Action, Address, Fault, Input, Wire};
+use crate::host::{Action, Fault, Input, Wire};
 use crate::http1::client;
 use crate::id::{AskId, Boot, ConnId, ConnIds, ConnMap, Side, WorkerId};
 use crate::limits::Limits;
@@ -15,7 +15,7 @@ use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::routing::{Change, Peer, PeerHealth, Peers, Place, Upstream};
 use crate::seed::Seed;
-use crate::server::letter::Letter;
+use crate::server::message::{Message, ToWorker};
 use crate::server::status::{Inquiry, Part, target};
 use crate::time::Instant;
 use alloc::boxed::Box;
@@ -52,12 +52,12 @@ pub(super) struct Cluster {
     asks: u64,
     /// Responses to status queries on other nodes, waiting to be delivered to the requesting
     /// workers.
-    reports: VecDeque<Action<Letter>>,
+    reports: VecDeque<Action<Message>>,
     seeds: Seeds,
     abort: bool,
     consult: Duration,
     /// Actions for the driver. The control plane drains this queue after each call.
-    pub(super) actions: VecDeque<Action<Letter>>,
+    pub(super) actions: VecDeque<Action<Message>>,
     limits: Arc<Limits>,
 }
 
@@ -156,7 +156,7 @@ impl Cluster {
     }
 
     /// Handles a datagram, the result of a DNS lookup, or a connection event.
-    pub(super) fn handle(&mut self, now: Instant, input: Input<Letter>) {
+    pub(super) fn handle(&mut self, now: Instant, input: Input<Message>) {
         match input {
             Input::Datagram { from, bytes } => {
                 self.gossip.handle(now, gossip::Input::Datagram { from, bytes });
@@ -229,8 +229,8 @@ impl Cluster {
                     Ok((status, bytes)) => Part::Other(status, bytes),
                     Err(reason) => Part::Refused(reason),
                 };
-                let letter = Letter::Reported(ask, Box::new(part));
-                self.reports.push_back(Action::Letter { to: Address::Worker(worker), letter });
+                let message = ToWorker::StatusPart(ask, Box::new(part));
+                self.reports.push_back(message.send(worker));
             }
         }
     }
@@ -275,9 +275,8 @@ impl Cluster {
                 }
                 gossip::Action::Answer { ask, bytes } => {
                     if let Some((worker, conn)) = self.sync_requests.remove(&ask) {
-                        let letter = Letter::Consulted { to: conn, bytes };
-                        let to = Address::Worker(worker);
-                        self.actions.push_back(Action::Letter { to, letter });
+                        let message = ToWorker::SyncResponse { to: conn, bytes };
+                        self.actions.push_back(message.send(worker));
                     }
                 }
                 gossip::Action::Member { member, before } => {

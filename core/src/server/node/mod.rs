@@ -12,10 +12,10 @@ mod silent_tunnels;
 
 pub use cluster::Membership;
 
-use super::letter::Letter;
+use super::message::{Message, ToNode, ToWorker};
 use super::settings::Settings;
 use crate::gossip;
-use crate::host::{Action, Address, Host, Input};
+use crate::host::{Action, Host, Input};
 use crate::id::{ConnId, WorkerId};
 use crate::machine::Machine;
 use crate::note::Note;
@@ -38,7 +38,6 @@ use revocations::Revocations;
 /// It collects the upstreams of its own workers and of other nodes, and distributes the resulting
 /// routing table to all workers. Its only connections are its own requests to other nodes.
 #[derive(Debug)]
-#[doc(alias = "ControlPlane")]
 pub struct Node {
     workers: u16,
     routes: Routes,
@@ -47,7 +46,7 @@ pub struct Node {
     changed: bool,
     /// Calls for which a worker found no upstream. Each call is handed back to its worker once the
     /// latest routes have been sent.
-    replies: VecDeque<Action<Letter>>,
+    replies: VecDeque<Action<Message>>,
     /// Calls that are held because an upstream for them may appear soon.
     pending: PendingCalls,
     /// Tunnels that may be dead and have not yet answered a ping.
@@ -61,7 +60,7 @@ pub struct Node {
     /// The cluster state, or `None` if the node is in no cluster.
     cluster: Option<Cluster>,
     clock: Monotonic,
-    actions: VecDeque<Action<Letter>>,
+    actions: VecDeque<Action<Message>>,
     settings: Arc<Settings>,
 }
 
@@ -101,8 +100,7 @@ impl Node {
 
     /// Creates a cluster member with `workers` workers. It becomes ready once it has synced the
     /// endpoints of the other nodes.
-    #[doc(alias("clustered", "join"))]
-    pub fn among(
+    pub fn clustered(
         now: Instant,
         workers: u16,
         settings: Arc<Settings>,
@@ -153,10 +151,44 @@ impl Node {
         &self.routes
     }
 
+    fn receive(&mut self, now: Instant, message: ToNode) {
+        match message {
+            ToNode::Changed(change) => self.change(&change),
+            ToNode::Shortcut { endpoint, place, holder } => {
+                Arc::make_mut(&mut self.routes.shortcuts).set(endpoint, place, holder);
+                self.trust(place);
+                self.changed = true;
+            }
+            ToNode::LinkLost(boot) => {
+                self.send_to_gossip(gossip::Input::LinkLost(boot));
+                self.broadcast(&ToWorker::LinkLost(boot));
+            }
+            ToNode::SyncRequest { worker, conn, bytes } => {
+                if let Some(cluster) = &mut self.cluster {
+                    cluster.handle_sync_request(now, (worker, conn), bytes);
+                }
+            }
+            ToNode::StatusQuery(inquiry) => self.handle_inquiry(&inquiry),
+            ToNode::Drain => self.drain(),
+            ToNode::Draining(calls) => self.count(calls),
+            ToNode::Idle(worker) => self.on_worker_idle(worker),
+            ToNode::Closed(cut) => self.worker_closed(cut),
+            ToNode::FindUpstream(call) => self.find_upstream(call),
+            ToNode::Suspect(place) => self.suspect(place),
+            ToNode::Trust(place) => {
+                self.trust(place);
+                self.settle_claims();
+            }
+            ToNode::Busy(place) => self.broadcast(&ToWorker::Busy(place)),
+            ToNode::Revoked(revocation) => drop(self.revoke(&revocation)),
+            ToNode::Usage(usage) => self.handle_usage(usage),
+        }
+    }
+
     fn ready(&mut self) {
         if matches!(self.lifecycle, Lifecycle::Joining) {
             self.lifecycle = Lifecycle::Serving;
-            self.broadcast(&Letter::Ready(true));
+            self.broadcast(&ToWorker::Ready(true));
         }
     }
 
@@ -212,7 +244,7 @@ impl Node {
         }
         let workers = (0..self.workers).map(WorkerId).zip(surplus.workers);
         for (worker, count) in workers.filter(|(_, count)| *count > 0) {
-            self.send_to_worker(worker, Letter::Shed(count));
+            self.send_to_worker(worker, ToWorker::Shed(count));
         }
     }
 
@@ -229,7 +261,7 @@ impl Node {
         self.actions.append(&mut cluster.actions);
         if core::mem::take(&mut cluster.peers_changed) {
             let peers = Arc::new(cluster.peers.clone());
-            self.broadcast(&Letter::Peers(peers));
+            self.broadcast(&ToWorker::Peers(peers));
         }
         for event in events {
             match event {
@@ -251,13 +283,13 @@ impl Node {
         }
     }
 
-    fn send_to_worker(&mut self, to: WorkerId, letter: Letter) {
-        self.actions.push_back(Action::Letter { to: Address::Worker(to), letter });
+    fn send_to_worker(&mut self, to: WorkerId, message: ToWorker) {
+        self.actions.push_back(message.send(to));
     }
 
-    fn broadcast(&mut self, letter: &Letter) {
+    fn broadcast(&mut self, message: &ToWorker) {
         for worker in (0..self.workers).map(WorkerId) {
-            self.send_to_worker(worker, letter.clone());
+            self.send_to_worker(worker, message.clone());
         }
     }
 
@@ -272,8 +304,8 @@ impl Node {
             unreported: self.workers,
             calls: 0,
         });
-        self.broadcast(&Letter::Ready(false));
-        self.broadcast(&Letter::Drain);
+        self.broadcast(&ToWorker::Ready(false));
+        self.broadcast(&ToWorker::Drain);
     }
 
     /// Adds a worker's number of calls in flight at the start of the drain, and logs the total once
@@ -306,7 +338,7 @@ impl Node {
         }
         let until = self.clock.now() + self.settings.limits.linger_timeout * 2;
         self.lifecycle = Lifecycle::Closing(self.workers, 0, until);
-        self.broadcast(&Letter::Part);
+        self.broadcast(&ToWorker::CloseAll);
     }
 
     /// Records that a worker has closed its connections for shutdown. `more` is the number of calls
@@ -333,7 +365,7 @@ impl Node {
     }
 
     fn over(&mut self, cut: u64) {
-        self.broadcast(&Letter::Left);
+        self.broadcast(&ToWorker::Stop);
         self.actions.push_back(Action::Note(Note::Drained { cut: narrow(cut) }));
         self.actions.push_back(Action::Done);
         self.lifecycle = Lifecycle::Over;
@@ -341,75 +373,21 @@ impl Node {
 }
 
 impl Machine for Node {
-    type Input = Input<Letter>;
-    type Action = Action<Letter>;
+    type Input = Input<Message>;
+    type Action = Action<Message>;
 
-    fn handle(&mut self, now: Instant, input: Input<Letter>) {
+    fn handle(&mut self, now: Instant, input: Input<Message>) {
         let now = self.clock.advance(now);
         if matches!(self.lifecycle, Lifecycle::Over) {
             return;
         }
         if let Input::Wall(wall) = input {
-            return self.revocations.wall(wall);
-        }
-        let Input::Letter(letter) = input else {
-            if let Some(cluster) = &mut self.cluster {
-                cluster.handle(now, input);
-            }
-            return;
-        };
-        match letter {
-            Letter::Changed(change) => self.change(&change),
-            Letter::Shortcut { endpoint, place, holder } => {
-                Arc::make_mut(&mut self.routes.shortcuts).set(endpoint, place, holder);
-                self.trust(place);
-                self.changed = true;
-            }
-            Letter::LinkLost(boot) => {
-                self.send_to_gossip(gossip::Input::LinkLost(boot));
-                self.broadcast(&Letter::LinkLost(boot));
-            }
-            Letter::Asked { worker, conn, bytes } => {
-                if let Some(cluster) = &mut self.cluster {
-                    cluster.handle_sync_request(now, (worker, conn), bytes);
-                }
-            }
-            Letter::Inquire(inquiry) => self.handle_inquiry(&inquiry),
-            Letter::Drain => self.drain(),
-            Letter::Draining(calls) => self.count(calls),
-            Letter::Quiet(worker) => self.on_worker_idle(worker),
-            Letter::Parted(cut) => self.worker_closed(cut),
-            Letter::Seek(call) => self.find_upstream(call),
-            Letter::Suspect(place) => self.suspect(place),
-            Letter::Trust(place) => {
-                self.trust(place);
-                self.settle_claims();
-            }
-            Letter::Busy(place) => self.broadcast(&Letter::Busy(place)),
-            Letter::Revoked(revocation) => drop(self.revoke(&revocation)),
-            Letter::Usage(usage) => self.handle_usage(usage),
-            Letter::Ask { .. }
-            | Letter::Relay { .. }
-            | Letter::Answer { .. }
-            | Letter::OfferShortcut { .. }
-            | Letter::Sought(_)
-            | Letter::Routes(_)
-            | Letter::Peers(_)
-            | Letter::Consulted { .. }
-            | Letter::Reported(..)
-            | Letter::Ready(_)
-            | Letter::CertificateEnds(..)
-            | Letter::UnusableFiles(_)
-            | Letter::Verify { .. }
-            | Letter::Verified { .. }
-            | Letter::VerifyAgain
-            | Letter::Revocations(_)
-            | Letter::Disconnect(_)
-            | Letter::Endpoints(_)
-            | Letter::Ruling(_)
-            | Letter::Shed(_)
-            | Letter::Part
-            | Letter::Left => {}
+            self.revocations.wall(wall);
+        } else if let Input::Letter(message) = input {
+            let Message::Node(message) = message else { return message.misaddressed() };
+            self.receive(now, message);
+        } else if let Some(cluster) = &mut self.cluster {
+            cluster.handle(now, input);
         }
     }
 
@@ -441,7 +419,7 @@ impl Machine for Node {
         self.release();
     }
 
-    fn poll(&mut self) -> Option<Action<Letter>> {
+    fn poll(&mut self) -> Option<Action<Message>> {
         if self.actions.is_empty() && !matches!(self.lifecycle, Lifecycle::Over) {
             self.pump();
         }
@@ -450,7 +428,7 @@ impl Machine for Node {
             if core::mem::take(&mut self.changed) {
                 self.release();
                 let routes = Arc::new(self.routes.clone());
-                self.broadcast(&Letter::Routes(routes));
+                self.broadcast(&ToWorker::Routes(routes));
             }
             self.publish_revocations();
             self.actions.append(&mut self.replies);
@@ -475,7 +453,7 @@ impl Machine for Node {
 }
 
 impl Host for Node {
-    type Letter = Letter;
+    type Letter = Message;
 
     fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
         if matches!(self.lifecycle, Lifecycle::Over) {

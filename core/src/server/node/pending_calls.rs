@@ -6,9 +6,8 @@
 //! calls immediately.
 
 use super::Node;
-use crate::host::{Action, Address};
 use crate::routing::{Change, EndpointId, Failure, Routes};
-use crate::server::letter::{Letter, PendingCall};
+use crate::server::message::{PendingCall, ToWorker};
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -145,8 +144,8 @@ impl Node {
     }
 
     fn return_to_worker(&mut self, call: Box<PendingCall>) {
-        let to = Address::Worker(call.call.worker);
-        self.replies.push_back(Action::Letter { to, letter: Letter::Sought(call) });
+        let worker = call.call.worker;
+        self.replies.push_back(ToWorker::RetryRouting(call).send(worker));
     }
 }
 
@@ -177,7 +176,7 @@ mod tests {
     use crate::head::{Fields, RequestHead};
     use crate::id::{Boot, ConnIds, Side, WorkerId};
     use crate::routing::{Place, Tried, Upstream};
-    use crate::server::letter::CallId;
+    use crate::server::message::CallId;
     use http::Method;
 
     #[test]

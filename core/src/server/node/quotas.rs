@@ -5,7 +5,7 @@ use super::Node;
 use crate::id::{ConnId, WorkerId};
 use crate::quotas::{Claim, Ruling, Usage};
 use crate::routing::{EndpointId, Place};
-use crate::server::letter::Letter;
+use crate::server::message::ToWorker;
 use crate::time::Instant;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -33,7 +33,7 @@ impl Node {
                     self.rates.add(now, &claim, spent);
                 }
                 if let Some(updates) = self.rates.take_updates() {
-                    self.broadcast(&Letter::Ruling(Ruling::Spent(Arc::new(updates))));
+                    self.broadcast(&ToWorker::Ruling(Ruling::Spent(Arc::new(updates))));
                 }
             }
             Usage::Claimed(worker, conn, endpoint, claims) => {
@@ -67,7 +67,7 @@ impl Node {
             let until = self.clock.now() + PING_TIMEOUT;
             return self.pending_claims.push_back(PendingClaim { endpoint, who, claims, until });
         }
-        self.send_to_worker(who.0, Letter::Ruling(Ruling::Claimed(who.1, ruling)));
+        self.send_to_worker(who.0, ToWorker::Ruling(Ruling::Claimed(who.1, ruling)));
     }
 
     /// Makes the quota decisions that were deferred while older tunnels were pinged. A decision is
@@ -84,7 +84,7 @@ impl Node {
             }
             let PendingClaim { who, claims, .. } = pending;
             let ruling = self.holdings.claim(who, claims, &self.settings.quotas);
-            self.send_to_worker(who.0, Letter::Ruling(Ruling::Claimed(who.1, ruling)));
+            self.send_to_worker(who.0, ToWorker::Ruling(Ruling::Claimed(who.1, ruling)));
         }
     }
 

@@ -5,7 +5,7 @@ use crate::gossip::{NOTE_PROGRAM, State, View};
 use crate::id::{AskId, WorkerId};
 use crate::reason::Reason;
 use crate::routing::{EndpointId, PeerHealth, Place, Upstream};
-use crate::server::letter::Letter;
+use crate::server::message::ToWorker;
 use crate::server::status::{
     EndpointReport, EndpointRow, GossipNumbers, Inquiry, Listing, NODES_NAMED, NodePart, NodeRow,
     Numbers, PLACES_SHOWN, Paging, Part, PlaceRow, Query, listing,
@@ -39,7 +39,7 @@ impl Node {
             return self.report(by, ask, Part::Node(part, 0));
         }
         for worker in (0..self.workers).map(WorkerId).filter(|worker| *worker != by) {
-            self.send_to_worker(worker, Letter::Inquire(Box::new(inquiry.clone())));
+            self.send_to_worker(worker, ToWorker::StatusQuery(Box::new(inquiry.clone())));
         }
         // Revoke only after sending the query, so that workers count the affected tunnels before
         // closing them.
@@ -52,7 +52,7 @@ impl Node {
     }
 
     fn report(&mut self, to: WorkerId, ask: AskId, part: Part) {
-        self.send_to_worker(to, Letter::Reported(ask, Box::new(part)));
+        self.send_to_worker(to, ToWorker::StatusPart(ask, Box::new(part)));
     }
 
     fn part_of(&self, query: &Query) -> NodePart {

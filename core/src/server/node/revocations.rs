@@ -4,10 +4,10 @@
 use super::{Lifecycle, Node};
 use crate::auth::{Revocation, Revoked};
 use crate::gossip;
-use crate::host::{Action, Address};
+use crate::host::Action;
 use crate::note::Note;
 use crate::reason::Reason;
-use crate::server::letter::Letter;
+use crate::server::message::{ToVerifier, ToWorker};
 use crate::server::status::{Listing, Paging, listing};
 use crate::wall::Wall;
 use alloc::collections::BTreeSet;
@@ -81,9 +81,9 @@ impl Node {
             return Ok(());
         }
         if revocation.of != Revoked::Tunnels {
-            self.broadcast(&Letter::Revoked(revocation.clone()));
+            self.broadcast(&ToWorker::Revoked(revocation.clone()));
         } else if let Ok(endpoint) = name.parse() {
-            self.broadcast(&Letter::Disconnect(endpoint));
+            self.broadcast(&ToWorker::Disconnect(endpoint));
         }
         self.actions.push_back(Action::Note(Note::Revoked { what, name }));
         Ok(())
@@ -93,8 +93,8 @@ impl Node {
     /// requires tokens.
     pub(super) fn publish_revocations(&mut self) {
         if core::mem::take(&mut self.revocations.changed) && !self.settings.tokens.is_empty() {
-            let letter = Letter::Revocations(Arc::clone(&self.revocations.all));
-            self.actions.push_back(Action::Letter { to: Address::Verifier, letter });
+            let message = ToVerifier::Revocations(Arc::clone(&self.revocations.all));
+            self.actions.push_back(message.send());
         }
     }
 }

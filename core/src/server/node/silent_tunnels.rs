@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::routing::{EndpointId, Place};
-use crate::server::letter::Letter;
+use crate::server::message::ToWorker;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -36,14 +36,14 @@ impl Node {
     /// Makes the workers ping a tunnel and avoid it until it responds.
     pub(super) fn suspect(&mut self, place: Place) {
         if self.suspected.insert(place) {
-            self.broadcast(&Letter::Suspect(place));
+            self.broadcast(&ToWorker::Suspect(place));
         }
     }
 
     /// Notifies the workers that a tunnel suspected of being dead has responded or closed.
     pub(super) fn trust(&mut self, place: Place) {
         if self.suspected.remove(&place) {
-            self.broadcast(&Letter::Trust(place));
+            self.broadcast(&ToWorker::Trust(place));
         }
         if let Place::Tunnel { worker, conn } = place {
             self.holdings.resume_counting((worker, conn));

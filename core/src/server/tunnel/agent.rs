@@ -25,7 +25,7 @@ use crate::server::access::Access;
 use crate::server::admit::Admission;
 use crate::server::answer;
 use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
-use crate::server::letter::CallId;
+use crate::server::message::CallId;
 use crate::server::settings::Settings;
 use crate::server::status::TunnelRow;
 use crate::time::{Instant, Monotonic};

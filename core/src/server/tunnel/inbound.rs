@@ -17,7 +17,7 @@ use crate::seed::Seed;
 use crate::server::admit::{Admission, PeerQuery};
 use crate::server::answer::{self, Reply};
 use crate::server::connection::{Action, Connection, Role, Step};
-use crate::server::letter::{CallId, PendingCall};
+use crate::server::message::{CallId, PendingCall};
 use crate::server::settings::Settings;
 use crate::server::status::{Format, inquiry};
 use crate::stream_map::StreamMap;

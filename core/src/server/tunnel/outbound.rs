@@ -13,7 +13,7 @@ use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
 use crate::server::connection::{Action, Connection, Role, Step};
-use crate::server::letter::CallId;
+use crate::server::message::CallId;
 use crate::server::settings::Settings;
 use crate::time::{Instant, Monotonic};
 use crate::tunnel::shortcut::TAKES_SHORTCUTS;

@@ -5,7 +5,7 @@ use crate::id::StreamId;
 use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
 use crate::seed::splitmix64;
-use crate::server::letter::CallId;
+use crate::server::message::CallId;
 use crate::stream_map::StreamMap;
 use crate::time::Instant;
 use crate::tunnel;

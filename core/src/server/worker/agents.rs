@@ -4,7 +4,7 @@ use super::Worker;
 use crate::id::{Boot, ConnId};
 use crate::routing::{self, Change, EndpointId, Place};
 use crate::server::connection::{Admitted, Kind, Role};
-use crate::server::letter::Letter;
+use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -44,11 +44,11 @@ impl Worker {
         let place = Place::Tunnel { worker: self.id, conn };
         if holder.is_some() {
             self.tally.tunnels.shortcuts += 1;
-            return self.send_to_node(Letter::Shortcut { endpoint, place, holder });
+            return self.send_to_node(ToNode::Shortcut { endpoint, place, holder });
         }
         self.send_urls(conn, &endpoint);
         let upstream = routing::Upstream { place, weight: 1 };
-        self.send_to_node(Letter::Changed(Change::Put(endpoint, upstream)));
+        self.send_to_node(ToNode::Changed(Change::Put(endpoint, upstream)));
         if self.links.nodes() > 1 {
             self.send_node_count(conn);
         }
@@ -73,7 +73,7 @@ impl Worker {
             let now = self.clock.now();
             match self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
                 Some(Kind::Agent(agent)) => agent.suspect(now),
-                Some(_) | None => self.send_to_node(Letter::Trust(place)),
+                Some(_) | None => self.send_to_node(ToNode::Trust(place)),
             }
             self.touch(conn);
         }
@@ -108,8 +108,8 @@ impl Worker {
         self.serving.remove(&(endpoint.clone(), number));
         if holder.is_some() {
             self.tally.tunnels.shortcuts -= 1;
-            return self.send_to_node(Letter::Shortcut { endpoint, place, holder: None });
+            return self.send_to_node(ToNode::Shortcut { endpoint, place, holder: None });
         }
-        self.send_to_node(Letter::Changed(Change::Remove(endpoint, place)));
+        self.send_to_node(ToNode::Changed(Change::Remove(endpoint, place)));
     }
 }

@@ -3,7 +3,6 @@
 use super::Worker;
 use crate::auth::RevokedName;
 use crate::call::{Call, Placement};
-use crate::host::{Action, Address};
 use crate::http1::rules;
 use crate::id::ConnId;
 use crate::outbox::unpin;
@@ -11,7 +10,7 @@ use crate::reason::Reason;
 use crate::routing::{self, Failure, PeerHealth, Place, Tried, Upstream, choose, choose_sticky};
 use crate::rpc::{Reset, Word};
 use crate::server::connection::{Connection, Entry, Kind, Role};
-use crate::server::letter::{CallId, Letter, PendingCall};
+use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
@@ -54,7 +53,7 @@ impl Worker {
         let now = self.clock.now();
         self.loads.expire(now);
         if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut pending, node_asked)) {
-            return self.send_to_node(Letter::Seek(pending));
+            return self.send_to_node(ToNode::FindUpstream(pending));
         }
         let tried = pending.tried;
         let upstreams = self.routes.get(&pending.endpoint);
@@ -78,7 +77,7 @@ impl Worker {
             found = find(&refused_at);
         }
         if found.is_none() && !node_asked {
-            return self.send_to_node(Letter::Seek(pending));
+            return self.send_to_node(ToNode::FindUpstream(pending));
         }
         let may_shortcut = client.is_none() && tried.is_none() && !node_asked;
         self.send(*pending, found, forwarded, may_shortcut);
@@ -147,12 +146,12 @@ impl Worker {
                 self.caller_event(conn, call, word, waits);
             }
             Place::Tunnel { worker, conn: to } => {
-                let letter = if waits {
-                    Letter::Ask { to, call, word }
+                let message = if waits {
+                    ToWorker::CallerEvent { to, call, word }
                 } else {
-                    Letter::Relay { to, call, word }
+                    ToWorker::RelayedRequest { to, call, word }
                 };
-                self.actions.push_back(Action::Letter { to: Address::Worker(worker), letter });
+                self.actions.push_back(message.send(worker));
             }
         }
     }
@@ -179,8 +178,7 @@ impl Worker {
         if let Word::Data { bytes, .. } = &mut word {
             unpin(bytes);
         }
-        let to = Address::Worker(call.worker);
-        self.actions.push_back(Action::Letter { to, letter: Letter::Answer { call, word } });
+        self.actions.push_back(ToWorker::CalleeEvent { call, word }.send(call.worker));
     }
 
     /// Delivers a callee's stream event to a caller on this worker. If the caller's connection has

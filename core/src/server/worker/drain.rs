@@ -4,7 +4,7 @@ use super::Worker;
 use crate::host::{Action, Port};
 use crate::id::ConnId;
 use crate::server::connection::{Entry, Kind, Role, Step};
-use crate::server::letter::Letter;
+use crate::server::message::ToNode;
 use crate::time::Instant;
 use crate::varint::wide;
 use alloc::vec::Vec;
@@ -77,7 +77,7 @@ impl Worker {
         let delay = self.settings.drain_delay;
         let last = now + delay.max(self.settings.grace_period / 2);
         self.lifecycle = Lifecycle::Lingering(now + delay, last);
-        self.send_to_node(Letter::Draining(self.loads.total()));
+        self.send_to_node(ToNode::Draining(self.loads.total()));
         self.each_step(Step::Announce);
     }
 
@@ -143,7 +143,7 @@ impl Worker {
         // This node relays spliced tunnels without parsing them, so it cannot count their calls.
         // Assume one interrupted call for each, because an idle one would already have been closed.
         let splices = self.conns.iter().filter(|(_, one)| one.connection().role() == Role::Splice);
-        self.send_to_node(Letter::Parted(self.loads.total() + wide(splices.count())));
+        self.send_to_node(ToNode::Closed(self.loads.total() + wide(splices.count())));
         self.each_step(Step::Close);
     }
 
@@ -162,7 +162,7 @@ impl Worker {
     pub(super) fn advance_shutdown(&mut self) {
         if self.lifecycle == Lifecycle::Draining && self.callers == 0 && !self.listening {
             self.lifecycle = Lifecycle::Quiet;
-            self.send_to_node(Letter::Quiet(self.id));
+            self.send_to_node(ToNode::Idle(self.id));
         } else if matches!(self.lifecycle, Lifecycle::Leaving(_)) && self.conns.is_empty() {
             self.lifecycle = Lifecycle::Over;
             self.actions.push_back(Action::Done);

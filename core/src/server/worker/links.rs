@@ -11,7 +11,7 @@ use crate::routing::{Peer, PeerHealth, Peers};
 use crate::rpc::{Reset, Word};
 use crate::seed::Seed;
 use crate::server::connection::{Entry, Kind};
-use crate::server::letter::{CallId, Letter};
+use crate::server::message::{CallId, ToNode};
 use crate::server::tally::LinkState;
 use crate::server::tunnel::outbound::OutboundLink;
 use crate::time::Instant;
@@ -230,7 +230,7 @@ impl Worker {
         let now = self.clock.now();
         let is_new = broken && self.links.avoid(boot, now, &self.settings.limits);
         if is_new {
-            self.send_to_node(Letter::LinkLost(boot));
+            self.send_to_node(ToNode::LinkLost(boot));
         }
         let Some(node) = self.node_name(boot) else { return };
         // Log an outage once, not for every retry or on every worker.

@@ -18,13 +18,13 @@ use super::admit;
 use super::answer;
 use super::client::{Client, http1::Http1Connection};
 use super::connection::{self, Entry, Kind, Role};
-use super::letter::Letter;
+use super::message::{Message, ToNode, ToWorker};
 use super::settings::Settings;
 use super::tally::Tally;
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use crate::endpoints::EndpointRules;
-use crate::host::{self, Action, Address, Event, Host, Input, Port};
+use crate::host::{self, Action, Event, Host, Input, Port};
 use crate::id::{ConnId, ConnMap, WorkerId};
 use crate::machine::{Machine, next_action};
 use crate::note::Note;
@@ -72,7 +72,7 @@ pub struct Worker {
     touched: VecDeque<ConnId>,
     /// Agent and node connections that need to be polled.
     touched_tunnels: VecDeque<ConnId>,
-    actions: VecDeque<Action<Letter>>,
+    actions: VecDeque<Action<Message>>,
     clock: Monotonic,
     /// The latest wall-clock time from the driver, if any.
     wall: Option<Wall>,
@@ -256,7 +256,7 @@ impl Worker {
             connection::Action::Avoid(place) => self.loads.avoid(self.clock.now(), place),
             connection::Action::Busy(place) => {
                 if self.loads.busy(self.clock.now(), place) {
-                    self.send_to_node(Letter::Busy(place));
+                    self.send_to_node(ToNode::Busy(place));
                 }
             }
             connection::Action::Begun => self.count_request(conn),
@@ -268,7 +268,7 @@ impl Worker {
                 self.inquire(conn, query, node, format);
             }
             connection::Action::Consult(bytes) => {
-                self.send_to_node(Letter::Asked { worker: self.id, conn, bytes });
+                self.send_to_node(ToNode::SyncRequest { worker: self.id, conn, bytes });
             }
             connection::Action::Verify(port, token) => self.verify(conn, port, token),
             connection::Action::Register(admitted) => self.register(conn, *admitted),
@@ -282,11 +282,11 @@ impl Worker {
                 self.leaves(conn, endpoint, number, holder);
             }
             connection::Action::Silent => {
-                self.send_to_node(Letter::Suspect(Place::Tunnel { worker: self.id, conn }));
+                self.send_to_node(ToNode::Suspect(Place::Tunnel { worker: self.id, conn }));
             }
             connection::Action::Alive => {
                 let place = Place::Tunnel { worker: self.id, conn };
-                self.send_to_node(Letter::Trust(place));
+                self.send_to_node(ToNode::Trust(place));
             }
             connection::Action::LinkUp(boot) => self.link_up(boot),
             connection::Action::LinkLeaving(boot) => self.link_leaving(boot),
@@ -324,24 +324,24 @@ impl Worker {
         self.count_removed(entry);
     }
 
-    fn send_to_node(&mut self, letter: Letter) {
-        self.actions.push_back(Action::Letter { to: Address::Node, letter });
+    fn send_to_node(&mut self, message: ToNode) {
+        self.actions.push_back(message.send());
     }
 
-    fn letter(&mut self, letter: Letter) {
-        match letter {
-            Letter::Ask { to, call, word } => self.caller_event(to, call, word, true),
-            Letter::Relay { to, call, word } => self.caller_event(to, call, word, false),
-            Letter::Answer { call, word } => self.callee_event(call, word),
-            Letter::Routes(routes) => self.routes = routes,
-            Letter::OfferShortcut { tunnel, first, wanted } => {
+    fn receive(&mut self, message: ToWorker) {
+        match message {
+            ToWorker::CallerEvent { to, call, word } => self.caller_event(to, call, word, true),
+            ToWorker::RelayedRequest { to, call, word } => self.caller_event(to, call, word, false),
+            ToWorker::CalleeEvent { call, word } => self.callee_event(call, word),
+            ToWorker::Routes(routes) => self.routes = routes,
+            ToWorker::OfferShortcut { tunnel, first, wanted } => {
                 self.offer_shortcut(tunnel, first, wanted);
             }
-            Letter::Peers(peers) => self.update_peers(peers),
-            Letter::Consulted { to, bytes } => self.reply(to, answer::bytes(&bytes)),
-            Letter::Inquire(inquiry) => self.report_part(&inquiry),
-            Letter::Reported(ask, part) => self.reported(ask, *part),
-            Letter::Ready(ready) => {
+            ToWorker::Peers(peers) => self.update_peers(peers),
+            ToWorker::SyncResponse { to, bytes } => self.reply(to, answer::bytes(&bytes)),
+            ToWorker::StatusQuery(inquiry) => self.report_part(&inquiry),
+            ToWorker::StatusPart(ask, part) => self.reported(ask, *part),
+            ToWorker::Ready(ready) => {
                 self.ready = ready;
                 self.each(|entry, _| {
                     if let Kind::Admin(admin) = &mut entry.kind {
@@ -349,42 +349,34 @@ impl Worker {
                     }
                 });
             }
-            Letter::Suspect(place) => self.suspect(place),
-            Letter::Trust(place) => self.loads.trust(place),
-            Letter::Busy(place) => _ = self.loads.busy(self.clock.now(), place),
-            Letter::Shed(count) => self.shed(count),
-            Letter::Drain => self.linger(),
-            Letter::Part => self.close_all(),
-            Letter::Left => self.leave(),
-            Letter::Sought(sought) => self.begin(sought, true),
-            Letter::LinkLost(boot) => self.avoid_node(boot),
-            Letter::CertificateEnds(port, at) => self.tally.ports.of(port).certificate_ends = at,
-            Letter::UnusableFiles(count) => self.tally.unusable_files = count,
-            Letter::Verified { port, token, found } => self.verified(&(port, token), found),
-            Letter::VerifyAgain => self.verify_again(),
-            Letter::Disconnect(endpoint) => self.disconnect(&endpoint),
-            Letter::Revoked(revocation) => self.revoked(&revocation),
-            Letter::Endpoints(rules) => self.replace_rules(rules),
-            Letter::Ruling(ruling) => self.handle_ruling(ruling),
-            Letter::Changed(_)
-            | Letter::Shortcut { .. }
-            | Letter::Revocations(_)
-            | Letter::Asked { .. }
-            | Letter::Verify { .. }
-            | Letter::Seek(_)
-            | Letter::Usage(_)
-            | Letter::Draining(_)
-            | Letter::Quiet(_)
-            | Letter::Parted(_) => {}
+            ToWorker::Suspect(place) => self.suspect(place),
+            ToWorker::Trust(place) => self.loads.trust(place),
+            ToWorker::Busy(place) => _ = self.loads.busy(self.clock.now(), place),
+            ToWorker::Shed(count) => self.shed(count),
+            ToWorker::Drain => self.linger(),
+            ToWorker::CloseAll => self.close_all(),
+            ToWorker::Stop => self.leave(),
+            ToWorker::RetryRouting(sought) => self.begin(sought, true),
+            ToWorker::LinkLost(boot) => self.avoid_node(boot),
+            ToWorker::CertificateExpiry(port, at) => {
+                self.tally.ports.of(port).certificate_ends = at;
+            }
+            ToWorker::UnusableFiles(count) => self.tally.unusable_files = count,
+            ToWorker::Verified { port, token, found } => self.verified(&(port, token), found),
+            ToWorker::VerifyAgain => self.verify_again(),
+            ToWorker::Disconnect(endpoint) => self.disconnect(&endpoint),
+            ToWorker::Revoked(revocation) => self.revoked(&revocation),
+            ToWorker::Endpoints(rules) => self.replace_rules(rules),
+            ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
         }
     }
 }
 
 impl Machine for Worker {
-    type Input = Input<Letter>;
-    type Action = Action<Letter>;
+    type Input = Input<Message>;
+    type Action = Action<Message>;
 
-    fn handle(&mut self, now: Instant, input: Input<Letter>) {
+    fn handle(&mut self, now: Instant, input: Input<Message>) {
         let now = self.clock.advance(now);
         if self.lifecycle == Lifecycle::Over {
             return;
@@ -416,7 +408,8 @@ impl Machine for Worker {
                     self.touch(conn);
                 }
             }
-            Input::Letter(letter) => self.letter(letter),
+            Input::Letter(Message::Worker(message)) => self.receive(message),
+            Input::Letter(message) => message.misaddressed(),
             Input::Wall(wall) => self.wall = Some(wall),
             Input::Unlistened(port) => self.listening &= port != Port::Proxy,
             // A worker makes no DNS lookups and has no UDP socket.
@@ -443,7 +436,7 @@ impl Machine for Worker {
         self.tick_shutdown(now);
     }
 
-    fn poll(&mut self) -> Option<Action<Letter>> {
+    fn poll(&mut self) -> Option<Action<Message>> {
         let was_cut = |conn| self.conns.get(conn).is_some_and(|one| one.connection().was_cut());
         host::retract_finish(&mut self.actions, was_cut);
         while self.actions.is_empty() && self.step() {}
@@ -462,7 +455,7 @@ impl Machine for Worker {
 }
 
 impl Host for Worker {
-    type Letter = Letter;
+    type Letter = Message;
 
     fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
         self.conns.get(conn)?.connection().outbox()

@@ -11,7 +11,7 @@ use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::admit::RESERVE;
 use crate::server::connection::QuotaState;
-use crate::server::letter::Letter;
+use crate::server::message::ToNode;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
@@ -26,7 +26,7 @@ impl Worker {
             entry.quota_state = QuotaState::Pending;
         }
         let claim = Claim { quota, owner: Owner::at(peer) };
-        self.send_to_node(Letter::Usage(Usage::Claimed(self.id, conn, None, Vec::from([claim]))));
+        self.send_to_node(ToNode::Usage(Usage::Claimed(self.id, conn, None, Vec::from([claim]))));
     }
 
     /// Asks the control plane to reserve quota for a new tunnel for `endpoint`.
@@ -34,14 +34,14 @@ impl Worker {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Counted;
             let usage = Usage::Claimed(self.id, conn, Some(endpoint), claims);
-            self.send_to_node(Letter::Usage(usage));
+            self.send_to_node(ToNode::Usage(usage));
         }
     }
 
     /// Releases the quota that a closed connection had reserved, if any.
     pub(super) fn release(&mut self, conn: ConnId, quota_state: QuotaState) {
         if quota_state != QuotaState::Uncounted {
-            self.send_to_node(Letter::Usage(Usage::Released(self.id, conn)));
+            self.send_to_node(ToNode::Usage(Usage::Released(self.id, conn)));
         }
     }
 
@@ -133,7 +133,7 @@ impl Worker {
     /// Sends pending rate limit usage to the control plane.
     pub(super) fn report_usage(&mut self) {
         if let Some(updates) = self.rates.take_updates() {
-            self.send_to_node(Letter::Usage(Usage::Spent(updates)));
+            self.send_to_node(ToNode::Usage(Usage::Spent(updates)));
         }
     }
 }

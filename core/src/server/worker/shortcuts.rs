@@ -4,12 +4,12 @@
 
 use super::Worker;
 use crate::head::Fields;
-use crate::host::{Action, Address, Event};
+use crate::host::Event;
 use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
 use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, Failure, PeerHealth, Peers, Place, Tried};
 use crate::server::connection::{Admitted, Connection as _, Entry, Kind, Role};
-use crate::server::letter::{Letter, PendingCall};
+use crate::server::message::{PendingCall, ToWorker};
 use crate::server::tunnel::splice::{Passed, SpliceHalf};
 use crate::time::Instant;
 use crate::tunnel::ClientHandshake;
@@ -74,8 +74,8 @@ impl Worker {
     pub(super) fn offer_shortcut(&mut self, tunnel: Place, first: Boot, wanted: bool) {
         let Place::Tunnel { worker, conn } = tunnel else { return };
         if worker != self.id {
-            let letter = Letter::OfferShortcut { tunnel, first, wanted };
-            self.actions.push_back(Action::Letter { to: Address::Worker(worker), letter });
+            let message = ToWorker::OfferShortcut { tunnel, first, wanted };
+            self.actions.push_back(message.send(worker));
         } else if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|one| &mut one.kind) {
             agent.offer_shortcut(self.clock.now(), first, wanted);
             self.touch(conn);

@@ -2,12 +2,11 @@
 //! that the control plane and the other workers report before a timeout.
 
 use super::Worker;
-use crate::host::{Action, Address};
 use crate::id::{AskId, ConnId, WorkerId};
 use crate::reason::Reason;
 use crate::server::answer::{self, Reply};
 use crate::server::connection::Kind;
-use crate::server::letter::Letter;
+use crate::server::message::{ToNode, ToWorker};
 use crate::server::status::{
     Format, Inquiry, Listing, Metrics, NodePart, NodeRow, Numbers, Page, Paging, Part, Query,
     Report, TunnelRow, WorkerPart, listing, tunnel_key,
@@ -80,14 +79,14 @@ impl Worker {
         let ask = AskId(self.status_queries.asked);
         let pending = StatusQuery { asker, query: query.clone(), format, parts, node: None, due };
         self.status_queries.open.insert(ask, pending);
-        self.send_to_node(Letter::Inquire(Box::new(Inquiry { by: self.id, ask, query, node })));
+        self.send_to_node(ToNode::StatusQuery(Box::new(Inquiry { by: self.id, ask, query, node })));
     }
 
     /// Sends this worker's part of a status query to the worker that assembles the result.
     pub(super) fn report_part(&mut self, inquiry: &Inquiry) {
         let part = Part::Worker(self.id, self.part_of(&inquiry.query));
-        let letter = Letter::Reported(inquiry.ask, Box::new(part));
-        self.actions.push_back(Action::Letter { to: Address::Worker(inquiry.by), letter });
+        let message = ToWorker::StatusPart(inquiry.ask, Box::new(part));
+        self.actions.push_back(message.send(inquiry.by));
     }
 
     /// Handles one part of a status query's result.

@@ -2,11 +2,11 @@
 
 use super::Worker;
 use crate::auth::{Grant, Revocation, Token};
-use crate::host::{Action, Address, Port};
+use crate::host::Port;
 use crate::id::ConnId;
 use crate::reason::Reason;
 use crate::server::access::Access;
-use crate::server::letter::Letter;
+use crate::server::message::ToVerifier;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -47,8 +47,8 @@ impl Worker {
         }
         let (port, token) = presented.clone();
         self.tokens.pending.insert(presented, Vec::from([conn]));
-        let letter = Letter::Verify { worker: self.id, port, token, again };
-        self.actions.push_back(Action::Letter { to: Address::Verifier, letter });
+        let message = ToVerifier::Verify { worker: self.id, port, token, again };
+        self.actions.push_back(message.send());
     }
 
     /// Caches the verifier's result, and delivers it to the waiting connections.

@@ -4,9 +4,10 @@ use super::{Agent, At, Rig};
 use pico_core::head::RequestHead;
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, StreamId, WorkerId};
+use pico_core::internal::server::{Message, ToNode, ToWorker, Worker};
 use pico_core::routing::{Change, Peer, PeerHealth, Peers, Place, Upstream};
 use pico_core::rpc::Word;
-use pico_core::server::{Letter, Settings, Worker};
+use pico_core::server::Settings;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -95,7 +96,7 @@ impl Cluster {
         let peers = Arc::new(self.peers[node].clone());
         for worker in 0..self.nodes[node].workers.len() {
             let to = Address::Worker(WorkerId(u16::try_from(worker).unwrap()));
-            self.nodes[node].write_to(to, Letter::Peers(Arc::clone(&peers)));
+            self.nodes[node].write_to(to, Message::Worker(ToWorker::Peers(Arc::clone(&peers))));
         }
     }
 
@@ -116,7 +117,7 @@ impl Cluster {
     fn put(&mut self, node: usize, endpoint: &str, to: Boot, weight: u32) {
         let upstream = Upstream { place: Place::Node(to), weight };
         let change = Change::Put(endpoint.parse().unwrap(), upstream);
-        self.nodes[node].write_to(Address::Node, Letter::Changed(change));
+        self.nodes[node].write_to(Address::Node, Message::Node(ToNode::Changed(change)));
     }
 
     /// Connects an agent to a node without adding routes at the other nodes. Returns the agent's

@@ -16,9 +16,10 @@ use pico_core::auth::Grant;
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, ToWorker, Worker};
 use pico_core::note::Note;
 use pico_core::rpc::Word;
-use pico_core::server::{Letter, Membership, Node, Settings, Worker};
+use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Reason, Seed};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -60,8 +61,8 @@ pub struct Rig {
     /// stands for the control plane.
     pub deaf: BTreeSet<usize>,
     /// The messages withheld from the recipients in `deaf`.
-    pub unheard: Vec<Letter>,
-    letters: VecDeque<(Address, Letter)>,
+    pub unheard: Vec<Message>,
+    letters: VecDeque<(Address, Message)>,
     /// Whether each worker has finished shutting down. The last entry is for the control plane.
     pub done: Vec<bool>,
 }
@@ -90,7 +91,7 @@ impl Rig {
         };
         let membership = Membership { gossip, join: Vec::new(), abort: false };
         let (shared, seed) = (Arc::new(settings.clone()), Seed::from_u64(6));
-        Self::of(workers, settings, Node::among(START, workers, shared, membership, &seed))
+        Self::of(workers, settings, Node::clustered(START, workers, shared, membership, &seed))
     }
 
     fn of(workers: u16, settings: Settings, node: Node) -> Self {
@@ -177,7 +178,7 @@ impl Rig {
 
     /// Starts a graceful shutdown.
     pub fn drain(&mut self) {
-        self.letters.push_back((Address::Node, Letter::Drain));
+        self.letters.push_back((Address::Node, Message::Node(ToNode::Drain)));
         self.settle();
     }
 
@@ -188,7 +189,7 @@ impl Rig {
     }
 
     /// Delivers a message to the control plane or to a worker.
-    pub fn write_to(&mut self, to: Address, letter: Letter) {
+    pub fn write_to(&mut self, to: Address, letter: Message) {
         self.letters.push_back((to, letter));
         self.settle();
     }
@@ -277,7 +278,7 @@ impl Rig {
         panic!("time does not pass");
     }
 
-    pub fn input(&mut self, worker: usize, input: Input<Letter>) {
+    pub fn input(&mut self, worker: usize, input: Input<Message>) {
         self.workers[worker].handle(self.now, input);
         self.settle();
     }
@@ -315,15 +316,15 @@ impl Rig {
     }
 
     /// Answers a token verification request in place of the verifier thread.
-    fn verify(&mut self, letter: Letter) {
-        if let Letter::Verify { worker, port, token, .. } = letter {
+    fn verify(&mut self, letter: Message) {
+        if let Message::Verifier(ToVerifier::Verify { worker, port, token, .. }) = letter {
             let found = self.grant.clone().map(Arc::new).ok_or(Reason::Unauthenticated);
-            let answer = Letter::Verified { port, token, found };
+            let answer = Message::Worker(ToWorker::Verified { port, token, found });
             self.letters.push_back((Address::Worker(worker), answer));
         }
     }
 
-    fn carry_out(&mut self, who: usize, action: Action<Letter>) {
+    fn carry_out(&mut self, who: usize, action: Action<Message>) {
         match action {
             Action::Write(conn) => self.write((who, conn), usize::MAX),
             Action::Read(_) => {}
@@ -335,7 +336,7 @@ impl Rig {
                 self.workers[who].handle(self.now, Input::Unlistened(port));
             }
             Action::Letter { to, letter } => {
-                if let (Address::Node, Letter::LinkLost(boot)) = (to, &letter) {
+                if let (Address::Node, Message::Node(ToNode::LinkLost(boot))) = (to, &letter) {
                     self.lost.push(*boot);
                 }
                 self.letters.push_back((to, letter));

@@ -5,7 +5,7 @@ use crate::reason::Reason;
 use crate::routing::Routes;
 use crate::rpc::{Reset, Word};
 use crate::server::connection::Action;
-use crate::server::letter::CallId;
+use crate::server::message::CallId;
 use crate::server::tunnel::streams::queue_timeout;
 use crate::time::Instant;
 use crate::tunnel::stage::Stage;

@@ -1,52 +1,25 @@
-//! Messages between the state machines of one node: its workers, control plane and token verifier.
+//! The released message type of a node, and its conversion to and from [`Message`].
 
-use super::status::{Inquiry, Part};
 use crate::auth::{Grant, Revocation, Token};
 use crate::endpoints::EndpointRules;
-use crate::head::RequestHead;
-use crate::host::Port;
+use crate::host::{Address, Port};
 use crate::id::{AskId, Boot, ConnId, WorkerId};
 use crate::quotas::{Ruling, Usage};
 use crate::reason::Reason;
-use crate::routing::{Change, EndpointId, Peers, Place, Routes, Tried};
+use crate::routing::{Change, EndpointId, Peers, Place, Routes};
 use crate::rpc::Word;
+use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
+use crate::server::status::{Inquiry, Part};
+use crate::server::{CallId, PendingCall};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use bytes::Bytes;
 
-/// Identifies a call by the worker and connection on which it arrived, and a serial number. Unique
-/// for the lifetime of the process.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct CallId {
-    /// The worker that owns the caller's connection.
-    pub worker: WorkerId,
-    /// The caller's connection: a client connection or an inbound link.
-    pub conn: ConnId,
-    /// The call's serial number: counted from 1 on a client connection, and the stream ID on a
-    /// link.
-    pub serial: u64,
-}
-
-/// A call for which an upstream has yet to be chosen.
-#[derive(Clone, Debug)]
-pub struct PendingCall {
-    /// The call's ID.
-    pub call: CallId,
-    /// The endpoint that the call is for.
-    pub endpoint: EndpointId,
-    /// The target at which the previous attempt failed, if this is a retry.
-    pub tried: Option<Tried>,
-    /// The request head.
-    pub head: RequestHead,
-    /// Whether the request has no body.
-    pub end: bool,
-}
-
 /// A message between the state machines of one node.
 ///
 /// The driver delivers messages between the [`Worker`](super::Worker)s, the [`Node`](super::Node)
-/// and the token verifier.
+/// and the token verifier. A machine ignores messages that are meant for another kind of machine.
 #[derive(Clone, Debug)]
 #[doc(alias = "Message")]
 pub enum Letter {
@@ -206,4 +179,87 @@ pub enum Letter {
     /// Control plane to workers, as the last step of shutdown: the cluster has learned that this
     /// node has left, so stop answering other nodes.
     Left,
+}
+
+/// Generates both conversions from rows of the form `[Letter = Message fields]`.
+macro_rules! conversions {
+    ($($to:pat => $machine:ident($kind:ident) { $([$old:ident = $new:ident $($fields:tt)?])* })*) => {
+        impl Letter {
+            /// Converts the letter, or returns `None` if it means nothing to the recipient `to`.
+            #[doc(hidden)]
+            pub fn into_message(self, to: Address) -> Option<Message> {
+                Some(match (to, self) {
+                    $($(($to, Self::$old $($fields)?) => {
+                        Message::$machine($kind::$new $($fields)?)
+                    })*)*
+                    _ => return None,
+                })
+            }
+
+            /// Converts a message, or returns `None` if it is newer than this type.
+            #[doc(hidden)]
+            #[allow(unreachable_patterns, reason = "any new message lacks a row")]
+            pub fn from_message(message: Message) -> Option<Self> {
+                Some(match message {
+                    $($(Message::$machine($kind::$new $($fields)?) => Self::$old $($fields)?,)*)*
+                    _ => return None,
+                })
+            }
+        }
+    };
+}
+
+conversions! {
+    Address::Node => Node(ToNode) {
+        [Seek = FindUpstream (a)]
+        [Changed = Changed (a)]
+        [Shortcut = Shortcut { endpoint, place, holder }]
+        [LinkLost = LinkLost (a)]
+        [Suspect = Suspect (a)]
+        [Trust = Trust (a)]
+        [Busy = Busy (a)]
+        [Asked = SyncRequest { worker, conn, bytes }]
+        [Revoked = Revoked (a)]
+        [Usage = Usage (a)]
+        [Inquire = StatusQuery (a)]
+        [Drain = Drain]
+        [Draining = Draining (a)]
+        [Quiet = Idle (a)]
+        [Parted = Closed (a)]
+    }
+    Address::Worker(_) => Worker(ToWorker) {
+        [Ask = CallerEvent { to, call, word }]
+        [Relay = RelayedRequest { to, call, word }]
+        [Answer = CalleeEvent { call, word }]
+        [Sought = RetryRouting (a)]
+        [OfferShortcut = OfferShortcut { tunnel, first, wanted }]
+        [Routes = Routes (a)]
+        [Peers = Peers (a)]
+        [LinkLost = LinkLost (a)]
+        [Suspect = Suspect (a)]
+        [Trust = Trust (a)]
+        [Busy = Busy (a)]
+        [Shed = Shed (a)]
+        [Consulted = SyncResponse { to, bytes }]
+        [Verified = Verified { port, token, found }]
+        [VerifyAgain = VerifyAgain]
+        [Revoked = Revoked (a)]
+        [Disconnect = Disconnect (a)]
+        [Endpoints = Endpoints (a)]
+        [Ruling = Ruling (a)]
+        [CertificateEnds = CertificateExpiry (a, b)]
+        [UnusableFiles = UnusableFiles (a)]
+        [Inquire = StatusQuery (a)]
+        [Reported = StatusPart (a, b)]
+        [Ready = Ready (a)]
+        [Drain = Drain]
+        [Part = CloseAll]
+        [Left = Stop]
+    }
+    Address::Verifier => Verifier(ToVerifier) {
+        [Verify = Verify { worker, port, token, again }]
+        [VerifyAgain = VerifyAgain]
+        [Revocations = Revocations (a)]
+        [Left = Stop]
+    }
 }

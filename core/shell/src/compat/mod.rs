@@ -1,0 +1,6 @@
+//! Wrappers and aliases that keep programs written for earlier releases working.
+//!
+//! Nothing else in this crate uses them. Each item is re-exported at its released path.
+
+mod post;
+pub(crate) mod verifier;

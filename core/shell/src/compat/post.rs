@@ -1,0 +1,27 @@
+//! A running node's mailboxes, with the released message type.
+
+use crate::command::server::Plan;
+use crate::mail::{Forward, Post};
+use pico_core::host::Address;
+use pico_core::internal::server::Message;
+use pico_core::server::Letter;
+
+impl Plan {
+    /// Returns the node's mailboxes. To request a graceful shutdown, prefer [`Self::drain`].
+    #[doc(alias = "mailbox")]
+    pub fn post(&self) -> Post<Letter> {
+        Post::forwarding(self.mailboxes())
+    }
+}
+
+impl Forward<Letter> for Post<Message> {
+    fn send(&self, to: Address, letter: Letter) {
+        if let Some(message) = letter.into_message(to) {
+            Self::send(self, to, message);
+        }
+    }
+
+    fn cut(&self) {
+        Self::cut(self);
+    }
+}

@@ -1,0 +1,102 @@
+//! The state machines of a node, with the released message type.
+
+use super::letter::Letter;
+use super::translate::wrap_host;
+use crate::gossip;
+use crate::host::Address;
+use crate::id::WorkerId;
+use crate::routing::Routes;
+use crate::seed::Seed;
+use crate::server::{Counts, Membership, Settings, Tally, node, worker};
+use crate::time::Instant;
+use alloc::sync::Arc;
+
+/// The state machine of one worker thread: its connections, and the calls between them.
+#[derive(Debug)]
+pub struct Worker(worker::Worker);
+
+wrap_host!(
+    Worker,
+    Letter,
+    |letter| letter.into_message(Address::Worker(WorkerId(0))),
+    Letter::from_message
+);
+
+impl Worker {
+    /// Creates a worker that has no connections or routes and is not ready yet.
+    pub fn new(now: Instant, id: WorkerId, settings: Arc<Settings>, seed: &Seed) -> Self {
+        Self(worker::Worker::new(now, id, settings, seed))
+    }
+
+    /// Returns the number of open connections of all kinds.
+    pub fn connections(&self) -> usize {
+        self.0.connections()
+    }
+
+    /// Returns the number of connections to and from other nodes. Links stay open while idle.
+    pub fn links(&self) -> usize {
+        self.0.links()
+    }
+
+    /// Returns the number of calls in flight that clients and other nodes started on this worker.
+    pub fn calls(&self) -> u64 {
+        self.0.calls()
+    }
+
+    /// Returns the counts of all client requests so far, by outcome.
+    pub fn counts(&self) -> Counts {
+        self.0.counts()
+    }
+
+    /// Returns the counts of all calls forwarded by other nodes so far, by outcome. Each such call
+    /// is a client request on the forwarding node.
+    pub fn relayed(&self) -> Counts {
+        self.0.relayed()
+    }
+
+    /// Returns a snapshot of the worker's metrics.
+    #[doc(alias("counters", "metrics"))]
+    pub fn tally(&self) -> Tally {
+        self.0.tally()
+    }
+}
+
+/// The control plane of a node.
+///
+/// It collects the upstreams of its own workers and of other nodes, and distributes the resulting
+/// routing table to all workers.
+#[derive(Debug)]
+#[doc(alias = "ControlPlane")]
+pub struct Node(node::Node);
+
+wrap_host!(Node, Letter, |letter| letter.into_message(Address::Node), Letter::from_message);
+
+impl Node {
+    /// Creates a standalone node with `workers` workers. It is ready immediately.
+    pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
+        Self(node::Node::new(now, workers, settings))
+    }
+
+    /// Creates a cluster member with `workers` workers. It becomes ready once it has synced the
+    /// endpoints of the other nodes.
+    #[doc(alias("clustered", "join"))]
+    pub fn among(
+        now: Instant,
+        workers: u16,
+        settings: Arc<Settings>,
+        membership: Membership,
+        seed: &Seed,
+    ) -> Self {
+        Self(node::Node::clustered(now, workers, settings, membership, seed))
+    }
+
+    /// Returns the node's gossip state machine, or `None` for a standalone node.
+    pub fn gossip(&self) -> Option<&gossip::Machine> {
+        self.0.gossip()
+    }
+
+    /// Returns the node's current routing table.
+    pub fn routes(&self) -> &Routes {
+        self.0.routes()
+    }
+}

@@ -1,0 +1,97 @@
+//! Translation of inputs and actions between two message types.
+
+use crate::host::{Action, Input};
+
+impl<L> Input<L> {
+    /// Converts the message in this input, if it is one. Returns `None` if `convert` does.
+    #[doc(hidden)]
+    pub fn translate<M>(self, convert: impl FnOnce(L) -> Option<M>) -> Option<Input<M>> {
+        Some(match self {
+            Self::Accepted { conn, port, peer } => Input::Accepted { conn, port, peer },
+            Self::Negotiated { conn, certificate } => Input::Negotiated { conn, certificate },
+            Self::Connected { conn, peer } => Input::Connected { conn, peer },
+            Self::Unreachable { conn, fault } => Input::Unreachable { conn, fault },
+            Self::Received { conn, bytes } => Input::Received { conn, bytes },
+            Self::Eof { conn } => Input::Eof { conn },
+            Self::Truncated { conn } => Input::Truncated { conn },
+            Self::Expiring { conn } => Input::Expiring { conn },
+            Self::Sent { conn, count } => Input::Sent { conn, count },
+            Self::Lost { conn, fault } => Input::Lost { conn, fault },
+            Self::Unlistened(port) => Input::Unlistened(port),
+            Self::Resolved { ask, result } => Input::Resolved { ask, result },
+            Self::Datagram { from, bytes } => Input::Datagram { from, bytes },
+            Self::Wall(wall) => Input::Wall(wall),
+            Self::Letter(letter) => Input::Letter(convert(letter)?),
+        })
+    }
+}
+
+impl<L> Action<L> {
+    /// Converts the message in this action, if it sends one. Returns `None` if `convert` does.
+    #[doc(hidden)]
+    pub fn translate<M>(self, convert: impl FnOnce(L) -> Option<M>) -> Option<Action<M>> {
+        Some(match self {
+            Self::Dial { conn, to, wire } => Action::Dial { conn, to, wire },
+            Self::Resolve { ask, host, port } => Action::Resolve { ask, host, port },
+            Self::Write(conn) => Action::Write(conn),
+            Self::Read(conn) => Action::Read(conn),
+            Self::Finish(conn) => Action::Finish(conn),
+            Self::Close(conn) => Action::Close(conn),
+            Self::Unlisten(port) => Action::Unlisten(port),
+            Self::Datagram { to, bytes } => Action::Datagram { to, bytes },
+            Self::Note(note) => Action::Note(note),
+            Self::Done => Action::Done,
+            Self::Letter { to, letter } => Action::Letter { to, letter: convert(letter)? },
+        })
+    }
+}
+
+/// Implements `Machine` and `Host` for a tuple struct that wraps a host and uses the message type
+/// `$letter`. `$into` converts received messages, and `$from` converts sent ones.
+macro_rules! wrap_host {
+    ($wrapper:ident, $letter:ty, $into:expr, $from:expr) => {
+        impl $crate::Machine for $wrapper {
+            type Input = $crate::host::Input<$letter>;
+            type Action = $crate::host::Action<$letter>;
+
+            fn handle(&mut self, now: $crate::Instant, input: Self::Input) {
+                if let Some(input) = input.translate($into) {
+                    self.0.handle(now, input);
+                }
+            }
+
+            fn tick(&mut self, now: $crate::Instant) {
+                self.0.tick(now);
+            }
+
+            fn poll(&mut self) -> Option<Self::Action> {
+                core::iter::from_fn(|| self.0.poll()).find_map(|action| action.translate($from))
+            }
+
+            fn deadline(&self) -> Option<$crate::Instant> {
+                self.0.deadline()
+            }
+        }
+
+        impl $crate::host::Host for $wrapper {
+            type Letter = $letter;
+
+            fn outbox(&self, conn: $crate::id::ConnId) -> Option<&$crate::Outbox> {
+                self.0.outbox(conn)
+            }
+
+            fn room(&self, conn: $crate::id::ConnId) -> usize {
+                self.0.room(conn)
+            }
+
+            fn awaits_rest(&self, conn: $crate::id::ConnId) -> bool {
+                self.0.awaits_rest(conn)
+            }
+
+            fn min_rtt(&self, conn: $crate::id::ConnId) -> Option<core::time::Duration> {
+                self.0.min_rtt(conn)
+            }
+        }
+    };
+}
+pub(super) use wrap_host;

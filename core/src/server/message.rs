@@ -1,0 +1,280 @@
+//! Messages between the state machines of one node: its workers, control plane and token verifier.
+
+use super::status::{Inquiry, Part};
+use crate::auth::{Grant, Revocation, Token};
+use crate::endpoints::EndpointRules;
+use crate::head::RequestHead;
+use crate::host::{Action, Address, Port};
+use crate::id::{AskId, Boot, ConnId, WorkerId};
+use crate::quotas::{Ruling, Usage};
+use crate::reason::Reason;
+use crate::routing::{Change, EndpointId, Peers, Place, Routes, Tried};
+use crate::rpc::Word;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use bytes::Bytes;
+use core::fmt;
+
+/// Identifies a call by the worker and connection on which it arrived, and a serial number. Unique
+/// for the lifetime of the process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct CallId {
+    /// The worker that owns the caller's connection.
+    pub worker: WorkerId,
+    /// The caller's connection: a client connection or an inbound link.
+    pub conn: ConnId,
+    /// The call's serial number: counted from 1 on a client connection, and the stream ID on a
+    /// link.
+    pub serial: u64,
+}
+
+/// A call for which an upstream has yet to be chosen.
+#[derive(Clone, Debug)]
+pub struct PendingCall {
+    /// The call's ID.
+    pub call: CallId,
+    /// The endpoint that the call is for.
+    pub endpoint: EndpointId,
+    /// The target at which the previous attempt failed, if this is a retry.
+    pub tried: Option<Tried>,
+    /// The request head.
+    pub head: RequestHead,
+    /// Whether the request has no body.
+    pub end: bool,
+}
+
+/// A message between the state machines of one node.
+///
+/// Each recipient has its own message type, whose `send` method chooses the address. Sending a
+/// message to a machine that cannot handle it is therefore a compile error.
+#[derive(Clone)]
+#[non_exhaustive]
+pub enum Message {
+    /// A message to the control plane.
+    Node(ToNode),
+    /// A message to a worker.
+    Worker(ToWorker),
+    /// A message to the token verifier.
+    Verifier(ToVerifier),
+}
+
+/// A message to the control plane.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum ToNode {
+    /// A worker found no upstream for this call, and requests newer routes before failing it.
+    FindUpstream(Box<PendingCall>),
+    /// A local upstream was added or removed.
+    Changed(Change),
+    /// A shortcut (an agent's direct tunnel to this node, bypassing another node) was added or
+    /// removed.
+    Shortcut {
+        /// The endpoint that the shortcut serves.
+        endpoint: EndpointId,
+        /// The tunnel that is used as a shortcut.
+        place: Place,
+        /// The node that the shortcut bypasses, or `None` if the shortcut was removed.
+        holder: Option<Boot>,
+    },
+    /// A worker failed to connect to this node, or lost its link to it.
+    LinkLost(Boot),
+    /// A worker's tunnel has stopped responding.
+    Suspect(Place),
+    /// This tunnel was suspected of being dead, and has now responded or closed.
+    Trust(Place),
+    /// Large bodies congest this target.
+    Busy(Place),
+    /// A gossip sync request has arrived from another node.
+    SyncRequest {
+        /// The worker that received the request.
+        worker: WorkerId,
+        /// The connection on which the request arrived.
+        conn: ConnId,
+        /// The request body.
+        bytes: Bytes,
+    },
+    /// Restores a revocation from an earlier run.
+    Revoked(Revocation),
+    /// A quota usage report or request.
+    Usage(Usage),
+    /// An operator's status query.
+    StatusQuery(Box<Inquiry>),
+    /// Start a graceful shutdown.
+    Drain,
+    /// The number of calls in flight when a worker started draining.
+    Draining(u64),
+    /// No clients or forwarding nodes remain on this draining worker.
+    Idle(WorkerId),
+    /// The number of calls that a worker interrupted when it closed its connections for shutdown.
+    Closed(u64),
+}
+
+/// A message to a worker.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum ToWorker {
+    /// A caller's stream event, for a tunnel of this worker.
+    CallerEvent {
+        /// The tunnel's connection.
+        to: ConnId,
+        /// The call that the event belongs to.
+        call: CallId,
+        /// The stream event.
+        word: Word,
+    },
+    /// A request that another node forwarded, for a tunnel of this worker. Unlike a
+    /// `CallerEvent`, the request is not queued if the tunnel is at its stream limit.
+    RelayedRequest {
+        /// The tunnel's connection.
+        to: ConnId,
+        /// The call that the request starts.
+        call: CallId,
+        /// The stream event that holds the request head.
+        word: Word,
+    },
+    /// A callee's stream event, for a caller on this worker.
+    CalleeEvent {
+        /// The call that the event belongs to.
+        call: CallId,
+        /// The stream event.
+        word: Word,
+    },
+    /// Returns a call from [`ToNode::FindUpstream`], so that the worker routes it again. The
+    /// latest routes are sent before this message.
+    RetryRouting(Box<PendingCall>),
+    /// Asks the worker that owns a tunnel to offer the agent a shortcut (a direct tunnel to the
+    /// entry node), or to withdraw the offer.
+    OfferShortcut {
+        /// The agent's tunnel.
+        tunnel: Place,
+        /// The entry node to which the agent should open a direct tunnel.
+        first: Boot,
+        /// `true` to ask the agent to open the direct tunnel (shortcut), `false` to withdraw that
+        /// offer.
+        wanted: bool,
+    },
+    /// The new routing table.
+    Routes(Arc<Routes>),
+    /// The new list of the other nodes.
+    Peers(Arc<Peers>),
+    /// A worker failed to connect to this node, or lost its link to it.
+    LinkLost(Boot),
+    /// This tunnel may be dead: ping it, and avoid it until it responds.
+    Suspect(Place),
+    /// This tunnel was suspected of being dead, and has now responded or closed.
+    Trust(Place),
+    /// Large bodies congest this target, so prefer other targets.
+    Busy(Place),
+    /// Ask this many agents to reconnect, to rebalance the cluster.
+    Shed(u64),
+    /// The response to a [`ToNode::SyncRequest`].
+    SyncResponse {
+        /// The connection on which the request arrived.
+        to: ConnId,
+        /// The response body.
+        bytes: Bytes,
+    },
+    /// The response to a [`ToVerifier::Verify`].
+    Verified {
+        /// The port on which the token was presented.
+        port: Port,
+        /// The token that was checked.
+        token: Token,
+        /// The token's permissions, or the reason why it was rejected.
+        found: Result<Arc<Grant>, Reason>,
+    },
+    /// Keys, rules or revocations have changed, so all tokens in use must be verified again.
+    VerifyAgain,
+    /// A token revocation to enforce.
+    Revoked(Revocation),
+    /// Close all tunnels of this endpoint.
+    Disconnect(EndpointId),
+    /// The new endpoint rules for the proxy port.
+    Endpoints(Arc<EndpointRules>),
+    /// A quota decision or rate limit update.
+    Ruling(Ruling),
+    /// For metrics, to one worker: the earliest expiry of this port's certificates, in Unix
+    /// seconds.
+    CertificateExpiry(Port, u64),
+    /// For metrics, to one worker: the number of settings whose files failed to reload and that
+    /// keep their previous values.
+    UnusableFiles(u64),
+    /// An operator's status query, which another worker received.
+    StatusQuery(Box<Inquiry>),
+    /// One part of the result of a status query that this worker received.
+    StatusPart(AskId, Box<Part>),
+    /// The readiness that the admin port reports.
+    Ready(bool),
+    /// Start a graceful shutdown.
+    Drain,
+    /// Close all connections, because all clients and forwarding nodes have finished or the
+    /// shutdown grace period has expired.
+    CloseAll,
+    /// The cluster has learned that this node has left, so stop answering other nodes. This is the
+    /// last step of shutdown.
+    Stop,
+}
+
+/// A message to the token verifier.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum ToVerifier {
+    /// Verify a token. The verifier always responds with [`ToWorker::Verified`].
+    Verify {
+        /// The worker to reply to.
+        worker: WorkerId,
+        /// The port on which the token was presented.
+        port: Port,
+        /// The token to verify.
+        token: Token,
+        /// Whether the token was valid before and is being verified again.
+        again: bool,
+    },
+    /// Keys or rules may have changed.
+    VerifyAgain,
+    /// The complete set of revocations.
+    Revocations(Arc<BTreeSet<Revocation>>),
+    /// The node has stopped.
+    Stop,
+}
+
+impl Message {
+    /// Reports, in debug builds, that a driver delivered this message to the wrong machine.
+    #[track_caller]
+    pub fn misaddressed(&self) {
+        debug_assert!(false, "delivered to the wrong machine: {self:?}");
+    }
+}
+
+impl ToNode {
+    /// Returns the action that sends this message.
+    pub fn send(self) -> Action<Message> {
+        Action::Letter { to: Address::Node, letter: Message::Node(self) }
+    }
+}
+
+impl ToWorker {
+    /// Returns the action that sends this message to `worker`.
+    pub fn send(self, worker: WorkerId) -> Action<Message> {
+        Action::Letter { to: Address::Worker(worker), letter: Message::Worker(self) }
+    }
+}
+
+impl ToVerifier {
+    /// Returns the action that sends this message.
+    pub fn send(self) -> Action<Message> {
+        Action::Letter { to: Address::Verifier, letter: Message::Verifier(self) }
+    }
+}
+
+/// Omits the recipient, which traces show next to the message.
+impl fmt::Debug for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(message) => message.fmt(f),
+            Self::Worker(message) => message.fmt(f),
+            Self::Verifier(message) => message.fmt(f),
+        }
+    }
+}
