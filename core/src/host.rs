@@ -57,6 +57,15 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         None
     }
 
+    /// Removes and returns the oldest [event](crate::event::Event) that the host has reported.
+    ///
+    /// Call this method after each turn of the event loop until it returns `None`. Polling events
+    /// is optional and does not affect the host's behavior. A host that is never polled keeps only
+    /// its latest few events.
+    fn poll_event(&mut self) -> Option<crate::event::Event> {
+        None
+    }
+
     /// Does nothing, and is never called.
     #[doc(hidden)]
     #[deprecated(note = "prefetch hints have no effect")]

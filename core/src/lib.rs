@@ -271,7 +271,7 @@
 //! | [`auth`] | Bearer tokens, their permissions and revocation |
 //! | [`endpoints`] | Per-endpoint access rules and HTTP Basic authentication |
 //! | [`quotas`] | Rate limits and quotas |
-//! | [`note`] | Events for logs and the terminal |
+//! | [`note`], [`event`] | Events for logs and the terminal |
 //! | [`seed`], [`time`], [`timers`] | Random numbers, monotonic time and timer queues |
 //!
 //! The wire protocols are specified in the repository's `spec/` directory.
@@ -303,6 +303,7 @@ pub mod auth;
 mod call;
 mod compat;
 pub mod endpoints;
+pub mod event;
 pub mod gossip;
 pub mod head;
 pub mod host;

@@ -91,6 +91,10 @@ macro_rules! wrap_host {
             fn min_rtt(&self, conn: $crate::id::ConnId) -> Option<core::time::Duration> {
                 self.0.min_rtt(conn)
             }
+
+            fn poll_event(&mut self) -> Option<$crate::event::Event> {
+                self.0.poll_event()
+            }
         }
     };
 }

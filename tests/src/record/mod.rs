@@ -97,6 +97,10 @@ where
     fn room(&self, conn: ConnId) -> usize {
         self.machine.room(conn)
     }
+
+    fn poll_event(&mut self) -> Option<pico_core::event::Event> {
+        self.machine.poll_event()
+    }
 }
 
 /// Replays `steps` on `machine` and checks that it emits the same actions, writes the same bytes

@@ -24,6 +24,7 @@ use super::tally::Tally;
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use crate::endpoints::EndpointRules;
+use crate::event::{self, Events};
 use crate::host::{self, Action, Event, Host, Input, Port};
 use crate::id::{ConnId, ConnMap, WorkerId};
 use crate::machine::{Machine, next_action};
@@ -73,6 +74,7 @@ pub struct Worker {
     /// Agent and node connections that need to be polled.
     touched_tunnels: VecDeque<ConnId>,
     actions: VecDeque<Action<Message>>,
+    events: Events,
     clock: Monotonic,
     /// The latest wall-clock time from the driver, if any.
     wall: Option<Wall>,
@@ -118,6 +120,7 @@ impl Worker {
             touched: VecDeque::new(),
             touched_tunnels: VecDeque::new(),
             actions: VecDeque::new(),
+            events: Events::default(),
             clock,
             wall: None,
             dice: seed.fork("dice").roll(),
@@ -467,5 +470,9 @@ impl Host for Worker {
 
     fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
         self.conns.get(conn)?.connection().min_rtt()
+    }
+
+    fn poll_event(&mut self) -> Option<event::Event> {
+        self.events.poll()
     }
 }

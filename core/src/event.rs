@@ -1,0 +1,97 @@
+//! Events that hosts report through [`Host::poll_event`](crate::host::Host::poll_event).
+//!
+//! Events complement [notes](crate::note::Note). The set of notes is fixed, while any release can
+//! add events and their fields.
+
+use crate::reason::Reason;
+use crate::routing::EndpointId;
+use crate::server::status::ShortcutKind;
+use alloc::collections::VecDeque;
+use alloc::string::String;
+
+/// An event in a node or an agent, for logs and embedding programs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// A shortcut has opened and can carry requests.
+    #[non_exhaustive]
+    ShortcutOpened {
+        /// The shortcut that opened.
+        shortcut: Shortcut,
+    },
+    /// A shortcut no longer accepts requests. If it is draining, its requests in flight can finish.
+    #[non_exhaustive]
+    ShortcutClosed {
+        /// The shortcut, as it was reported when it opened.
+        shortcut: Shortcut,
+        /// Why the shortcut closed.
+        reason: Reason,
+    },
+}
+
+/// An additional tunnel from an agent to an entry node, which bypasses the node that owns the
+/// agent's regular tunnel (`spec/shortcuts.md`).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Shortcut {
+    /// The endpoint that the shortcut serves.
+    pub endpoint: EndpointId,
+    /// The name of the other node involved: a node reports the owning node, and an agent reports
+    /// the entry node. If the name is unknown, this is the node's instance ID in hexadecimal.
+    pub node: String,
+    /// Whether the shortcut is direct or spliced.
+    pub kind: ShortcutKind,
+}
+
+/// The events of a host that its driver has not polled yet.
+///
+/// Drivers need not poll events, so the queue keeps only the latest few until it is first polled.
+#[derive(Default, Debug)]
+pub(crate) struct Events {
+    queue: VecDeque<Event>,
+    polled: bool,
+}
+
+impl Events {
+    /// Queues an event. If the queue is full, drops the oldest event.
+    pub(crate) fn push(&mut self, event: Event) {
+        if self.queue.len() >= if self.polled { QUEUED_MAX } else { UNPOLLED_MAX } {
+            self.queue.pop_front();
+        }
+        self.queue.push_back(event);
+    }
+
+    /// Removes and returns the oldest event.
+    pub(crate) fn poll(&mut self) -> Option<Event> {
+        self.polled = true;
+        if self.queue.is_empty() {
+            self.queue.shrink_to_fit();
+        }
+        self.queue.pop_front()
+    }
+}
+
+/// The maximum number of events between two polls.
+const QUEUED_MAX: usize = 65_536;
+/// The maximum number of events that are kept for a driver that has never polled.
+const UNPOLLED_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::string::ToString as _;
+
+    #[test]
+    fn events_accumulate_only_for_a_driver_that_polls() {
+        let event = |number: usize| {
+            let (endpoint, node) = ("web".parse().unwrap(), number.to_string());
+            let shortcut = Shortcut { endpoint, node, kind: ShortcutKind::Direct };
+            Event::ShortcutOpened { shortcut }
+        };
+        let mut events = Events::default();
+        for kept in [UNPOLLED_MAX, 100] {
+            (0..100).for_each(|number| events.push(event(number)));
+            assert!(core::iter::from_fn(|| events.poll()).eq((100 - kept..100).map(event)));
+        }
+    }
+}
